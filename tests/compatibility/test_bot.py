@@ -7,7 +7,8 @@ import sys
 from collections.abc import Callable, Iterator
 
 import pytest
-from client import direct, unique
+from carillon.v1 import chat_pb2 as chat
+from client import direct, unique, wait_until
 
 BOT = pathlib.Path(__file__).parents[2] / "docs/examples/bot/bot.py"
 
@@ -45,3 +46,34 @@ def test_bot_answers_each_question_once(caller, start) -> None:
     alice.say(conversation, "/roll")
     third = alice.inbox(head=7, cursor=5)[1].message
     assert third.content.reply_to_seq == 6
+
+
+def test_bot_answers_while_its_group_grows_and_shrinks(caller, start) -> None:
+    alice, dice, group = caller("alice"), unique("dice"), unique("group")
+    crowd = {"conversation_id": group, "member_ids": [unique("fan") for _ in range(499)]}
+    alice.CreateConversation(
+        chat.CreateConversationRequest(conversation_id=group, request_id="1", member_ids=[dice])
+    )
+    asked = []
+
+    def ask() -> None:
+        asked.append(alice.say(group, "/roll").seq)
+
+    def has_answered() -> bool:
+        page = alice.ListMessages(chat.ListMessagesRequest(conversation_id=group))
+        return asked == sorted(m.content.reply_to_seq for m in page.messages if m.sender_id == dice)
+
+    bot = start(dice)
+    ask()
+    wait_until(has_answered)
+    alice.AddMembers(chat.AddMembersRequest(**crowd))
+    for _ in range(2):
+        ask()
+        wait_until(has_answered)
+    bot.kill()
+    bot.wait()
+    ask()
+    alice.RemoveMembers(chat.RemoveMembersRequest(**crowd))
+    ask()
+    start(dice)
+    wait_until(has_answered)

@@ -1,6 +1,6 @@
 """A chat bot in Python: write "/roll 6" to it, alone or in a group, and it rolls a die.
 
-It answers each message once, also after a crash: it saves its position in the inbox after the answer, and each
+It answers each message once, also after a crash: it saves its positions after the answer, and each
 answer has an ID that follows from its question, so the cluster stores a repeated answer once.
 
     cd docs/examples/bot
@@ -11,6 +11,7 @@ answer has an ID that follows from its question, so the cluster stores a repeate
 """
 
 import argparse
+import json
 import os
 import pathlib
 import random
@@ -24,6 +25,8 @@ from grpc_status import rpc_status
 
 RETRY_SECONDS = 1.0
 WAIT_SECONDS = 25
+# The messages of a group with over 500 members are in no inbox, so they do not end a wait.
+LARGE_GROUP_WAIT_SECONDS = 1
 SIDES_MAX = 1_000
 
 
@@ -56,21 +59,55 @@ class Bot:
 
     def follow(self) -> None:
         """Answers new messages until a call fails."""
+        # The position in the inbox, and that in the timeline of each large group.
+        done, timelines = json.loads(self.cursor.read_text()) if self.cursor.exists() else (0, {})
         while True:
-            done = int(self.cursor.read_text()) if self.cursor.exists() else 0
-            request = chat.SyncRequest(inbox_cursor=done, wait_ms=WAIT_SECONDS * 1_000)
+            wait_ms = (LARGE_GROUP_WAIT_SECONDS if timelines else WAIT_SECONDS) * 1_000
+            request = chat.SyncRequest(inbox_cursor=done, wait_ms=wait_ms, large_groups=True)
             page = self.stub.Sync(request, metadata=self.metadata, timeout=WAIT_SECONDS + 5)
             for entry in page.entries:
-                if entry.HasField("message") and entry.message.sender_id != self.user:
-                    self.read(entry.message)
-            # Replace the file atomically: part of a number would be another position.
+                self.read(entry.message)
+                # The bot may have joined a large group here, or the group may have become large.
+                if entry.message.HasField("system"):
+                    name, seq = entry.message.conversation_id, entry.message.seq
+                    timelines[name] = min(seq, timelines.get(name, seq))
+            done, timelines = page.inbox_cursor, self.follow_groups(page, timelines)
+            # Replace the file atomically: a crash must not leave part of it.
             new = self.cursor.with_suffix(".new")
-            new.write_text(str(page.inbox_cursor))
+            new.write_text(json.dumps([done, timelines]))
             new.replace(self.cursor)
+
+    def follow_groups(self, page: chat.SyncResponse, timelines: dict[str, int]) -> dict[str, int]:
+        """Answers the messages that are in no inbox. Returns the new positions."""
+        # A later page may tell since when a group is large.
+        if page.inbox_cursor < page.inbox_head:
+            return timelines
+        large = {group.conversation_id: group for group in page.large_groups}
+        starts = {name: group.read_seq for name, group in large.items()} | timelines
+        for name, seq in starts.items():
+            # A group that is small again is read one last time.
+            if name not in large or large[name].last_seq > seq:
+                self.read_timeline(name, seq)
+        return {name: group.last_seq for name, group in large.items()}
+
+    def read_timeline(self, conversation_id: str, after_seq: int) -> None:
+        request = chat.ListMessagesRequest(conversation_id=conversation_id, after_seq=after_seq)
+        while True:
+            try:
+                page = self.stub.ListMessages(request, metadata=self.metadata, timeout=10)
+            except grpc.RpcError as error:
+                if can_retry(error):
+                    raise
+                return  # The bot was removed from the group.
+            for message in page.messages:
+                self.read(message)
+            if not page.next_page_token:
+                return
+            request.page_token = page.next_page_token
 
     def read(self, message: chat.Message) -> None:
         answer = answer_to(message.content.text)
-        if answer is None:
+        if answer is None or message.sender_id == self.user:
             return
         request = chat.SendMessageRequest(
             conversation_id=message.conversation_id,
