@@ -5,6 +5,9 @@ line. The commands, by their `op`:
 
 - `call`: creates a client, and calls `method` of Backend or Moderation, or of Chat as `user`,
   `times` times with the same request object, `reason` and `actor`. Returns the responses.
+- `stream`: streams `request` as `user`; only the stop of `stopper` counts. Each of `steps` is a
+  text, `status:TEXT`, `fail`, `endless` (dots), or `wait:FILE`, which waits until the file exists.
+  Returns `seqs` and `stopped` when the iterator has ended, too.
 - `mint`: returns a token.
 - `events`: returns the events of a webhook request, whose `body` is in base64.
 - `review`: returns the response to a review. It obeys the texts `reject:REASON` and `replace:TEXT`.

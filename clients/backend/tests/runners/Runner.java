@@ -8,18 +8,21 @@ import com.google.protobuf.util.JsonFormat;
 import dev.carillon.backend.*;
 import dev.carillon.backend.v1.*;
 import java.io.BufferedReader;
+import java.io.File;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.time.Duration;
 import java.util.*;
+import java.util.concurrent.*;
+import java.util.function.Consumer;
 
 /** Runs the commands of the tests with the Java package. ../runner.py describes them. */
 public class Runner {
   static class Command {
-    String op, api_key, ca, user, method, body, reason, actor;
+    String op, api_key, ca, user, method, body, reason, actor, stopper;
     String private_key, secret, key_id, issuer, audience, device_id;
-    String[] endpoints, secrets;
+    String[] endpoints, secrets, steps;
     JsonElement request;
     int times, timeout_ms, lifetime_s;
     Map<String, String> headers;
@@ -64,11 +67,52 @@ public class Runner {
   static Object call(Command c) throws IOException {
     var options = Client.builder(c.endpoints).apiKey(c.api_key).ca(c.ca.getBytes(UTF_8));
     try (var client = options.timeout(Duration.ofMillis(c.timeout_ms)).build()) {
+      if (c.op.equals("stream")) {
+        return stream(client.asUser(c.user), c);
+      }
       var responses = new ArrayList<JsonElement>();
       for (int i = 0; i < c.times; i++) {
         responses.add(toJson(callOnce(client.withAudit(c.reason, c.actor), c)));
       }
       return responses;
+    }
+  }
+
+  static void play(String step, Consumer<Streaming.Chunk> out) {
+    try {
+      while (step.equals("endless")) {
+        out.accept(new Streaming.Chunk("."));
+        Thread.sleep(10);
+      }
+      while (step.startsWith("wait:") && !new File(step.substring(5)).exists()) {
+        Thread.sleep(10);
+      }
+    } catch (InterruptedException stop) {
+      throw new CancellationException();
+    }
+    if (step.equals("fail")) {
+      throw new IllegalStateException("the model failed");
+    } else if (step.startsWith("status:")) {
+      out.accept(new Streaming.Chunk("", step.substring(7)));
+    } else if (!step.startsWith("wait:")) {
+      // The last code unit comes alone, also if it is half of a character.
+      out.accept(new Streaming.Chunk(step.substring(0, step.length() - 1)));
+      out.accept(new Streaming.Chunk(step.substring(step.length() - 1)));
+    }
+  }
+
+  static Object stream(Chat chat, Command c) throws IOException {
+    var ended = new Semaphore(0);
+    var chunks = Arrays.stream(c.steps).mapMulti(Runner::play).onClose(ended::release);
+    var request = c.request(SendMessageRequest.newBuilder()).build();
+    try {
+      var result = Streaming.streamMessage(chat, request, chunks, c.stopper::equals);
+      var seqs = result.sent().stream().map(SendMessageResponse::getSeq).toList();
+      return Map.of("seqs", seqs, "stopped", result.stopped());
+    } catch (ExecutionException | InterruptedException error) {
+      throw new IllegalArgumentException(error);
+    } finally {
+      ended.acquireUninterruptibly();
     }
   }
 
@@ -110,7 +154,7 @@ public class Runner {
   static Map<String, Object> run(Command c) throws IOException {
     try {
       return Map.of(
-          "ok", c.op.equals("call") ? call(c) : c.op.equals("mint") ? mint(c) : webhook(c));
+          "ok", c.endpoints != null ? call(c) : c.op.equals("mint") ? mint(c) : webhook(c));
     } catch (CarillonException error) {
       var answer =
           new HashMap<String, Object>(Map.of("error", "call", "message", error.getMessage()));

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"iter"
 	"log"
 	"net/http"
 	"os"
@@ -21,8 +22,8 @@ import (
 
 type command struct {
 	Op, CA, User, Method, Issuer, Audience string
-	Reason, Actor                          string
-	Endpoints, Secrets                     []string
+	Reason, Actor, Stopper                 string
+	Endpoints, Secrets, Steps              []string
 	Request                                json.RawMessage
 	Times                                  int
 	Body                                   []byte
@@ -64,6 +65,9 @@ func call(c command) (any, error) {
 		return nil, err
 	}
 	defer client.Close()
+	if c.Op == "stream" {
+		return stream(c, client.AsUser(c.User))
+	}
 	switch c.Method {
 	case "SendMessage":
 		return repeat(c, &v1.SendMessageRequest{}, client.AsUser(c.User).SendMessage)
@@ -85,6 +89,57 @@ func call(c command) (any, error) {
 		return repeat(c, &v1.ResolveReportRequest{}, client.Moderation().ResolveReport)
 	}
 	panic(c.Method)
+}
+
+// play yields the chunks of a step, and returns whether to continue.
+func play(ctx context.Context, step string, yield func(backend.Chunk, error) bool) bool {
+	switch kind, value, _ := strings.Cut(step, ":"); kind {
+	case "fail":
+		return yield(backend.Chunk{}, errors.New("the model failed"))
+	case "status":
+		return yield(backend.Chunk{Status: value}, nil)
+	case "endless":
+		for yield(backend.Chunk{Text: "."}, nil) {
+			time.Sleep(10 * time.Millisecond)
+		}
+		return false
+	case "wait":
+		for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+			if _, err := os.Stat(value); err == nil {
+				return true
+			}
+		}
+		return false
+	}
+	// The last byte comes alone, also if it is part of a character.
+	last := len(step) - 1
+	return yield(backend.Chunk{Text: step[:last]}, nil) && yield(backend.Chunk{Text: step[last:]}, nil)
+}
+
+func stream(c command, chat v1.ChatClient) (any, error) {
+	request := &v1.SendMessageRequest{}
+	if err := protojson.Unmarshal(c.Request, request); err != nil {
+		log.Fatal(err)
+	}
+	ended := make(chan struct{})
+	chunks := func(ctx context.Context) iter.Seq2[backend.Chunk, error] {
+		return func(yield func(backend.Chunk, error) bool) {
+			defer close(ended)
+			for _, step := range c.Steps {
+				if !play(ctx, step, yield) {
+					return
+				}
+			}
+		}
+	}
+	mayStop := func(id string) bool { return id == c.Stopper }
+	result, err := backend.StreamMessage(context.Background(), chat, request, backend.Stream{Chunks: chunks, MayStop: mayStop})
+	<-ended
+	var seqs []uint64
+	for _, response := range result.Sent {
+		seqs = append(seqs, response.Seq)
+	}
+	return map[string]any{"seqs": seqs, "stopped": result.Stopped}, err
 }
 
 func mint(c command) (any, error) {
@@ -137,7 +192,7 @@ func decide(text string) ([]byte, error) {
 }
 
 func run(c command) map[string]any {
-	operations := map[string]func(command) (any, error){"call": call, "mint": mint, "events": webhook, "review": webhook}
+	operations := map[string]func(command) (any, error){"call": call, "stream": call, "mint": mint, "events": webhook, "review": webhook}
 	result, err := operations[c.Op](c)
 	var failure *backend.Error
 	switch {

@@ -3,7 +3,11 @@
 import asyncio
 import base64
 import json
+import os
 import sys
+import threading
+import time
+from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 import carillon_backend as carillon
@@ -48,6 +52,66 @@ def call(command: Command) -> object:
         return [MessageToDict(method_of(client, command)(request)) for _ in range(command["times"])]
 
 
+def script(steps: list[str]) -> Iterator[str | carillon.Status | None]:
+    """Yields the chunks, and None for a pause."""
+    for step in steps:
+        if step == "fail":
+            raise ValueError("the model failed")
+        while step == "endless":
+            yield from (None, ".")
+        if step.startswith("wait:"):
+            while not os.path.exists(step[5:]):
+                yield None
+        else:
+            yield carillon.Status(step[7:]) if step.startswith("status:") else step
+
+
+def stream(command: Command) -> object:
+    request = ParseDict(command["request"], v1.SendMessageRequest())
+    options = {"api_key": command["api_key"], "ca": command["ca"].encode()}
+    options["timeout_s"] = command["timeout_ms"] / 1_000
+    may_stop, ended = command["stopper"].__eq__, threading.Event()
+
+    def chunks() -> Iterator[str | carillon.Status]:
+        try:
+            for chunk in script(command["steps"]):
+                if chunk is None:
+                    time.sleep(0.01)
+                else:
+                    yield chunk
+        finally:
+            ended.set()
+
+    async def chunks_async() -> AsyncIterator[str | carillon.Status]:
+        try:
+            for chunk in script(command["steps"]):
+                if chunk is None:
+                    await asyncio.sleep(0.01)
+                else:
+                    yield chunk
+        finally:
+            ended.set()
+
+    async def stream_async() -> carillon.Streamed:
+        async with carillon.AsyncClient(command["endpoints"], **options) as client:
+            chat, source = client.as_user(command["user"]), chunks_async()
+            try:
+                return await carillon.stream_message_async(chat, request, source, may_stop=may_stop)
+            finally:
+                await asyncio.to_thread(ended.wait)
+
+    if "--asyncio" in sys.argv:
+        result = asyncio.run(stream_async())
+    else:
+        with carillon.Client(command["endpoints"], **options) as client:
+            chat, source = client.as_user(command["user"]), chunks()
+            try:
+                result = carillon.stream_message(chat, request, source, may_stop=may_stop)
+            finally:
+                ended.wait()
+    return {"seqs": [response.seq for response in result.sent], "stopped": result.stopped}
+
+
 def mint(command: Command) -> object:
     key = {name: command[name].encode() for name in ("private_key", "secret") if name in command}
     names = {name: command[name] for name in ("key_id", "issuer", "audience")}
@@ -74,7 +138,7 @@ def review(command: Command) -> object:
 
 
 def run(command: Command) -> object:
-    operations = {"call": call, "mint": mint, "events": events, "review": review}
+    operations = {"call": call, "stream": stream, "mint": mint, "events": events, "review": review}
     try:
         return {"ok": operations[command["op"]](command)}
     except carillon.CarillonError as error:

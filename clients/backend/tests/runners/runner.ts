@@ -1,6 +1,8 @@
 // Runs the commands of the tests with the Node.js package. ../runner.py describes them.
 
+import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
+import { setTimeout } from "node:timers/promises";
 import { fromJson, toJson } from "@bufbuild/protobuf";
 import * as carillon from "@carillon/backend";
 import { v1 } from "@carillon/backend";
@@ -23,6 +25,37 @@ async function call(command: Command) {
     }
     return responses;
   } finally {
+    client.close();
+  }
+}
+
+async function stream(command: Command) {
+  const { endpoints, api_key: apiKey, ca, timeout_ms: timeoutMs } = command;
+  const client = new carillon.Client({ endpoints, apiKey, ca, timeoutMs });
+  let onEnd = () => {};
+  const ended = new Promise<void>((resolve) => (onEnd = resolve));
+  async function* chunks(signal: AbortSignal) {
+    try {
+      for (const step of command.steps as string[]) {
+        if (step === "fail") throw new Error("the model failed");
+        while (step === "endless") yield await setTimeout(10, ".");
+        if (step.startsWith("status:")) yield { status: step.slice(7) };
+        // The last code unit comes alone, also if it is half of a character.
+        else if (!step.startsWith("wait:")) yield* [step.slice(0, -1), step.slice(-1)];
+        else while (!existsSync(step.slice(5))) await setTimeout(10, undefined, { signal });
+      }
+    } finally {
+      onEnd();
+    }
+  }
+  try {
+    const request = fromJson(v1.SendMessageRequestSchema, command.request);
+    const options = { mayStop: (id: string) => id === command.stopper };
+    const chat = client.asUser(command.user);
+    const { sent, stopped } = await carillon.streamMessage(chat, request, chunks, options);
+    return { seqs: sent.map(({ seq }) => Number(seq)), stopped };
+  } finally {
+    await ended;
     client.close();
   }
 }
@@ -52,7 +85,13 @@ function review({ secrets, body, headers }: Command) {
 }
 
 async function run(command: Command) {
-  const operations: Record<string, (command: Command) => unknown> = { call, mint, events, review };
+  const operations: Record<string, (command: Command) => unknown> = {
+    call,
+    stream,
+    mint,
+    events,
+    review,
+  };
   try {
     return { ok: await operations[command.op]!(command) };
   } catch (error) {

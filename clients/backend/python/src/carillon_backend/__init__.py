@@ -7,6 +7,7 @@ from . import v1
 from ._client import AsyncClient, Client
 from ._errors import CarillonError
 from ._services import AsyncBackend, AsyncChat, AsyncModeration, Backend, Chat, Moderation
+from ._streaming import Status, Streamed, stream_message, stream_message_async
 from ._tokens import TokenSigner
 from ._webhooks import (
     WebhookError,
@@ -26,11 +27,15 @@ __all__ = [
     "Chat",
     "Client",
     "Moderation",
+    "Status",
+    "Streamed",
     "TokenSigner",
     "WebhookError",
     "WebhookVerifier",
     "accept_message",
     "reject_message",
     "replace_content",
+    "stream_message",
+    "stream_message_async",
     "v1",
 ]

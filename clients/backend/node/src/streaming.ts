@@ -1,0 +1,157 @@
+/** Streams a message, as in docs/backend/streaming.md. */
+
+import { createHash, randomUUID } from "node:crypto";
+import { clone, create, toBinary, type MessageInitShape } from "@bufbuild/protobuf";
+import type { ChatCalls } from "./client.js";
+import { CarillonError } from "./errors.js";
+import * as v1 from "./v1.js";
+
+const PIECE_INTERVAL_MS = 100;
+const REPEAT_INTERVAL_MS = 2_000;
+/** The contract's `content_bytes_max`, without the tag and the length of the text. */
+const TEXT_BYTES_MAX = 65_532;
+/** If the other fields leave less for the text, the node rejects the message. */
+const TEXT_BYTES_MIN = 1_024;
+const STATUS_CHARACTERS_MAX = 64;
+
+/** More text, or what the sender does until the next text. */
+export type Chunk = string | { status: string };
+
+export interface StreamOptions {
+  /** Decides whose stop counts. Default: everybody's. */
+  mayStop?: ((userId: string) => boolean) | undefined;
+}
+
+export interface Streamed {
+  /** One response, or several if the text did not fit into one message. */
+  sent: v1.SendMessageResponse[];
+  stopped: boolean;
+}
+
+/**
+ * Shows the text of `chunks` while it grows, and then sends it with the other fields of `request`.
+ * The request's own text is sent only if the chunks have none.
+ *
+ * After a stop or an error of the iterator, it sends the text so far, and then throws that error.
+ * A generator that waits cannot be closed, so pass a function: its signal aborts at the end.
+ */
+export async function streamMessage(
+  chat: ChatCalls,
+  request: MessageInitShape<typeof v1.SendMessageRequestSchema>,
+  chunks: AsyncIterable<Chunk> | ((signal: AbortSignal) => AsyncIterable<Chunk>),
+  { mayStop = () => true }: StreamOptions = {},
+): Promise<Streamed> {
+  const writer = new Writer(chat, create(v1.SendMessageRequestSchema, request));
+  const ended = new AbortController();
+  const source = typeof chunks === "function" ? chunks(ended.signal) : chunks;
+  const iterator = source[Symbol.asyncIterator]();
+  let next: PromiseSettledResult<IteratorResult<Chunk>> | undefined;
+  let wake = () => {};
+  // `Promise.race` would keep a reaction for each interval of a long wait.
+  async function read() {
+    next = undefined;
+    [next] = await Promise.allSettled([(async () => iterator.next())()]);
+    wake();
+  }
+  const timer = setInterval(() => wake(), PIECE_INTERVAL_MS);
+  let stopped = false;
+  try {
+    void read();
+    while (!(stopped = (await writer.show()).some((id) => mayStop(id)))) {
+      if (!next) await new Promise<void>((resolve) => (wake = resolve));
+      if (!next) continue;
+      if (next.status === "rejected" || next.value.done) break;
+      await writer.add(next.value.value);
+      void read();
+    }
+  } finally {
+    clearInterval(timer);
+    ended.abort();
+    void Promise.allSettled([iterator.return?.()]);
+  }
+  const sent = await writer.finish();
+  if (!stopped && next?.status === "rejected") throw next.reason;
+  return { sent, stopped };
+}
+
+/** The text that is in no message yet, and how much of it the readers have. */
+class Writer {
+  readonly #chat: ChatCalls;
+  readonly #request: v1.SendMessageRequest;
+  readonly #content: v1.Content;
+  readonly #bytesMax: number;
+  readonly #sent: v1.SendMessageResponse[] = [];
+  #text = "";
+  #status = "";
+  #offset = 0;
+  #changed = false;
+  #pieceAtMs = 0;
+  #repeatAtMs = 0;
+
+  constructor(chat: ChatCalls, request: v1.SendMessageRequest) {
+    this.#chat = chat;
+    this.#request = clone(v1.SendMessageRequestSchema, request);
+    this.#request.clientMessageId ||= randomUUID();
+    this.#content = create(v1.ContentSchema, this.#request.content);
+    const otherBytes = toBinary(v1.ContentSchema, this.#content).length;
+    this.#bytesMax = Math.max(TEXT_BYTES_MAX - otherBytes, TEXT_BYTES_MIN);
+  }
+
+  /** Adds a chunk, and sends each message that is full. */
+  async add(chunk: Chunk): Promise<void> {
+    if (!chunk) return;
+    const [text, status] = typeof chunk === "string" ? [chunk, ""] : ["", chunk.status];
+    this.#text += text;
+    this.#status = [...status].slice(0, STATUS_CHARACTERS_MAX).join("");
+    this.#changed = true;
+    while (Buffer.byteLength(this.#text) > this.#bytesMax) {
+      const { read } = new TextEncoder().encodeInto(this.#text, new Uint8Array(this.#bytesMax));
+      const lineEnd = this.#text.lastIndexOf("\n", read - 1) + 1;
+      const end = lineEnd > read / 2 ? lineEnd : read;
+      await this.#send(this.#text.slice(0, end));
+      this.#text = this.#text.slice(end);
+    }
+  }
+
+  /** Sends a piece if one is due. Returns the users who ask to stop. */
+  async show(): Promise<string[]> {
+    const nowMs = performance.now();
+    if (nowMs < this.#pieceAtMs || (nowMs < this.#repeatAtMs && !this.#changed)) return [];
+    if (nowMs >= this.#repeatAtMs)
+      [this.#offset, this.#repeatAtMs] = [0, nowMs + REPEAT_INTERVAL_MS];
+    const { conversationId, clientMessageId } = this.#request;
+    const { markdown } = this.#content;
+    const text = wholeCharacters(this.#text.slice(this.#offset));
+    const partial = { clientMessageId, offset: this.#offset, text, status: this.#status, markdown };
+    this.#offset += text.length;
+    this.#changed = false;
+    try {
+      const options = { timeoutMs: REPEAT_INTERVAL_MS };
+      const response = await this.#chat.sendPartialMessage({ conversationId, partial }, options);
+      return response.stoppedByIds;
+    } catch (error) {
+      // The next repetition repairs the gap.
+      if (error instanceof CarillonError && error.retryable) return [];
+      throw error;
+    } finally {
+      this.#pieceAtMs = performance.now() + PIECE_INTERVAL_MS;
+    }
+  }
+
+  async finish(): Promise<v1.SendMessageResponse[]> {
+    await this.#send(wholeCharacters(this.#text) || this.#content.text || "…");
+    return this.#sent;
+  }
+
+  async #send(text: string): Promise<void> {
+    const request = { ...this.#request, content: { ...this.#content, text } };
+    this.#sent.push(await this.#chat.sendMessage(request));
+    // The next id follows from this one, so a bot that answers again sends no second copy.
+    const hash = createHash("sha256").update(request.clientMessageId);
+    this.#request.clientMessageId = hash.digest("hex");
+    this.#repeatAtMs = 0;
+  }
+}
+
+/** A chunk may end within a surrogate pair. */
+const wholeCharacters = (text: string) => text.replace(/[\ud800-\udbff]$/, "");
