@@ -47,11 +47,14 @@ const { outputFiles, metafile } = await build({
   define: { RUNBOOKS: JSON.stringify(runbooks()) },
   plugins: [
     {
-      // The SDK's components work without the code that they load later: Markdown, links, dialogs and emoji.
+      // The SDK's components work without the code that they load later: typed marks, links, dialogs and emoji.
       name: "without lazy code",
       setup: ({ onLoad }) =>
         onLoad({ filter: /\/src\/react\/components\/.*\.tsx?$/ }, ({ path }) => ({
-          contents: read(path).replace(/\bimport\("[^"]+"\)/g, 'Promise.reject("not in the console")'),
+          contents: read(path).replace(
+            /\bimport\("(?!\.\/markdown-view)[^"]+"\)/g,
+            'Promise.reject("not in the console")',
+          ),
           loader: "default",
         })),
     },

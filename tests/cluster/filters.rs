@@ -162,8 +162,12 @@ async fn filters_reject_mask_and_report_all_visible_text() -> Result<()> {
         check_rejected(says, phone.send(GROUP, text(says)).await)?;
     }
     check_rejected("a file's name", eve.send(GROUP, picture("ass.png")).await)?;
-    for (says, start) in [("https://spam.ex**a**mple/win", 17), ("d**a**rn", 3)] {
-        let style = Some(v1::text_style::Style::Emphasis(v1::Emphasis::Bold.into()));
+    for (says, start, emphasis) in [
+        ("https://spam.ex**a**mple/win", 17, v1::Emphasis::Bold),
+        ("d**a**rn", 3, v1::Emphasis::Bold),
+        ("d*a*rn", 2, v1::Emphasis::Italic),
+    ] {
+        let style = Some(v1::text_style::Style::Emphasis(emphasis.into()));
         let styles = vec![v1::TextStyle {
             start,
             length: 1,

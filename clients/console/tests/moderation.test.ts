@@ -147,6 +147,16 @@ test("a report shows all that the reader sees, and deleting its file leaves no p
   expect((await cluster.call("Chat.ListMessages", request, "bob")).messages?.[0]?.deletion).toBeDefined();
 });
 
+test("a report shows Markdown with its source, and without links", async () => {
+  await group("builds", "robot", ["bob"]);
+  const text = "**Build failed**: [log](https://spam.example/log)";
+  await report("bob", "builds", "robot", await send("robot", "builds", { text, markdown: true }));
+  const page = await open(cluster, "/reports?user=robot");
+  await see(page, text);
+  expect(await page.locator(".evidence .carillon-markdown strong").textContent()).toBe("Build failed");
+  expect(await page.locator(".carillon-markdown a").count()).toBe(0);
+});
+
 test("a moderator slows a group down, mutes a member, and deletes a user's messages", async () => {
   await group("lobby", "ann", ["bob", "tom"], { name: "The lobby" });
   await send("tom", "lobby", "first!");

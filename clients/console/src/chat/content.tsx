@@ -1,5 +1,5 @@
 // What users have written: all that the chat shows of it. Nothing becomes a link, and only uploads load.
-import { TextView, thumbnailOf, withoutMarks } from "@carillon/client/react/components";
+import { MarkdownText, TextView, thumbnailOf, withoutMarks } from "@carillon/client/react/components";
 import { Eye, EyeOff, Paperclip } from "lucide-react";
 import { createContext, use, useState, type ComponentProps, type ReactNode } from "react";
 import { call, useCall } from "../api.ts";
@@ -90,7 +90,14 @@ export function ContentView({ content }: { content: Content }) {
   return (
     <>
       {reply_to_seq && <small className="muted">In reply to seq {reply_to_seq}</small>}
-      <Written styles={styles}>{text}</Written>
+      {content.markdown && content.text ? (
+        <div className="written">
+          <MarkdownText text={content.text} showMore="Show more" withLinks={false} />
+          <Details title="Markdown source, with the targets of its links" lines={[content.text]} />
+        </div>
+      ) : (
+        <Written styles={styles}>{text}</Written>
+      )}
       <Details title="Targets of the links" lines={[...targets]} />
       {attachments.map((attachment, index) => (
         <AttachmentView key={index} attachment={attachment} />
@@ -133,7 +140,7 @@ export function AttachmentView({ attachment: { fallback, ...one } }: { attachmen
       {forwarded?.messages?.map(({ sender_id, content = {}, verified }, index) => (
         <div key={index}>
           <b>{sender_id}</b> {!verified && <Badge>unverified</Badge>}
-          <ContentView content={content} />
+          <ContentView content={{ ...content, markdown: false }} />
         </div>
       ))}
     </div>

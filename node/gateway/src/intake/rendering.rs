@@ -15,10 +15,13 @@ fn marks(style: &Style) -> Option<[Vec<String>; 2]> {
         }
         Style::Emphasis(emphasis) => match Emphasis::try_from(*emphasis).ok()? {
             Emphasis::Bold => "**",
-            Emphasis::Italic => "_",
+            Emphasis::Italic => {
+                return Some([(); 2].map(|()| vec!["_".to_owned(), "*".to_owned()]));
+            }
             Emphasis::Strikethrough => "~~",
             Emphasis::Spoiler => "||",
             Emphasis::Code => "`",
+            // The marks of a quotation start their lines, so they divide no word.
             Emphasis::Unspecified | Emphasis::Underline | Emphasis::Quote => return None,
         },
         Style::LinkUrl(_) | Style::UserId(_) => return None,
@@ -75,7 +78,8 @@ mod tests {
         let source = include_str!("../../../../clients/typescript/src/react/components/markup.ts");
         let rows = source
             .lines()
-            .filter_map(|line| line.trim().strip_suffix("\",")?.split_once(": \""));
+            .filter_map(|line| line.trim().strip_suffix("\"],")?.split_once(": [\""))
+            .flat_map(|(name, marks)| marks.split("\", \"").map(move |mark| (name, mark)));
         let rows = Vec::from_iter(
             rows.filter_map(|(name, mark)| Some((Emphasis::from_str_name(name)?, mark))),
         );

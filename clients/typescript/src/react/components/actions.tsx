@@ -5,9 +5,9 @@ import { hideMessages, pinMessage, unpinMessage, type Permissions } from "../../
 import { useEnvironment } from "./context.tsx";
 import { EmojiButton } from "./emoji.tsx";
 import { IconButton, ICONS } from "./icons.tsx";
-import { summarize } from "./markup.ts";
 import { Dialog, MenuButton, type MenuItem } from "./overlays.tsx";
 import { ForwardDialog, MessageInfoDialog, ReportDialog } from "./screens.tsx";
+import { Summary } from "./text.tsx";
 
 /** A command is unset if the user may not use it on this message. The timeline shows its errors. */
 export interface MessageCommands {
@@ -28,6 +28,8 @@ export interface MessageCommands {
   /** For a message that is not sent. */
   retry?(): void;
   discard?(): void;
+  /** For a message that its sender is still writing. */
+  stop?(): void;
 }
 
 /** `item` is the message as the user saw it: its sender may delete it while the dialog is open. */
@@ -39,7 +41,7 @@ export interface MessageDialog {
 /** What the commands of all messages share. It keeps its identity, so that messages render rarely. */
 export interface CommandSource extends Pick<
   Timeline,
-  "id" | "react" | "unreact" | "delete" | "retry" | "discard"
+  "id" | "react" | "unreact" | "delete" | "retry" | "discard" | "stop"
 > {
   chat: Chat;
   permissions: Permissions;
@@ -57,6 +59,9 @@ export function commandsOf(item: TimelineItem, source: CommandSource): MessageCo
   const when = <Command,>(isAllowed: unknown, command: Command) => (isAllowed ? command : undefined);
   const open = (kind: MessageDialog["kind"]) => () => source.openDialog({ kind, item });
   const copy = when(text && navigator.clipboard, () => attempt(navigator.clipboard.writeText(text)));
+  if (item.partial) {
+    return { jumpTo, copy, stop: when(item.partial.state === "streaming", () => source.stop(item.id)) };
+  }
   if (seq === undefined) {
     const mayRetry = item.delivery.state === "rejected" && source.permissions.send;
     const retry = when(mayRetry, () => attempt(source.retry(item.id)));
@@ -154,7 +159,9 @@ export function MessageDialogView({ kind, item, source }: MessageDialog & { sour
     <Dialog title={texts.deleteQuestion} onClose={onClose}>
       <p className="carillon-reply">
         <bdi className="carillon-sender carillon-ellipsis">{item.senderName}</bdi>
-        <bdi className="carillon-ellipsis">{summarize(item.content ?? {}, texts)}</bdi>
+        <bdi className="carillon-ellipsis">
+          <Summary content={item.content} />
+        </bdi>
       </p>
       <div className="carillon-buttons">
         {may.hide && choice(texts.deleteForMe, () => hideMessages(chat, id, [item.seq!]))}

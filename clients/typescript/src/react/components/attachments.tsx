@@ -115,7 +115,7 @@ function ForwardedView(
           </bdi>
           {/* Only this user's own copy has a source, until that of the cluster replaces it. */}
           {!verified && !source && <small className="carillon-unverified">{texts.unverified}</small>}
-          <ContentView item={item} content={content} place={`${place} ${index}`} />
+          <ContentView item={item} content={{ ...content, markdown: false }} place={`${place} ${index}`} />
         </div>
       ))}
       {shown.length < messages.length && (

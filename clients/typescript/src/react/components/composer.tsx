@@ -19,9 +19,10 @@ import {
   useSuggestions,
   type Suggestion,
 } from "./input.ts";
-import { applyEdit, summarize } from "./markup.ts";
+import { applyEdit } from "./markup.ts";
 import { ScheduledDialog, ScheduleDialog } from "./screens.tsx";
 import { isTooEarly, useSlowMode } from "./slow-mode.ts";
+import { Summary } from "./text.tsx";
 
 /** The key code of keys that an input method handles. Safari ends the composition before its Enter. */
 const INPUT_METHOD_KEY_CODE = 229;
@@ -260,7 +261,7 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
               {editing ? texts.editing : texts.replyingTo(target.item.senderName)}
             </span>
             <bdi className="carillon-ellipsis">
-              {quoted?.content ? summarize(quoted.content, texts) : texts.deleted}
+              {quoted?.content ? <Summary content={quoted.content} /> : texts.deleted}
             </bdi>
           </div>
           <IconButton path={ICONS.close} label={texts.cancel} onClick={onTargetEnd} />

@@ -13,7 +13,7 @@ export { ConversationListView, type ConversationListViewProps } from "./list.tsx
 export { DefaultConversationRow, type ConversationRowProps } from "./list.tsx";
 export { safeLink, withoutMarks } from "./markup.ts";
 export { thumbnailOf } from "./pictures.tsx";
-export { TextView } from "./text.tsx";
+export { MarkdownText, TextView } from "./text.tsx";
 export { PushBanner, type PushBannerProps } from "./push.tsx";
 export { otherUser } from "./direct.ts";
 export * from "./screens.tsx";

@@ -20,7 +20,7 @@ const LOOKUPS_MAX = 10;
 const PREPARE_MS_MAX = 3_000;
 
 export const MARKDOWN = library(() => import("./markdown.ts"));
-export const hasMarks = (text: string) => /\*\*|~~|\|\||[_`]/.test(text);
+export const hasMarks = (text: string) => /~~|\|\||[*_`]|^> /m.test(text);
 
 /** Office programs copy a picture of the text beside the text. A copied picture may come with its address. */
 export const isCopiedText = (data: DataTransfer) =>

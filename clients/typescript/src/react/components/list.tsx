@@ -5,9 +5,9 @@ import { useConversations, useStatus } from "../views.ts";
 import { Avatar } from "./avatar.tsx";
 import { useEnvironment } from "./context.tsx";
 import { Icon, ICONS, Sign } from "./icons.tsx";
-import { summarize } from "./markup.ts";
 import { Boundary, EmptyState } from "./parts.tsx";
 import { deletionText, useSystemText } from "./system.ts";
+import { useSummary } from "./text.tsx";
 
 const ROW_HEIGHT_PX = 66;
 /** The next rows load when the screen is this near to the end of the window. */
@@ -174,8 +174,8 @@ function usePreview({ summary: { last_message: message, last_sender, kind } }: C
   const { chat, texts } = useEnvironment();
   const senderId = message?.sender_id ?? "";
   const systemText = useSystemText(message?.system, senderId);
+  const text = useSummary(message?.content);
   if (!message?.content) return message?.deletion ? deletionText(message.deletion, texts) : systemText;
-  const text = summarize(message.content, texts);
   if (senderId === chat.user) return `${texts.you}: ${text}`;
   return kind === "CONVERSATION_KIND_DIRECT" ? text : `${last_sender?.name || senderId}: ${text}`;
 }

@@ -1,7 +1,7 @@
 // Finds the styles of a typed text with a Markdown parser. The composer loads this file with `import()`.
 import { Lexer, Marked, type Token, type Tokens } from "marked";
 import type { Emphasis, TextStyle } from "../../contract.ts";
-import { FENCE, MARKS, SPACED_LETTER } from "./markup.ts";
+import { FENCE, MARKS, QUOTE, SPACED_LETTER } from "./markup.ts";
 
 const EMPHASES: Record<string, Emphasis> = {
   strong: "EMPHASIS_BOLD",
@@ -33,7 +33,19 @@ const { defaults } = new Marked({
 });
 
 /** Returns a style for each part of a text that has marks around it. The styles do not cover the marks. */
-export const findStyles = (text: string) => stylesOf(Lexer.lexInline(text, defaults), text, 0);
+export function findStyles(text: string): TextStyle[] {
+  const styles = stylesOf(Lexer.lexInline(text, defaults), text, 0);
+  const code = styles.filter(style => !style.emphasis || style.emphasis === "EMPHASIS_CODE");
+  for (const { 0: lines, index } of text.matchAll(/^> .+(\n>( .*)?$)*/gm)) {
+    if (code.some(({ start = 0, length = 0 }) => start <= index && index < start + length)) continue;
+    styles.push({
+      start: index + QUOTE.length,
+      length: lines.length - QUOTE.length,
+      emphasis: "EMPHASIS_QUOTE",
+    });
+  }
+  return styles;
+}
 
 function stylesOf(tokens: Token[], text: string, offset: number): TextStyle[] {
   let end = 0;
@@ -45,12 +57,15 @@ function stylesOf(tokens: Token[], text: string, offset: number): TextStyle[] {
     const [, opening, code_language = "", code] = BLOCK.exec(raw) ?? [];
     if (code) return [{ start: offset + at + opening!.length, length: code.length, code_language }];
 
-    const mark = MARKS[emphasis]!;
+    const mark = MARKS[emphasis]!.find(one => raw.startsWith(one));
+    if (!mark) return [];
     const inner = raw.slice(mark.length, -mark.length);
     const enclosesWords =
       BEFORE.test(text.slice(Math.max(0, at - CONTEXT_LENGTH_MAX), at)) &&
       AFTER.test(text.slice(end, end + CONTEXT_LENGTH_MAX));
-    if (!raw.startsWith(mark) || inner.startsWith(mark[0]!) || !enclosesWords) return [];
+    // One star before a sign is a pattern for files, such as `*.tar.*`.
+    const isOther = mark === "*" ? /^[./_-]|[/_-]$/.test(inner) : inner.startsWith(mark[0]!);
+    if (isOther || !enclosesWords) return [];
     const start = offset + at + mark.length;
     return [{ start, length: inner.length, emphasis }, ...stylesOf(tokens, inner, start)];
   });

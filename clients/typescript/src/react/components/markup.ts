@@ -2,14 +2,19 @@
 import type { Content, Emphasis, TextStyle } from "../../contract.ts";
 import type { Texts } from "./texts.ts";
 
-/** The marks that a user types around a styled part. They stay in the text, and readers hide them. */
-export const MARKS: Partial<Record<Emphasis, string>> = {
-  EMPHASIS_BOLD: "**",
-  EMPHASIS_ITALIC: "_",
-  EMPHASIS_STRIKETHROUGH: "~~",
-  EMPHASIS_SPOILER: "||",
-  EMPHASIS_CODE: "`",
+/**
+ * The marks that a user types around a styled part. They stay in the text, and readers hide them. The filters
+ * must hide the same ones (node/gateway/src/intake/rendering.rs).
+ */
+export const MARKS: Partial<Record<Emphasis, string[]>> = {
+  EMPHASIS_BOLD: ["**"],
+  EMPHASIS_ITALIC: ["_", "*"],
+  EMPHASIS_STRIKETHROUGH: ["~~"],
+  EMPHASIS_SPOILER: ["||"],
+  EMPHASIS_CODE: ["`"],
 };
+/** Starts each line of a quotation. */
+export const QUOTE = "> ";
 export const FENCE = "```";
 /** A letter of a script that puts spaces between its words. In the others, any letter may start a word. */
 export const SPACED_LETTER = "(?![\\p{sc=Han}\\p{scx=Hira}\\p{scx=Kana}\\p{sc=Thai}])[\\p{L}\\p{N}]";
@@ -27,8 +32,9 @@ export interface Mentionable {
   name: string;
 }
 
-/** A style with its end instead of its length. */
-export type Span = Omit<TextStyle, "start" | "length"> & { start: number; end: number };
+/** A style with its end instead of its length, or a part of a list. */
+export type Span = Omit<TextStyle, "start" | "length"> & { start: number; end: number; list?: ListPart };
+type ListPart = { part: "list" | "marker" } | { part: "item"; indent: number; number?: number };
 
 /** Returns the URL if a click on it is safe: `https:`, `http:`, `mailto:` or `tel:`. */
 export function safeLink(url: string | undefined): string | undefined {
@@ -94,20 +100,27 @@ export function applyEdit(before: Content, edited: Content): Content {
   const named = mentionedIn(before.styles ?? []);
   const unnamed = (before.mentioned_user_ids ?? []).filter(id => !named.includes(id));
   const mentioned_user_ids = [...new Set([...unnamed, ...mentionedIn(styles)])];
-  return { ...before, text: edited.text, styles, mentioned_user_ids };
+  // Only an API key may send Markdown.
+  return { ...before, markdown: undefined, text: edited.text, styles, mentioned_user_ids };
 }
 
 function toSpans(styles: readonly TextStyle[] = []): Span[] {
   return styles.map(({ start = 0, length = 0, ...style }) => ({ ...style, start, end: start + length }));
 }
 
+export const overlap = (one: Span, other: Span) => one.start < other.end && other.start < one.end;
+
 export const isCode = (span: Span) => span.emphasis === "EMPHASIS_CODE" || span.code_language !== undefined;
 
-/** Returns where the two marks of a style start and end, or nothing if the text does not have them. */
+/** Returns where the marks of a style start and end, or nothing if the text does not have them. */
 function marksOf(text: string, { start, end, emphasis, code_language: language }: Span): [number, number][] {
-  const mark = emphasis && MARKS[emphasis];
+  const from = start - QUOTE.length;
+  if (emphasis === "EMPHASIS_QUOTE" && text.endsWith(from ? `\n${QUOTE}` : QUOTE, start)) {
+    const marks = [...text.slice(from, end).matchAll(/^> ?/gm)];
+    return marks.map(({ 0: mark, index }) => [from + index, from + index + mark.length]);
+  }
   const isBlock = language !== undefined;
-  const openings = isBlock ? [`${FENCE}${language}\n`, FENCE] : mark ? [mark] : [];
+  const openings = isBlock ? [`${FENCE}${language}\n`, FENCE] : (emphasis && MARKS[emphasis]) || [];
   const opening = openings.find(one => text.endsWith(one, start));
   const closing = (isBlock ? [`\n${FENCE}`, FENCE] : openings).find(one => text.startsWith(one, end));
   if (!opening || !closing) return [];
@@ -120,7 +133,10 @@ function marksOf(text: string, { start, end, emphasis, code_language: language }
 /** Returns the text that a reader sees, which lacks the marks of its styles, and the styles in that text. */
 export function withoutMarks({ text = "", styles }: Content): { text: string; spans: Span[] } {
   const spans = toSpans(styles);
-  const marks = spans.flatMap(span => marksOf(text, span));
+  // A sender could lay 500 quotations over the same lines. Only the first one has their marks.
+  const quotes = spans.filter(span => span.emphasis === "EMPHASIS_QUOTE");
+  const covered = quotes.filter((one, at) => quotes.findIndex(other => overlap(one, other)) < at);
+  const marks = spans.flatMap(span => (covered.includes(span) ? [] : marksOf(text, span)));
   if (!marks.length) return { text, spans };
   const units = text.split("");
   for (const [start, end] of marks) units.fill("", start, end);
@@ -131,6 +147,31 @@ export function withoutMarks({ text = "", styles }: Content): { text: string; sp
     text: units.join(""),
     spans: spans.map(span => ({ ...span, start: moved(span.start), end: moved(span.end) })),
   };
+}
+
+/** Further items keep their markers, because the time to nest spans grows with their square. */
+const LIST_ITEMS_MAX = 100;
+const LIST_ITEM = /^( {0,8})(?:[-*]|(\d{1,3})\.) (\S.*\n?)/gm;
+const LIST = new RegExp(`(?:${LIST_ITEM.source}){2,}`, "gm");
+
+/** Finds two or more lines in a row that start with `-`, `*` or `1.`. The contract has no style for them. */
+export function findLists(text: string, styles: readonly Span[]): Span[] {
+  const spans: Span[] = [];
+  let count = 0;
+  for (const { 0: lines, index } of text.matchAll(LIST)) {
+    const list: Span = { start: index, end: index + lines.trimEnd().length, list: { part: "list" } };
+    const items = [...lines.matchAll(LIST_ITEM)];
+    if ((count += items.length) > LIST_ITEMS_MAX) break;
+    if (styles.some(span => span.code_language !== undefined && overlap(span, list))) continue;
+    spans.push(list);
+    for (const { 0: line, 1: spaces = "", 2: digits, 3: rest = "", index: at } of items) {
+      const [start, end] = [index + at, index + at + line.length];
+      const number = digits ? Number(digits) : undefined;
+      spans.push({ start, end, list: { part: "item", indent: spaces.length, number } });
+      spans.push({ start, end: end - rest.length, list: { part: "marker" } });
+    }
+  }
+  return spans;
 }
 
 /** Returns the first `lengthMax` code units of a text, without half of a character. */

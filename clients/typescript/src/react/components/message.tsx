@@ -10,9 +10,9 @@ import { ContentView, ViewerHost } from "./attachments.tsx";
 import { Avatar } from "./avatar.tsx";
 import { useEnvironment } from "./context.tsx";
 import { Icon, ICONS, Sign } from "./icons.tsx";
-import { summarize } from "./markup.ts";
 import { Boundary } from "./parts.tsx";
 import { deletionText, useSystemText } from "./system.ts";
+import { LinkButton, Summary } from "./text.tsx";
 
 export interface MessageProps extends MessageActionsProps {
   /** The message starts a run of messages of one sender. */
@@ -62,6 +62,7 @@ export function DefaultMessage({ children, ...props }: MessageProps & { children
       data-own={own}
       data-first={first}
       data-delivery={delivery.state}
+      data-partial={item.partial?.state}
       data-mentioned={mentioned}
       data-highlighted={highlighted}
     >
@@ -77,9 +78,10 @@ export function DefaultMessage({ children, ...props }: MessageProps & { children
           </div>
         )}
         <Reactions item={item} commands={commands} />
+        <PartialStatus item={item} commands={commands} />
         <Rejection item={item} commands={commands} />
       </div>
-      {content && (
+      {content && (!item.partial || commands.copy) && (
         <div className="carillon-actions-place">
           <div className="carillon-actions">
             <MessageActions item={item} commands={commands} />
@@ -95,6 +97,7 @@ export function MessageContent({ item }: { item: TimelineItem }) {
   const { texts } = useEnvironment();
   const { content, delivery } = item;
   if (!content) return <span className="carillon-deleted">{deletionText(item.deletion, texts)}</span>;
+  if (item.partial && !content.text) return <span aria-hidden>…</span>;
   return (
     <ViewerHost>
       <ContentView item={item} content={content} place={item.id} />
@@ -128,7 +131,7 @@ export function BubbleContent({ item, commands, first, withSender, readCount }: 
         )}
         {item.edited && content && <span>{texts.edited}</span>}
         <time dir="auto">{formats.time(item.sentAtMs)}</time>
-        {own && content && <DeliverySign item={item} readCount={readCount} />}
+        {own && content && !item.partial && <DeliverySign item={item} readCount={readCount} />}
       </span>
     </>
   );
@@ -141,7 +144,7 @@ function Quotation({ item: { content, repliedTo }, commands }: MessageActionsPro
     <button type="button" className="carillon-reply" onClick={() => commands.jumpTo(content!.reply_to_seq!)}>
       <bdi className="carillon-sender carillon-ellipsis">{repliedTo?.senderName}</bdi>
       <bdi className="carillon-ellipsis">
-        {repliedTo?.content ? summarize(repliedTo.content, texts) : absent}
+        {repliedTo?.content ? <Summary content={repliedTo.content} /> : absent}
       </bdi>
     </button>
   );
@@ -182,6 +185,17 @@ function Reactions({ item: { reactions }, commands: { react, unreact } }: Messag
   );
 }
 
+function PartialStatus({ item: { partial }, commands: { stop } }: MessageActionsProps) {
+  const { texts } = useEnvironment();
+  if (!partial) return null;
+  return (
+    <div className="carillon-partial" data-state={partial.state}>
+      {stop && <LinkButton label={texts.stop} onClick={stop} />}
+      <bdi role="status">{(partial.state === "streaming" && partial.status) || texts[partial.state]}</bdi>
+    </div>
+  );
+}
+
 function Rejection({ item: { delivery }, commands }: MessageActionsProps) {
   const { texts } = useEnvironment();
   if (delivery.state !== "rejected") return null;
@@ -189,12 +203,7 @@ function Rejection({ item: { delivery }, commands }: MessageActionsProps) {
     <div className="carillon-rejection">
       <span role="alert">{texts.rejected(texts.error(delivery))}</span>
       {(["retry", "discard"] as const).map(
-        name =>
-          commands[name] && (
-            <button key={name} type="button" className="carillon-link-button" onClick={commands[name]}>
-              {texts[name]}
-            </button>
-          ),
+        name => commands[name] && <LinkButton key={name} label={texts[name]} onClick={commands[name]} />,
       )}
     </div>
   );

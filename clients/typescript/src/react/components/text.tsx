@@ -1,10 +1,20 @@
-import { Fragment, useState, type ReactNode } from "react";
+import { Fragment, useMemo, useState, type ReactNode } from "react";
 import type { Content, Emphasis } from "../../contract.ts";
 import { useEnvironment } from "./context.tsx";
 import { library, useLibrary } from "./hooks.ts";
-import { cut, limitClusters, safeLink, withoutMarks, type Span } from "./markup.ts";
+import {
+  cut,
+  findLists,
+  limitClusters,
+  safeLink,
+  shorten,
+  summarize,
+  withoutMarks,
+  type Span,
+} from "./markup.ts";
 
 const LINKS = library(() => import("./links.ts"));
+const MARKDOWN_VIEW = library(() => import("./markdown-view.tsx"));
 
 const ELEMENTS: Partial<Record<Emphasis, "strong" | "em" | "u" | "s" | "code">> = {
   EMPHASIS_BOLD: "strong",
@@ -20,6 +30,8 @@ const ELEMENTS: Partial<Record<Emphasis, "strong" | "em" | "u" | "s" | "code">> 
  */
 const SHOWN_LENGTH_MAX = 2_000;
 const SHOWN_LINES_MAX = 50;
+/** Only the application's backend sends Markdown, and its answers are longer. */
+const MARKDOWN_SHOWN_LENGTH_MAX = 10_000;
 /** After the click, the browser lays out blocks of that size. A block ends after a line or a word if it can. */
 const BLOCK = /.{1,2000}$|.{1000,2000}\n|.{1000,2000}\s|.{1,2000}/gsu;
 
@@ -27,9 +39,43 @@ const BLOCK = /.{1,2000}$|.{1000,2000}\n|.{1000,2000}\s|.{1,2000}/gsu;
 export function StyledText({ content }: { content: Content }) {
   const { texts } = useEnvironment();
   const { text, spans } = withoutMarks(content);
-  const links = useLibrary(LINKS, /https?:\/\/|www\./i.test(text));
+  const links = useLibrary(LINKS, !content.markdown && /https?:\/\/|www\./i.test(text));
+  if (content.markdown) return <MarkdownText text={content.text ?? ""} showMore={texts.showMore} />;
   return <TextView text={text} styles={spans} showMore={texts.showMore} findLinks={links?.findLinks} />;
 }
+
+/** Returns the start of a content as plain text, for previews. */
+export function useSummary(content: Content | undefined): string {
+  const { texts } = useEnvironment();
+  const view = useLibrary(MARKDOWN_VIEW, !!content?.markdown);
+  return useMemo(
+    () => (content?.markdown && view?.plainText(shorten(content.text ?? ""))) || summarize(content, texts),
+    [content, view, texts],
+  );
+}
+
+export const Summary = ({ content }: { content: Content | undefined }) => <span>{useSummary(content)}</span>;
+
+/** A text with the flag `markdown`. It shows its marks until the parser has loaded. */
+export function MarkdownText(props: { text: string; showMore: string; withLinks?: boolean }) {
+  const { text, showMore, withLinks = true } = props;
+  const view = useLibrary(MARKDOWN_VIEW, true);
+  const [expanded, setExpanded] = useState(false);
+  if (!view) return <TextView text={text} showMore={showMore} />;
+  const shown = expanded ? text : cut(text, MARKDOWN_SHOWN_LENGTH_MAX);
+  return (
+    <>
+      <view.MarkdownView text={shown} withLinks={withLinks} />
+      {shown !== text && <LinkButton label={showMore} onClick={() => setExpanded(true)} />}
+    </>
+  );
+}
+
+export const LinkButton = ({ label, onClick }: { label: string; onClick: () => void }) => (
+  <button type="button" className="carillon-link-button" onClick={onClick}>
+    {label}
+  </button>
+);
 
 interface TextViewProps {
   text: string;
@@ -43,7 +89,7 @@ interface TextViewProps {
 export function TextView({ text, styles = [], showMore, findLinks }: TextViewProps) {
   const [expanded, setExpanded] = useState(false);
   const shown = expanded ? text : cut(text, SHOWN_LENGTH_MAX).split("\n", SHOWN_LINES_MAX).join("\n");
-  const spans = [...styles, ...(findLinks?.(text, styles, shown.length) ?? [])];
+  const spans = [...styles, ...findLists(shown, styles), ...(findLinks?.(text, styles, shown.length) ?? [])];
   const limited = limitClusters(shown).trimEnd();
   return (
     <>
@@ -56,16 +102,13 @@ export function TextView({ text, styles = [], showMore, findLinks }: TextViewPro
           </Fragment>
         ))}
       </div>
-      {shown !== text && (
-        <button type="button" className="carillon-link-button" onClick={() => setExpanded(true)}>
-          {showMore}
-        </button>
-      )}
+      {shown !== text && <LinkButton label={showMore} onClick={() => setExpanded(true)} />}
     </>
   );
 }
 
-const kindOf = (span: Span) => span.emphasis ?? (span.link_url ? "link" : span.user_id ? "user" : "code");
+const kindOf = (span: Span) =>
+  span.emphasis ?? span.list?.part ?? (span.link_url ? "link" : span.user_id ? "user" : "code");
 
 /** Nests the spans, and splits those that overlap. No kind nests in itself, which limits the depth. */
 function renderRange(text: string, from: number, to: number, spans: Span[]): ReactNode[] {
@@ -83,12 +126,20 @@ function renderRange(text: string, from: number, to: number, spans: Span[]): Rea
       text.slice(position, outer.start),
       <Fragment key={outer.start}>{wrap(outer, children)}</Fragment>,
     );
-    position = outer.end;
+    // A block ends its line itself.
+    const isBlock = outer.code_language !== undefined || ["list", "EMPHASIS_QUOTE"].includes(kindOf(outer));
+    position = outer.end + Number(isBlock && text[outer.end] === "\n");
     spans = others;
   }
 }
 
 function wrap(span: Span, children: ReactNode): ReactNode {
+  const { list } = span;
+  if (list?.part === "item") {
+    const listStyleType = list.number === undefined ? "disc" : `"${list.number}. "`;
+    return <li style={{ listStyleType, marginInlineStart: `${list.indent}ch` }}>{children}</li>;
+  }
+  if (list) return list.part === "list" && <ul>{children}</ul>;
   const Element = span.emphasis && ELEMENTS[span.emphasis];
   if (Element) return <Element>{children}</Element>;
   if (span.emphasis === "EMPHASIS_SPOILER")

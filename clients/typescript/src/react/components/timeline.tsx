@@ -7,13 +7,13 @@ import { ViewerHost } from "./attachments.tsx";
 import { useEnvironment } from "./context.tsx";
 import { daysBetween } from "./formats.ts";
 import { IconButton, ICONS } from "./icons.tsx";
-import { summarize } from "./markup.ts";
 import { Item } from "./message.tsx";
 import { EmptyState } from "./parts.tsx";
 import { PlayerDock } from "./player.tsx";
 import { useMarkRead } from "./reading.ts";
 import { useScrolling } from "./scrolling.ts";
 import { useNameList } from "./system.ts";
+import { useSummary } from "./text.tsx";
 
 /** Messages of one sender form a run while they are at most this far apart. */
 const RUN_GAP_MS_MAX = 5 * 60 * 1000;
@@ -68,14 +68,14 @@ function OpenTimeline({ timeline, around, onReply, onEdit, ref }: TimelineViewPr
   const permissions = usePermissions(chat, id);
   const { state } = useStatus(chat);
 
-  const { react, unreact, delete: remove, retry, discard } = timeline;
+  const { react, unreact, delete: remove, retry, discard, stop } = timeline;
   const source = useMemo(
     (): CommandSource => ({
-      ...{ chat, id, permissions, react, unreact, delete: remove, retry, discard },
+      ...{ chat, id, permissions, react, unreact, delete: remove, retry, discard, stop },
       ...{ jumpTo: scrollTo, onReply, onEdit, openDialog },
       attempt: change => void change.then(() => setChangeError(undefined), setChangeError),
     }),
-    [chat, id, permissions, react, unreact, remove, retry, discard, scrollTo, onReply, onEdit],
+    [chat, id, permissions, react, unreact, remove, retry, discard, stop, scrollTo, onReply, onEdit],
   );
 
   function renderItem(index: number) {
@@ -189,14 +189,14 @@ function moveFocus(event: KeyboardEvent<HTMLElement>) {
 
 /** Tells screen readers the newest message of another user, if it came after the timeline opened. */
 function Announcement({ timeline: { items, loading, hasNewer } }: { timeline: LiveTimeline }) {
-  const { texts } = useEnvironment();
   const newest = hasNewer ? undefined : items.findLast(item => item.seq !== undefined);
   const [seqAtStart, setSeqAtStart] = useState<number>();
   if (seqAtStart === undefined && !loading && !hasNewer) setSeqAtStart(newest?.seq ?? 0);
+  const summary = useSummary(newest?.content);
   const isNew = newest?.content && !newest.own && newest.seq! > (seqAtStart ?? Infinity);
   return (
     <div className="carillon-hidden" aria-live="polite">
-      {isNew && <span key={newest.id}>{`${newest.senderName}: ${summarize(newest.content!, texts)}`}</span>}
+      {isNew && <span key={newest.id}>{`${newest.senderName}: ${summary}`}</span>}
     </div>
   );
 }

@@ -13,10 +13,10 @@ import {
 import { Dialog } from "../ariakit.tsx";
 import { useEnvironment } from "../context.tsx";
 import { IconButton, ICONS } from "../icons.tsx";
-import { summarize } from "../markup.ts";
 import { Form, SearchField, Section, useAction } from "./forms.tsx";
 import type { ForwardDialogProps, MessageInfoDialogProps, PinsDialogProps } from "./props.ts";
 import { List, Person, Row, toggled } from "./rows.tsx";
+import { Summary } from "../text.tsx";
 
 /** Each target reads its permissions, so the list grows by this many. */
 const TARGETS_STEP = 10;
@@ -34,7 +34,7 @@ export function PinsDialog({ id, onSelect, onClose }: PinsDialogProps) {
             title={item.senderName}
             picture={item.senderPicture}
             tag={formats.recent(item.sentAtMs)}
-            detail={summarize(item.content, texts)}
+            detail={<Summary content={item.content} />}
             onClick={onSelect && (() => (onClose(), onSelect(item.seq!)))}
           >
             {may.message(item).pin && (
@@ -117,7 +117,7 @@ export function MessageInfoDialog({ conversationId: id, item, onClose }: Message
   return (
     <Dialog title={texts.messageInfo} onClose={onClose}>
       <p className="carillon-announcement" dir="auto">
-        {summarize(item.content, texts)}
+        <Summary content={item.content} />
       </p>
       {listReactions &&
         item.reactions.map(({ reaction }) => <Reactors key={reaction} {...{ id, item, reaction }} />)}

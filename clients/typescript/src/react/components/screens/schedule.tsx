@@ -5,10 +5,10 @@ import { useAllows, useScheduledMessages } from "../../index.ts";
 import { Dialog } from "../ariakit.tsx";
 import { useEnvironment } from "../context.tsx";
 import { IconButton, ICONS } from "../icons.tsx";
-import { summarize } from "../markup.ts";
 import { Field, Form, useAction } from "./forms.tsx";
 import type { ScheduledDialogProps, ScheduleDialogProps } from "./props.ts";
 import { List, Row, useTitle } from "./rows.tsx";
+import { Summary } from "../text.tsx";
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
@@ -80,7 +80,7 @@ function Scheduled({
   const detail = (
     <>
       {reason && <span data-danger>{texts.rejected(texts.error({ reason }))} </span>}
-      {summarize(content, texts)}
+      <Summary content={content} />
     </>
   );
   return (

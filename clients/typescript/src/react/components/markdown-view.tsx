@@ -1,0 +1,106 @@
+// Shows a text with the flag `markdown`. It builds elements from the parser's tokens, and never sets HTML.
+import { Lexer, Marked, type MarkedToken, type Token, type Tokens } from "marked";
+import { createElement, Fragment, memo, type ReactNode } from "react";
+import { limitClusters, safeLink } from "./markup.ts";
+
+/** Deeper parts show their marks. */
+const DEPTH_MAX = 16;
+/** The parser fills each short row with empty cells, so a small text could make millions. */
+const COLUMNS_MAX = 30;
+const WIDE_ROW = new RegExp(`^([^|\\n]*\\|){${COLUMNS_MAX + 2}}`);
+const ENTITIES: Record<string, string> = { amp: "&", lt: "<", gt: ">", quot: '"', nbsp: "\u00a0" };
+const ELEMENTS = { paragraph: "p", strong: "strong", em: "em", del: "s" };
+
+// With `undefined`, a part is ordinary text. With `false`, the parser's own rule decides.
+const { defaults } = new Marked({
+  tokenizer: {
+    html: () => undefined,
+    tag: () => undefined,
+    table: source => (WIDE_ROW.test(source) ? undefined : false),
+  },
+});
+
+function parse(text: string): Token[] {
+  try {
+    return Lexer.lex(limitClusters(text), defaults);
+  } catch {
+    // Thousands of nested marks overflow the parser's stack.
+    return [{ type: "text", raw: text, text: limitClusters(text) }];
+  }
+}
+
+const decode = (text: string) => text.replace(/&(amp|lt|gt|quot|nbsp);/g, (_, name) => ENTITIES[name]!);
+
+/** Returns the words of a text without its marks, on one line. */
+export const plainText = (text: string) => parse(text).map(wordsOf).join("").replace(/\s+/g, " ").trim();
+
+function wordsOf(token: Partial<Tokens.Generic>): string {
+  const parts = token.tokens ?? token.items ?? (token.rows && [token.header, token.rows].flat(2));
+  const words = parts ? parts.map(wordsOf).join("") : decode(token.text ?? "");
+  return /^(text|escape|strong|em|del|codespan|link|image)$/.test(token.type ?? "") ? words : ` ${words} `;
+}
+
+export const MarkdownView = memo(function MarkdownView(props: { text: string; withLinks: boolean }) {
+  return (
+    <div className="carillon-text carillon-markdown" dir="auto">
+      {/* A browser's translation replaces text nodes, so a block that changes gets a new element. */}
+      {parse(props.text).map((token, index) => (
+        <Fragment key={`${index} ${token.raw}`}>{render(token as MarkedToken, props.withLinks, 0)}</Fragment>
+      ))}
+    </div>
+  );
+});
+
+function render(token: MarkedToken, withLinks: boolean, depth: number): ReactNode {
+  if (depth > DEPTH_MAX) return token.raw;
+  const all = (tokens: Token[], links = withLinks) =>
+    tokens.map((one, key) => <Fragment key={key}>{render(one as MarkedToken, links, depth + 1)}</Fragment>);
+  const cell = ({ header, align, tokens }: Tokens.TableCell, key: number) =>
+    createElement(header ? "th" : "td", { key, style: { textAlign: align ?? "start" } }, all(tokens));
+  const row = (cells: Tokens.TableCell[], key: number) => <tr key={key}>{cells.map(cell)}</tr>;
+  switch (token.type) {
+    case "text":
+      return token.tokens ? all(token.tokens) : decode(token.text);
+    case "paragraph":
+    case "strong":
+    case "em":
+    case "del":
+      return createElement(ELEMENTS[token.type], null, all(token.tokens));
+    case "heading":
+      // A message must not change the outline of the page.
+      return <p className="carillon-heading">{all(token.tokens)}</p>;
+    case "blockquote":
+      return <blockquote className="carillon-quote">{all(token.tokens)}</blockquote>;
+    case "list":
+      return token.ordered ? <ol start={+token.start}>{all(token.items)}</ol> : <ul>{all(token.items)}</ul>;
+    case "list_item":
+      return <li>{all(token.tokens)}</li>;
+    case "checkbox":
+      return token.checked ? "☑ " : "☐ ";
+    case "table":
+      if (token.header.length * token.rows.length > token.raw.length) return token.raw;
+      return (
+        <table tabIndex={0}>
+          <tbody>{[token.header, ...token.rows].map(row)}</tbody>
+        </table>
+      );
+    case "code":
+      return createElement("code", { className: "carillon-code-block", dir: "ltr" }, token.text);
+    case "codespan":
+      return <code>{token.text}</code>;
+    // A picture becomes a link: its address could carry the conversation to another host without a click.
+    case "image":
+    case "link": {
+      const href = withLinks && safeLink(decode(token.href));
+      const label = token.text ? all(token.tokens, false) : token.href;
+      return href
+        ? createElement("a", { href, title: href, target: "_blank", rel: "noreferrer" }, label)
+        : label;
+    }
+    case "br":
+    case "hr":
+      return <token.type />;
+    default:
+      return "text" in token && token.text;
+  }
+}
