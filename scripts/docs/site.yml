@@ -9,6 +9,7 @@ nav:
       - start/first-steps.md
       - start/concepts.md
       - start/tutorial.md
+      - start/assistant.md
       - start/notifications.md
   - Chat:
       - chat/README.md
@@ -85,6 +86,7 @@ nav:
           - backend/import-export.md
       - Packages:
           - backend/packages.md
+          - backend/streaming.md
           - backend/python.md
           - backend/go.md
           - backend/java.md
