@@ -598,3 +598,26 @@ async fn audit_log_names_the_conversations_of_search_hits() -> Result<()> {
     assert!(methods.contains("Backend.SearchMessages"), "{methods:?}");
     Ok(())
 }
+
+#[tokio::test]
+async fn search_counts_no_hidden_message() -> Result<()> {
+    let cast = Cast::new().await?;
+    let (ann, bob, direct) = cast.pair();
+    let seq = cast.say(&ann, &direct, "one", SECRET).await?.seq;
+    cast.say(&ann, &direct, "two", SECRET).await?;
+    cast.hide(&bob, &direct, &[seq]).await?;
+    let request: v1::SearchRequest =
+        from_value(json!({"query": SECRET, "conversation_id": direct}))?;
+    eventually(INDEX_LIMIT, async || {
+        for (user, count) in [(&ann, 2), (&bob, 1)] {
+            let request = rpc::as_user(user, request.clone());
+            let page = cast.chat(1)?.search(request).await?.into_inner();
+            ensure!(
+                page.total == count && page.hits.len() as u64 == count,
+                "{user}: {page:?}"
+            );
+        }
+        Ok(())
+    })
+    .await
+}

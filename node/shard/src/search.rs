@@ -22,6 +22,10 @@ use carillon_search::{parse_query, text_of};
 
 /// Maximum length of a snippet, in characters.
 const SNIPPET_CHARACTERS_MAX: usize = 160;
+/// Maximum number of blocks of hidden messages that a search reads in one conversation.
+const HIDDEN_BLOCKS_MAX: usize = 256;
+/// Number of hidden messages after which a search reads no more. Only the counts have the others.
+const HIDDEN_MESSAGES_MAX: usize = 10_000;
 
 fn failed(error: impl std::fmt::Display) -> AttemptError {
     AttemptError::Failed(format!("cannot search: {error}"))
@@ -162,17 +166,26 @@ impl Replica {
     ) -> Result<Result<Scope, CommandError>, AttemptError> {
         let view = self.reader.clone();
         let visible = move || {
-            let mut visible = Vec::new();
+            let (mut visible, mut hidden, mut hidden_count) = (Vec::new(), Vec::new(), 0);
             for id in ids {
-                let from = match Reader::new(&view, &id, &user, now()).timeline() {
+                let timeline = match Reader::new(&view, &id, &user, now()).timeline() {
                     // The user may have left some of their earlier conversations.
                     Err(_) if !is_one => continue,
-                    timeline => timeline?.first_seq(),
+                    timeline => timeline?,
                 };
-                visible.push((id, from.previous()));
+                if hidden_count < HIDDEN_MESSAGES_MAX {
+                    let seqs = timeline.hidden_seqs(HIDDEN_BLOCKS_MAX);
+                    hidden_count += seqs.len();
+                    hidden.extend((!seqs.is_empty()).then(|| (id.clone(), seqs)));
+                }
+                visible.push((id.clone(), timeline.first_seq().previous()));
             }
             let visible = visible.iter().map(|(id, through)| (id.as_str(), through.0));
-            Ok(Scope::conversations(visible).for_reader(user.as_str()))
+            let mut scope = Scope::conversations(visible).for_reader(user.as_str());
+            for (id, seqs) in hidden {
+                scope.hide(id.as_str(), seqs.into_iter().map(|seq| seq.0).collect());
+            }
+            Ok(scope)
         };
         self.read_blocking(visible).await
     }

@@ -129,6 +129,11 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
         ))
     }
 
+    /// The individually hidden entries, in order, from the newest `blocks_max` blocks that have some.
+    pub fn hidden_seqs(&self, blocks_max: usize) -> Vec<Seq> {
+        self.hidden.newest(blocks_max)
+    }
+
     /// The first entry that the member sees.
     pub fn first_seq(&self) -> Seq {
         self.first

@@ -39,6 +39,19 @@ impl<'a, V: ReadView> HiddenMessages<'a, V> {
         self.reader.hides.then(|| blocks.get(self.view, number))?
     }
 
+    /// The entries in the newest `blocks_max` blocks of individually hidden ones, in order.
+    pub(super) fn newest(&self, blocks_max: usize) -> Vec<Seq> {
+        if !self.reader.hides {
+            return Vec::new();
+        }
+        let blocks = ConversationKeys::new(&self.conversation).hidden(&self.user);
+        let blocks = blocks.all().reversed(true).records(self.view, blocks_max);
+        let blocks = blocks.into_iter().rev();
+        blocks
+            .flat_map(|(number, block)| block.seqs(number))
+            .collect()
+    }
+
     /// Whether the entry is hidden.
     pub fn contains(&mut self, seq: Seq) -> bool {
         if seq <= self.reader.hidden_through {

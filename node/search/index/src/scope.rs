@@ -1,10 +1,13 @@
 //! The part of the index that a search covers.
 
+use std::collections::HashMap;
 use std::sync::Arc;
+
+use tantivy::DocId;
 
 use crate::SlotRange;
 use crate::doc_ranges::DocSelector;
-use crate::segment::hash;
+use crate::segment::{Segment, hash};
 
 /// The messages that a search may return. Keep it for the next page, because it is expensive to
 /// create.
@@ -14,6 +17,8 @@ pub struct Scope {
     pub(crate) selector: Option<Arc<DocSelector>>,
     /// The user who searches; none: the scope includes all withheld messages.
     pub(crate) reader: Option<String>,
+    /// The seqs of the messages that it leaves out, in order, by the hash of their conversation.
+    hidden: HashMap<u64, Vec<u64>>,
 }
 
 impl Scope {
@@ -21,6 +26,7 @@ impl Scope {
         Self {
             selector: selector.map(Arc::new),
             reader: None,
+            hidden: HashMap::new(),
         }
     }
 
@@ -29,6 +35,22 @@ impl Scope {
     pub fn for_reader(mut self, user: &str) -> Self {
         self.reader = Some(user.to_owned());
         self
+    }
+
+    /// Leaves out messages of a conversation. `seqs` must be ascending.
+    pub fn hide(&mut self, conversation: &str, seqs: Vec<u64>) {
+        self.hidden.insert(hash(conversation.as_bytes()), seqs);
+    }
+
+    /// Whether [`Self::hide`] has named a message.
+    pub(crate) fn hides(&self, segment: &Segment, message: DocId) -> bool {
+        if self.hidden.is_empty() {
+            return false;
+        }
+        let seqs = self
+            .hidden
+            .get(&segment.hash_of(segment.number_of(message)));
+        seqs.is_some_and(|seqs| seqs.binary_search(&segment.seqs.get_val(message)).is_ok())
     }
 
     /// All messages.

@@ -163,6 +163,7 @@ impl Index {
         })?;
         let limit = page.limit.clamp(1, HITS_MAX);
         let mut search = Search {
+            scope,
             is_scored,
             is_ascending,
             sorted_by,
@@ -185,7 +186,8 @@ impl Index {
 }
 
 /// The state of a search.
-struct Search {
+struct Search<'a> {
+    scope: &'a Scope,
     is_scored: bool,
     is_ascending: bool,
     sorted_by: Option<Attribute>,
@@ -205,7 +207,7 @@ struct Search {
 /// Resolution of scores. Smaller differences are rounding errors.
 const SCORE_PARTS: f32 = 256.0;
 
-impl Search {
+impl Search<'_> {
     /// Searches the last of `segments`. Reads the values that sort the hits only for the first hits
     /// of the segment.
     fn visit_in_order(
@@ -249,7 +251,9 @@ impl Search {
         let (mut number, mut messages, mut count) = (0, 0..0, 0);
         let mut message = matches.doc();
         while message != TERMINATED && !self.is_cut_off.load(Ordering::Relaxed) {
-            if removed.is_none_or(|removed| removed.is_alive(message)) {
+            if removed.is_none_or(|removed| removed.is_alive(message))
+                && !self.scope.hides(segment, message)
+            {
                 if !messages.contains(&message) {
                     self.count(at, segment, number, count);
                     number = segment.number_of(message);
