@@ -1,10 +1,12 @@
 //! Who may download a file, or attach it. `visibility.rs` has the files of messages.
 
-use anyhow::Result;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
 use carillon_client::{Api, BackendClient, Client, Credentials};
 use carillon_proto::json::from_value;
 use carillon_proto::v1::{self, ConversationKind};
-use carillon_tests::rpc;
+use carillon_tests::{eventually, rpc};
 use futures_util::future::try_join_all;
 use serde_json::json;
 use tonic::Code;
@@ -14,6 +16,8 @@ use crate::fixtures::Cast;
 
 /// The number of holders that a node asks first.
 const FIRST_HOLDERS: usize = 16;
+/// Time limit until a scheduled message has failed.
+const TIMER_LIMIT: Duration = Duration::from_secs(30);
 
 fn with_file(text: &str, url: &str) -> v1::Content {
     let mut content = rpc::text(text);
@@ -45,7 +49,7 @@ impl Cast {
         let Err(error) = api(self, user)?.download(url).await else {
             return Ok(true);
         };
-        anyhow::ensure!(
+        ensure!(
             format!("{error:?}").contains("MEDIA_NOT_FOUND"),
             "{error:?}"
         );
@@ -149,4 +153,26 @@ async fn file_with_many_holders_has_the_same_readers() -> Result<()> {
         .await?;
     assert!(cast.downloads(&eve, &url).await?);
     Ok(())
+}
+
+#[tokio::test]
+async fn failed_scheduled_forward_gives_no_access() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [ann, eve] = ["ann", "eve"].map(|name| cast.id(name));
+    let group = cast.group("team", &ann, &[&eve]).await?;
+    let url = cast.upload(&ann).await?;
+    cast.send_file(&ann, &group, "look", &url).await?;
+    let forward = v1::ScheduleMessageRequest {
+        conversation_id: cast.id("missing"),
+        client_message_id: "later".to_owned(),
+        content: Some(with_file("mine", &url)),
+        ..Default::default()
+    };
+    api(&cast, &eve)?.call(forward).await?;
+    cast.remove(&ann, &group, &eve).await?;
+    eventually(TIMER_LIMIT, async || {
+        ensure!(!cast.downloads(&eve, &url).await?, "Eve has the file");
+        Ok(())
+    })
+    .await
 }

@@ -122,6 +122,8 @@ pub enum FileUse {
     Scheduled(ClientMessageId),
     /// The copy of a message in the report with this number; with seq 0, that of the profile.
     Report(MessageId, Seq),
+    /// A scheduled message that was rejected. It keeps the file for a retry, but gives no access.
+    Rejected(ClientMessageId),
 }
 
 impl FileUse {
@@ -131,6 +133,7 @@ impl FileUse {
     pub(crate) const MESSAGE: u8 = 2;
     pub(crate) const SCHEDULED: u8 = 3;
     pub(crate) const REPORT: u8 = 4;
+    pub(crate) const REJECTED: u8 = 5;
 }
 
 /// The description of a file.

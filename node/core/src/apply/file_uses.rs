@@ -10,7 +10,7 @@ use crate::files::{CONTENT_FILES_MAX, FileTimer, FileUse, Holder, MediaId, named
 use crate::ids::{ClientMessageId, ConversationId, Seq, UserId};
 use crate::keys::{ConversationKeys, SlotKeys};
 use crate::read::uses_file;
-use crate::records::{MessageRecord, ReportRecord, ReportedMessageRecord};
+use crate::records::{MessageRecord, ReportRecord, ReportedMessageRecord, ScheduledRecord};
 use crate::reports::{ProfileCopy, ReportId};
 use crate::settings::AvatarUrl;
 use crate::view::View;
@@ -106,11 +106,15 @@ pub(super) fn set_scheduled(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     (user, id): (&UserId, &ClientMessageId),
-    content: &[u8],
+    message: &ScheduledRecord,
     is_used: bool,
 ) {
-    for file in files_of(content) {
-        let (holder, record) = (Holder::User(user.clone()), FileUse::Scheduled(id.clone()));
+    let holder = Holder::User(user.clone());
+    for file in files_of(&message.scheduled.content) {
+        let record = match message.rejected {
+            Some(_) => FileUse::Rejected(id.clone()),
+            None => FileUse::Scheduled(id.clone()),
+        };
         set(view, cx, &holder, (file, record), is_used);
     }
 }

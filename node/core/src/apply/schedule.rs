@@ -37,7 +37,7 @@ impl Apply for ChangeSchedule {
         if let Some(known) = known.as_ref().filter(|_| !is_of_user && !is_being_sent) {
             return Ok(Some(Box::new(known.clone())));
         }
-        let old_content = known.as_ref().map(|known| known.scheduled.content.clone());
+        let old = known.clone();
         let now = match (change, known) {
             (ScheduleChange::Set(_), None)
                 if keys.scheduled().all().count(view) >= SCHEDULED_MAX =>
@@ -65,14 +65,14 @@ impl Apply for ChangeSchedule {
         if let Some(timer) = old_timer {
             view.delete(&timer);
         }
-        if let Some(content) = old_content {
-            file_uses::set_scheduled(view, cx, (&user, &id), &content, false);
+        if let Some(old) = old {
+            file_uses::set_scheduled(view, cx, (&user, &id), &old, false);
         }
         match &now {
             None => view.delete(&key),
             Some(record) => {
                 cx.save(view, &key, record);
-                file_uses::set_scheduled(view, cx, (&user, &id), &record.scheduled.content, true);
+                file_uses::set_scheduled(view, cx, (&user, &id), record, true);
                 if record.rejected.is_none() {
                     let at = record.scheduled.at;
                     cx.set_job(view, &keys.sending(at, &id));

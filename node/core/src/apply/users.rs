@@ -167,7 +167,7 @@ fn delete_drafts(view: &mut impl View, cx: &mut ApplyContext<'_>, keys: &UserKey
 fn delete_scheduled(view: &mut impl View, cx: &mut ApplyContext<'_>, user: &UserId) {
     let keys = UserKeys::new(user);
     for (id, record) in keys.scheduled().all().records(view, usize::MAX) {
-        file_uses::set_scheduled(view, cx, (user, &id), &record.scheduled.content, false);
+        file_uses::set_scheduled(view, cx, (user, &id), &record, false);
         view.delete(&keys.sending(record.scheduled.at, &id));
         view.delete(&keys.scheduled().key(id));
     }

@@ -39,6 +39,7 @@ impl Part for FileUse {
             FileUse::Message(seq) => (FileUse::MESSAGE, seq).write(key),
             FileUse::Scheduled(id) => (FileUse::SCHEDULED, id).write(key),
             FileUse::Report(number, seq) => (FileUse::REPORT, (number, seq)).write(key),
+            FileUse::Rejected(id) => (FileUse::REJECTED, id).write(key),
         }
     }
 }
@@ -50,6 +51,7 @@ impl ParsePart for FileUse {
             FileUse::AVATAR => rest.is_empty().then_some(FileUse::Avatar),
             FileUse::MESSAGE => ParsePart::parse(rest).map(FileUse::Message),
             FileUse::SCHEDULED => ParsePart::parse(rest).map(FileUse::Scheduled),
+            FileUse::REJECTED => ParsePart::parse(rest).map(FileUse::Rejected),
             FileUse::REPORT => {
                 ParsePart::parse(rest).map(|(number, seq)| FileUse::Report(number, seq))
             }
