@@ -136,6 +136,24 @@ impl FileUse {
     pub(crate) const REJECTED: u8 = 5;
 }
 
+/// Who may see the uses of a holder. It only decides which holders a download asks first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
+pub enum Audience {
+    /// Nearly all users: a room, a broadcast, or the avatar of a user.
+    #[codec(tag = 1)]
+    Everyone,
+    /// Also users whose lists lack the holder: posts, support, or the avatar of a group.
+    #[codec(tag = 2)]
+    Outsiders,
+    /// No check has found a use yet. The send may have been rejected.
+    #[default]
+    #[codec(tag = 3)]
+    Unknown,
+    /// At most the holder's members.
+    #[codec(tag = 4)]
+    Members,
+}
+
 /// The description of a file.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct FileInfo {
@@ -225,8 +243,8 @@ pub enum FileChange {
         holder: Holder,
         /// The id of the check, which was stored before the holder was asked.
         check: MessageId,
-        /// Whether the holder has a use.
-        is_used: bool,
+        /// Who sees the holder's uses; none if it has no use.
+        audience: Option<Audience>,
         /// The time from the release of the reference to its second check, in milliseconds.
         delay_ms: u64,
     },

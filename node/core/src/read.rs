@@ -69,7 +69,8 @@ pub use self::erasure::record_owners;
 pub(crate) use self::erasure::{author, commented_support, removal_of_texts};
 pub use self::feed::{FeedPage, FeedQuery, FeedSources, channels, feed, feed_sources};
 pub use self::files::{
-    file, holders, referenced_files, sees_file, upload_count, uploads, used_files, uses_file,
+    file, file_audience, holders, likely_holders, referenced_files, sees_file, upload_count,
+    uploads, used_files,
 };
 pub use self::filters::filters;
 pub use self::followers::{

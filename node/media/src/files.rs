@@ -226,11 +226,11 @@ impl Files {
                     holder: holder.clone(),
                     file,
                 };
-                let is_used = self.router.query(query, shard_deadline()).await??;
+                let audience = self.router.query(query, shard_deadline()).await??;
                 let change = FileChange::Checked {
                     holder,
                     check,
-                    is_used,
+                    audience,
                     delay_ms: millis(self.deletion_delay),
                 };
                 self.change(file, change, shard_deadline()).await?;

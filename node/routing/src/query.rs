@@ -22,7 +22,7 @@ use carillon_core::audit::{AuditId, AuditTarget};
 use carillon_core::consent::{Admission, Who};
 use carillon_core::credential::Credential;
 use carillon_core::explanation::{Explanation, Question};
-use carillon_core::files::{Holder, MediaId};
+use carillon_core::files::{Audience, Holder, MediaId};
 use carillon_core::notifications::{SourceQuery, SummaryQuery};
 use carillon_core::offloading::SegmentId;
 use carillon_core::read::{
@@ -452,11 +452,17 @@ queries! {
             uses: Vec<(MediaId, Holder)>,
         } -> Vec<MediaId>;
 
-        /// Whether some record of a holder refers to a file.
+        /// The holders to ask for a file that has many. `own` are those that the user belongs to.
+        125 LikelyHolders(file) {
+            file: MediaId,
+            own: Vec<Holder>,
+        } -> Vec<Holder>;
+
+        /// Who sees a file at a holder; none if no record of the holder refers to it.
         64 FileUse(holder) {
             holder: Holder,
             file: MediaId,
-        } -> bool;
+        } -> Option<Audience>;
 
         /// Files with their holders.
         99 FileHolders(slots) {

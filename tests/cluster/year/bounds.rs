@@ -96,7 +96,7 @@ fn key_bounds(live: &Ledger) -> Vec<(u8, &'static str, u64)> {
         NEWEST_POST | CURSOR => 1,
         NOTIFICATION => 2 * groups,
         SCHEDULED => live.count(Item::ScheduledMessage),
-        FILE | FILE_REFERENCE | FILE_USE | UPLOAD => files,
+        FILE | FILE_AUDIENCE | FILE_REFERENCE | FILE_USE | UPLOAD => files,
         REPORT | REPORTED_MESSAGE | REPORTER | STATEMENT | REPORT_SUBJECT => reports,
         AUDIT => audited,
         JOB => 2 * active + inbox_pages + ranges + 2 * files + reports + audited,

@@ -9,7 +9,7 @@ use super::ApplyContext;
 use crate::files::{CONTENT_FILES_MAX, FileTimer, FileUse, Holder, MediaId, named_files};
 use crate::ids::{ClientMessageId, ConversationId, Seq, UserId};
 use crate::keys::{ConversationKeys, SlotKeys};
-use crate::read::uses_file;
+use crate::read::file_audience;
 use crate::records::{MessageRecord, ReportRecord, ReportedMessageRecord, ScheduledRecord};
 use crate::reports::{ProfileCopy, ReportId};
 use crate::settings::AvatarUrl;
@@ -18,7 +18,8 @@ use crate::view::View;
 /// The maximum number of uses of a deleted group that one command removes.
 const RELEASED_MAX: usize = 256;
 
-/// Stores or removes a use. Reports to the file if it is the holder's first or last.
+/// Stores or removes a use. Reports to the file if that changes the holder's audience, as its first
+/// use and its last one do.
 pub(super) fn set(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -26,7 +27,7 @@ pub(super) fn set(
     (file, record): (MediaId, FileUse),
     is_used: bool,
 ) {
-    let was_used = uses_file(view, holder, file);
+    let before = file_audience(view, holder, file);
     let uses = SlotKeys(holder.slot()).file_uses(holder);
     let key = uses.key((file, record));
     if is_used {
@@ -34,7 +35,7 @@ pub(super) fn set(
     } else {
         view.delete(&key);
     }
-    if uses_file(view, holder, file) != was_used {
+    if file_audience(view, holder, file) != before {
         let (timer, at) = (
             FileTimer::ReportUse(cx.version(), file, holder.clone()),
             cx.at,

@@ -8,7 +8,7 @@ use super::{Apply, ApplyContext, file_uses};
 use crate::command::ChangeFile;
 use crate::error::CommandError;
 use crate::files::{
-    FIRST_CHECK_MS, FileChange, FileName, FileTimer, Holder, MediaId, ReferenceCheck,
+    Audience, FIRST_CHECK_MS, FileChange, FileName, FileTimer, Holder, MediaId, ReferenceCheck,
     SECOND_PURGE_MS,
 };
 use crate::ids::{TimestampMs, UserId};
@@ -31,7 +31,8 @@ struct OpenFile {
 /// The next check of a reference.
 #[derive(Clone, Copy)]
 enum NextCheck {
-    Never,
+    /// The last one has found a use.
+    Never(Audience),
     AfterMs(u64),
 }
 
@@ -61,12 +62,12 @@ impl Apply for ChangeFile {
             FileChange::Checked {
                 holder,
                 check,
-                is_used,
+                audience,
                 delay_ms,
             } => {
                 let reference = file.reference_key(&holder).get(view).unwrap_or_default();
                 if reference.check.is_some_and(|planned| planned.id == check) {
-                    file.checked(view, cx, (&holder, reference), is_used, delay_ms);
+                    file.checked(view, cx, (&holder, reference), audience, delay_ms);
                 }
             }
             FileChange::Delete => file.delete(view, cx),
@@ -208,13 +209,13 @@ impl OpenFile {
         view: &mut impl View,
         cx: &mut ApplyContext<'_>,
         (holder, reference): (&Holder, ReferenceRecord),
-        is_used: bool,
+        audience: Option<Audience>,
         delay_ms: u64,
     ) {
-        let next = match (is_used, reference.is_released) {
-            (true, _) => Some((false, NextCheck::Never)),
-            (false, false) => Some((true, NextCheck::AfterMs(delay_ms))),
-            (false, true) => {
+        let next = match (audience, reference.is_released) {
+            (Some(audience), _) => Some((false, NextCheck::Never(audience))),
+            (None, false) => Some((true, NextCheck::AfterMs(delay_ms))),
+            (None, true) => {
                 // A report of a use may have caused this check before the delay was over.
                 let is_over = reference.removable_at <= cx.at;
                 let left_ms = reference.removable_at.0.abs_diff(cx.at.0);
@@ -242,8 +243,13 @@ impl OpenFile {
         let timer = |check: ReferenceCheck| {
             FileTimer::CheckReference(check.id, id, holder.clone()).key(check.at)
         };
+        let ranked = |audience: Audience| {
+            let audiences = SlotKeys(id.slot()).file_audiences(id);
+            audiences.key((audience as u8, holder.clone()))
+        };
         let (record, old) = (&mut self.record, key.get(view));
         if let Some(old) = old {
+            view.delete(&ranked(old.audience));
             record.references = record.references.saturating_sub(1);
             record.released = record.released.saturating_sub(old.is_released.into());
             if let Some(check) = old.check {
@@ -270,6 +276,13 @@ impl OpenFile {
                 let released = old.filter(|old| old.is_released);
                 new.removable_at = released.map_or(check.at, |old| old.removable_at);
             }
+        }
+        if !is_released {
+            new.audience = match next_check {
+                NextCheck::Never(audience) => audience,
+                NextCheck::AfterMs(_) => old.unwrap_or_default().audience,
+            };
+            view.put(&ranked(new.audience), b"");
         }
         record.references += 1;
         record.released += u64::from(is_released);

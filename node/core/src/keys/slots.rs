@@ -77,6 +77,8 @@ crate::kinds! {
     UPLOAD = 66: uploads(uploader: &UserId) -> Table<MediaId, ()>, erase: WithFiles;
     /// The records of a holder in this slot that refer to files.
     FILE_USE = 67: file_uses(holder: &Holder) -> Table<(MediaId, FileUse), ()>, erase: WithFiles;
+    /// The references to a file that are not released, by the position of their audience.
+    FILE_AUDIENCE = 68: file_audiences(file: MediaId) -> Table<(u8, Holder), ()>, erase: WithFiles;
     /// The name index of the users in this slot.
     USER_TERM = 108: user_terms(list: UserList<'_>) -> Table<(Term, UserId), ()>, erase: WithProfile;
     /// The name index of the public groups in this slot.

@@ -278,6 +278,8 @@ fn file_keys_keep_their_stored_bytes() {
         65,
         "#\0#\x07\x01team",
     );
+    let ranked = keys.file_audiences(file).key((2, team.clone()));
+    check(&ranked, 68, "#\0#\x07\x02\x01team");
     check(&keys.uploads(&user("al")).key(file), 66, "al\0#\0#\x07");
     let used = keys.file_uses(&team).key((file, FileUse::Message(Seq(9))));
     check(&used, 67, "\x01team\0#\0#\x07\x02#\x09");

@@ -1,9 +1,9 @@
 //! Queries on uploaded files.
 
 use super::{Reader, slots, used_slots};
-use crate::files::{FileUse, Holder, MediaId};
+use crate::files::{Audience, FileUse, Holder, MediaId};
 use crate::ids::{Slot, SlotRange, TimestampMs, UserId};
-use crate::keys::{Entry, ParsePart, SlotKeys, Table, slot_of};
+use crate::keys::{ConversationKeys, Entry, ParsePart, SlotKeys, Table, slot_of};
 use crate::page::Page;
 use crate::records::FileRecord;
 use crate::users::Account;
@@ -14,9 +14,25 @@ pub fn file(view: &impl ReadView, file: MediaId) -> Option<FileRecord> {
     SlotKeys(file.slot()).files().get(view, file)
 }
 
-/// Whether some record of a holder refers to a file.
-pub fn uses_file(view: &impl ReadView, holder: &Holder, file: MediaId) -> bool {
-    first_use(view, holder, file).is_some()
+/// Who sees a file at a holder; none if no record of the holder refers to it.
+pub fn file_audience(view: &impl ReadView, holder: &Holder, file: MediaId) -> Option<Audience> {
+    Some(match (holder, first_use(view, holder, file)?) {
+        (Holder::User(_), FileUse::Avatar) => Audience::Everyone,
+        (Holder::Conversation(id), used @ (FileUse::Avatar | FileUse::Message(_))) => {
+            let head = ConversationKeys::new(id).head().get(view);
+            if id.is_broadcast() || head.is_some_and(|head| head.is_room) {
+                Audience::Everyone
+            } else if matches!(used, FileUse::Avatar)
+                || id.is_posts()
+                || id.support_pair().is_some()
+            {
+                Audience::Outsiders
+            } else {
+                Audience::Members
+            }
+        }
+        _ => Audience::Members,
+    })
 }
 
 fn first_use(view: &impl ReadView, holder: &Holder, file: MediaId) -> Option<FileUse> {
@@ -30,6 +46,22 @@ fn first_use(view: &impl ReadView, holder: &Holder, file: MediaId) -> Option<Fil
 pub fn holders(view: &impl ReadView, file: MediaId, limit: usize) -> Vec<Holder> {
     let references = SlotKeys(file.slot()).file_references(file);
     references.all().ids(view, limit)
+}
+
+/// The holders at which a user most likely sees a file: at most `limit` of those in `own`, and the
+/// `limit` with the widest audiences.
+pub fn likely_holders(
+    view: &impl ReadView,
+    file: MediaId,
+    own: &[Holder],
+    limit: usize,
+) -> Vec<Holder> {
+    let keys = SlotKeys(file.slot());
+    let refers = |holder: &&Holder| view.get(&keys.file_references(file).key(*holder)).is_some();
+    let widest = keys.file_audiences(file).all().ids(view, limit);
+    let own = own.iter().filter(refers).take(limit).cloned();
+    own.chain(widest.into_iter().map(|(_, holder)| holder))
+        .collect()
 }
 
 /// Whether a user sees a use of a file at a holder. No user sees the copies in reports.

@@ -2,7 +2,7 @@
 
 use carillon_codec::{Decode, Encode};
 
-use crate::files::{FileInfo, Holder, ReferenceCheck};
+use crate::files::{Audience, FileInfo, Holder, ReferenceCheck};
 use crate::ids::{TimestampMs, UserId};
 
 /// An uploaded file: see [`crate::files`].
@@ -64,4 +64,6 @@ pub struct ReferenceRecord {
     pub removable_at: TimestampMs,
     /// The next check; none if the last one has found a use.
     pub check: Option<ReferenceCheck>,
+    /// What the last check has found.
+    pub audience: Audience,
 }

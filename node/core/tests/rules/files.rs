@@ -11,7 +11,7 @@ use carillon_core::credential::Credential;
 use carillon_core::files::{
     FIRST_CHECK_MS, FileChange, FileInfo, FileName, FileTimer, Holder, MediaId, SECOND_PURGE_MS,
 };
-use carillon_core::keys::{FILE, FILE_USE, kind_of};
+use carillon_core::keys::{FILE, FILE_AUDIENCE, kind_of};
 use carillon_core::records::FileState;
 use carillon_core::reports::{
     ProfileCopy, RESOLVED_RETENTION_MS, ReportDecision, ReportReason, ReportState, ReportSubject,
@@ -115,7 +115,7 @@ impl Chat {
                 }
                 Timer::File(FileTimer::CheckReference(check, file, holder)) => {
                     let change = FileChange::Checked {
-                        is_used: read::uses_file(&self.view, &holder, file),
+                        audience: read::file_audience(&self.view, &holder, file),
                         holder,
                         check,
                         delay_ms: DELAY_MS,
@@ -160,7 +160,7 @@ impl Chat {
         self.settle_files(DELAY_MS);
         self.settle_files(SECOND_PURGE_MS);
         let keys = self.view.iter().map(|(key, _)| key);
-        let is_about_files = |kind| (FILE..=FILE_USE).contains(&kind);
+        let is_about_files = |kind| (FILE..=FILE_AUDIENCE).contains(&kind);
         let left = keys.filter(|key| kind_of(key).is_some_and(is_about_files));
         assert_eq!(left.count(), 0, "keys about files are left");
     }
@@ -515,4 +515,20 @@ fn file_is_seen_while_a_visible_message_uses_it() {
         chat.set_file_message(DIRECT, "al", seq, None);
     }
     assert!(!sees(&chat, "bo"));
+}
+
+#[test]
+fn rejected_and_private_sends_displace_no_likely_holder() {
+    let mut chat = uploaded();
+    for to in [DIRECT, NOTES, "posts:bo", "broadcast:news"] {
+        chat.send_file(PHOTO, to, "bo", "m1");
+    }
+    chat.settle_files(0);
+    for number in 0..10_000 {
+        chat.refer_to_file(PHOTO, in_conversation(&format!("a{number}")), "cy");
+    }
+    chat.refer_to_file(PHOTO, in_conversation("posts:bo"), "cy");
+    let own = ["other", NOTES].map(in_conversation);
+    let expected = [NOTES, "broadcast:news", "posts:bo"].map(in_conversation);
+    assert_eq!(read::likely_holders(&chat.view, PHOTO, &own, 2), expected);
 }

@@ -1,7 +1,9 @@
 //! The commands and records about uploaded files.
 
 use carillon_core::command::{ChangeFile, Command};
-use carillon_core::files::{FileChange, FileInfo, FileTimer, Holder, MediaId, ReferenceCheck};
+use carillon_core::files::{
+    Audience, FileChange, FileInfo, FileTimer, Holder, MediaId, ReferenceCheck,
+};
 use carillon_core::ids::{MessageId, TimestampMs};
 use carillon_core::records::{FileRecord, FileState, ReferenceRecord};
 
@@ -49,7 +51,7 @@ pub fn add(forms: &mut Forms) {
         FileChange::Checked {
             holder: team(),
             check: CHECK,
-            is_used: true,
+            audience: Some(Audience::Members),
             delay_ms: 400,
         },
         FileChange::Delete,
@@ -71,7 +73,14 @@ pub fn add(forms: &mut Forms) {
         was_used: true,
         first_holders: vec![team()],
     });
+    forms.add_variants(&[
+        Audience::Everyone,
+        Audience::Outsiders,
+        Audience::Unknown,
+        Audience::Members,
+    ]);
     forms.add(&ReferenceRecord {
+        audience: Audience::Unknown,
         is_released: true,
         removable_at: TimestampMs(500),
         check: Some(ReferenceCheck {

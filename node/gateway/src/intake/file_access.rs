@@ -20,8 +20,6 @@ use crate::intake::{Actor, Intake};
 
 /// The number of a file's holders that are asked first. Few files have more.
 const FEW_HOLDERS_MAX: usize = 16;
-/// Maximum number of a file's holders that are asked beside the user's own conversations.
-const FILE_HOLDERS_MAX: usize = 10_000;
 
 /// The uploaders whose right to their files a call has.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -93,10 +91,9 @@ impl FileAccess<'_> {
             }
         }
         allowed.extend(self.seen(uses).await?);
-        for file in popular {
-            if !allowed.contains(&file) && self.sees_popular(file).await? {
-                allowed.insert(file);
-            }
+        popular.retain(|file| !allowed.contains(file));
+        if !popular.is_empty() {
+            allowed.extend(self.seen_popular(popular).await?);
         }
         let records = files.iter().zip(found);
         Ok(records
@@ -124,19 +121,25 @@ impl FileAccess<'_> {
             && !(is_limited && record.was_used)
     }
 
-    /// Looks for a file with many holders in the user's conversations, and then in its other holders.
-    async fn sees_popular(&self, file: MediaId) -> Result<bool, Failure> {
-        let user = self.actor.user.clone();
-        let query = query::ConversationIds { user };
-        let own = self.intake.shards.query(query, self.deadline).await?;
-        let uses = Vec::from_iter(own.into_iter().map(|id| (file, Holder::Conversation(id))));
-        if !self.seen(uses).await?.is_empty() {
-            return Ok(true);
+    /// Returns those files with many holders that the user sees at a likely one.
+    async fn seen_popular(&self, files: BTreeSet<MediaId>) -> Result<Vec<MediaId>, Failure> {
+        let (shards, user) = (&self.intake.shards, self.actor.user.clone());
+        let mut own = vec![Holder::User(user.clone())];
+        let listed = shards
+            .query(query::ConversationIds { user }, self.deadline)
+            .await?;
+        own.extend(listed.into_iter().map(Holder::Conversation));
+        own.retain(|holder| self.may_ask(holder));
+        let mut seen = Vec::new();
+        for file in files {
+            work::prepay(work::price(SEEK_PRICE, own.len()))?;
+            let own = own.clone();
+            let query = query::LikelyHolders { file, own };
+            let holders = shards.query(query, self.deadline).await?;
+            let uses = Vec::from_iter(holders.into_iter().map(|holder| (file, holder)));
+            seen.extend(self.seen(uses).await?);
         }
-        let mut found = self.references(&[file], FILE_HOLDERS_MAX).await?;
-        let (_, holders) = found.pop().unwrap_or_default();
-        let uses = Vec::from_iter(holders.into_iter().map(|holder| (file, holder)));
-        Ok(!self.seen(uses).await?.is_empty())
+        Ok(seen)
     }
 
     async fn references(

@@ -11,6 +11,8 @@ use crate::query::{Answerable, QueryError};
 const UPLOADS_MAX: usize = 256;
 /// Maximum number of uses or references that one page reads.
 const HOLDERS_MAX: usize = 256;
+/// Maximum number of a user's own holders that a download asks, and that of other holders.
+const LIKELY_HOLDERS_MAX: usize = 500;
 
 impl Answerable for query::Files {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
@@ -29,6 +31,13 @@ impl Answerable for query::FileReferences {
     }
 }
 
+impl Answerable for query::LikelyHolders {
+    fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let limit = LIKELY_HOLDERS_MAX;
+        Ok(read::likely_holders(view, self.file, &self.own, limit))
+    }
+}
+
 impl Answerable for query::SeenFiles {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let (uses, now) = (self.uses.iter(), now());
@@ -39,7 +48,7 @@ impl Answerable for query::SeenFiles {
 
 impl Answerable for query::FileUse {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        Ok(read::uses_file(view, &self.holder, self.file))
+        Ok(read::file_audience(view, &self.holder, self.file))
     }
 }
 
