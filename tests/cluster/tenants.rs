@@ -41,6 +41,12 @@ const OTHER_IDS: [&str; 7] = [
     "stop_client_message_id",
 ];
 
+/// The fields that accept the ids of other tenants: see `check_broadcast_sender`.
+const OPEN_FIELDS: [&str; 2] = [
+    "carillon.v1.GetProfilesRequest.user_ids",
+    "carillon.v1.ForwardedMessage.sender_id",
+];
+
 fn options(separator: Option<&str>) -> ClusterOptions {
     ClusterOptions {
         nodes: 1,
@@ -62,7 +68,10 @@ fn id_fields(method: &Method) -> Vec<(String, Vec<u32>)> {
             path.push(field.clone());
             if let Some(part) = field.kind().as_message() {
                 next.push((part.clone(), path));
-            } else if name.trim_end_matches('s').ends_with("_id") && !OTHER_IDS.contains(&name) {
+            } else if name.trim_end_matches('s').ends_with("_id")
+                && !OTHER_IDS.contains(&name)
+                && !OPEN_FIELDS.contains(&field.full_name())
+            {
                 let numbers = path.iter().map(|field| field.number());
                 found.push((name.to_owned(), numbers.collect()));
             }
@@ -142,7 +151,7 @@ async fn check_calls(address: &str) -> Result<()> {
             fields += 1;
         }
     }
-    ensure!(fields > 70, "only {fields} fields were found");
+    ensure!(fields > 60, "only {fields} fields were found");
     Ok(())
 }
 
@@ -225,6 +234,43 @@ async fn check_files(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// Checks that Eve reports and forwards the broadcast of `check_app`, and reaches no other user so.
+async fn check_broadcast_sender(cluster: &Cluster) -> Result<()> {
+    let (all, eve) = ("broadcast:everyone", api(cluster, EVE)?);
+    let profiles = eve.get_profiles(&["acme.jo", "evil.jo"]).await?;
+    let empty: v1::Profile = from_value(json!({"user_id": "acme.jo"}))?;
+    assert_eq!((&profiles[0], profiles[1].name.as_str()), (&empty, "Jo"));
+    assert_eq!(eve.get_profiles(&["acme.jo"]).await?, [empty]);
+    for (user, seqs, is_valid) in [
+        ("app.news", vec![1], true),
+        ("acme.jo", vec![1], false),
+        ("acme.jo", vec![], false),
+    ] {
+        let report: v1::CreateReportRequest = from_value(json!({
+            "request_id": "r1", "conversation_id": all, "user_id": user, "seqs": seqs,
+            "reason": "REPORT_REASON_SPAM",
+        }))?;
+        assert_eq!(eve.call(report).await.is_ok(), is_valid, "{user} {seqs:?}");
+    }
+    let news = eve.call(rpc::list_request(all, None)).await?.messages;
+    let forward = from_value(
+        json!({"attachments": [{"fallback": "f", "forwarded": {"messages": [
+            {"sender_id": "app.news", "sent_at_ms": news[0].sent_at_ms, "content": {"text": "news"},
+                "source": {"conversation_id": all, "seq": 1}},
+            {"sender_id": "acme.jo", "sent_at_ms": 1, "content": {"text": "invented"}},
+        ]}}]}),
+    )?;
+    let notes = rpc::direct_id(EVE, EVE);
+    eve.call(rpc::send_request(&notes, "forward", forward))
+        .await?;
+    let page = format!("{:?}", eve.call(rpc::list_request(&notes, None)).await?);
+    ensure!(
+        page.matches("verified: true").count() == 1 && !page.contains("\"Jo\""),
+        page
+    );
+    Ok(())
+}
+
 /// Checks what spans tenants: the application backend, and its broadcasts.
 async fn check_app(cluster: &Cluster) -> Result<()> {
     let backend = BackendClient::new(&cluster.client_addresses(), Credentials::default())?;
@@ -292,6 +338,7 @@ async fn no_call_frame_or_search_reaches_another_tenant() -> Result<()> {
         }
     }
     check_app(&cluster).await?;
+    check_broadcast_sender(&cluster).await?;
     check_files(&cluster).await?;
 
     for first in (0..TENANTS).step_by(TENANTS_CONCURRENT_MAX) {

@@ -164,23 +164,10 @@ export class Device implements Context {
   };
 
   readonly #fetchProfile = batched(PROFILES_BATCH_MAX, async user_ids => {
-    await this.#loadProfiles(user_ids);
+    const { profiles = [] } = await this.call("GetProfiles", { user_ids });
+    await this.write(records => records.putProfiles(profiles, true));
     return [];
   });
-
-  async #loadProfiles(user_ids: string[]): Promise<void> {
-    try {
-      const { profiles = [] } = await this.call("GetProfiles", { user_ids });
-      await this.write(records => records.putProfiles(profiles, true));
-    } catch (error) {
-      if ((error as CarillonError).reason !== "INVALID_ID") throw error;
-      // The sender of a broadcast may be of another tenant. It must not hide the others.
-      const half = Math.floor(user_ids.length / 2);
-      if (half === 0) return;
-      await this.#loadProfiles(user_ids.slice(0, half));
-      await this.#loadProfiles(user_ids.slice(half));
-    }
-  }
 
   // After a failure the views show the stored profile or the id, and ask again after the next reconnect.
   fetchProfile = async (userId: string) =>

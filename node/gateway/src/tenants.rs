@@ -23,6 +23,16 @@ use crate::session::frames::Frame;
 /// Maximum depth of a request. prost rejects deeper ones.
 const DEPTH_MAX: u32 = 100;
 
+/// The fields that may name the sender of a broadcast, who can be of another tenant.
+const SENDER_FIELDS: [&str; 3] = [
+    // The call returns empty profiles for other tenants.
+    "carillon.v1.GetProfilesRequest.user_ids",
+    // The call checks it, except for the messages of a broadcast.
+    "carillon.v1.CreateReportRequest.user_id",
+    // No node reads or reaches this user.
+    "carillon.v1.ForwardedMessage.sender_id",
+];
+
 static CONTENT: LazyLock<MessageDescriptor> = LazyLock::new(|| json::descriptor("Content"));
 
 /// What a text field of a request names.
@@ -168,7 +178,8 @@ fn check_message(
     })
 }
 
-fn check_field(tenant: Tenant<'_>, name: &str, text: &[u8]) -> Result<(), Failure> {
+/// Checks the ids in a field with this name.
+pub(crate) fn check_field(tenant: Tenant<'_>, name: &str, text: &[u8]) -> Result<(), Failure> {
     let field = Field::named(name);
     if field.is_none() {
         let message = format!("{name} cannot be limited to a tenant; leave the field empty");
@@ -195,7 +206,7 @@ fn ids_of(field: Option<Field>, text: &[u8]) -> impl Iterator<Item = &str> {
 }
 
 /// Passes each text of an encoded message to `visit`, with the name of its field. That includes the
-/// occurrences that a decoder would overwrite.
+/// occurrences that a decoder would overwrite. Leaves out [`SENDER_FIELDS`].
 fn for_each_text<'a>(
     kind: &MessageDescriptor,
     mut rest: &'a [u8],
@@ -212,6 +223,7 @@ fn for_each_text<'a>(
             continue;
         };
         match (field.kind(), value) {
+            (Kind::String, _) if SENDER_FIELDS.contains(&field.full_name()) => {}
             (Kind::String, Some(text)) => visit(field.name(), text)?,
             (Kind::Message(inner), Some(part)) if depth < DEPTH_MAX => {
                 for_each_text(&inner, part, depth + 1, visit)?;

@@ -47,8 +47,6 @@ pub(super) struct People {
     watch_retry: Retry,
     wanted_profiles: BTreeSet<String>,
     profile_retry: Retry,
-    /// The size of the next request, if the cluster has rejected an id of the last one.
-    profiles_max: Option<usize>,
     /// The users who have written since the last read of senders; at most `USERS_MAX`.
     senders: BTreeSet<String>,
     /// The uptimes of that read, and of the next one.
@@ -279,8 +277,7 @@ impl Engine {
         }
         if !self.people.wanted_profiles.is_empty() && self.people.profile_retry.is_due(&self.clock)
         {
-            let max = self.people.profiles_max.take().unwrap_or(USERS_MAX);
-            let wanted = self.people.wanted_profiles.iter().take(max);
+            let wanted = self.people.wanted_profiles.iter().take(USERS_MAX);
             let user_ids: Vec<_> = wanted.cloned().collect();
             let purpose = Purpose::Profiles(user_ids.clone());
             self.request(
@@ -371,15 +368,6 @@ impl Engine {
     ) -> Result<()> {
         let profiles = match result {
             Ok(Response::Profiles(profiles)) if profiles.len() == users.len() => profiles,
-            // The sender of a broadcast may be of another tenant. It must not hide the others.
-            Err(error) if error.reason == "INVALID_ID" => {
-                let [id] = users.as_slice() else {
-                    self.people.profiles_max = Some(users.len() / 2);
-                    return Ok(());
-                };
-                let known = self.store.profile(id)?.map(|(profile, _)| profile);
-                vec![known.unwrap_or_else(|| empty_profile(id.clone()))]
-            }
             _ => {
                 self.people
                     .profile_retry
@@ -389,6 +377,13 @@ impl Engine {
         };
         self.people.profile_retry = Retry::default();
         profiles.into_iter().try_for_each(|mut profile| {
+            // Only the pages of a broadcast have the profile of a sender of another tenant.
+            if profile == empty_profile(profile.user_id.clone()) {
+                profile = self
+                    .store
+                    .profile(&profile.user_id)?
+                    .map_or(profile, |known| known.0);
+            }
             profile.attributes.clear();
             self.save_profile(profile)
         })

@@ -178,6 +178,8 @@ export class Records {
     profiles.forEach((profile, index) => {
       const age = stored[index] ? (stored[index].changed_at_ms ?? 0) - (profile.changed_at_ms ?? 0) : -1;
       if (age >= 0 && !isComplete) return;
+      // Only the pages of a broadcast have the profile of a sender of another tenant.
+      if (age > 0 && !profile.changed_at_ms) return;
       this.untyped.put(`u ${profile.user_id}`, profile);
       this.changes.profiles.add(profile.user_id!);
     });

@@ -118,12 +118,23 @@ impl Call {
         request: v1::GetProfilesRequest,
     ) -> Result<v1::GetProfilesResponse, Failure> {
         let users = parse_users(request.user_ids)?;
+        let tenancy = self.gateway.limits.tenancy;
+        let is_readable = |user: &UserId| tenancy.is_same_tenant(&self.user, user);
+        let mut readable = users.clone();
+        readable.retain(is_readable);
         let known = self
             .gateway
             .accounts
-            .users_for(Some(&self.user), &users, self.deadline)
+            .users_for(Some(&self.user), &readable, self.deadline)
             .await?;
-        let profiles = known.into_iter().map(shown);
+        let mut known = known.into_iter().map(shown);
+        let profiles = users.iter().map(|user| {
+            let found = is_readable(user).then(|| known.next()).flatten();
+            found.unwrap_or_else(|| v1::Profile {
+                user_id: user.as_str().to_owned(),
+                ..v1::Profile::default()
+            })
+        });
         Ok(v1::GetProfilesResponse {
             profiles: profiles.collect(),
         })

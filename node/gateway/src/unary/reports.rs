@@ -14,6 +14,7 @@ use carillon_routing::query;
 use tokio::time::Instant;
 
 use crate::admission::work::{self, REPORT_PRICE};
+use crate::tenants::{check_field, tenant_of};
 use crate::unary::Call;
 
 impl Call {
@@ -21,6 +22,12 @@ impl Call {
         self,
         request: v1::CreateReportRequest,
     ) -> Result<v1::CreateReportResponse, Failure> {
+        let conversation = ConversationId::copied(&request.conversation_id);
+        // The shard checks that the user has sent one of the messages.
+        if request.seqs.is_empty() || !conversation.is_ok_and(|id| id.is_broadcast()) {
+            let tenant = tenant_of(self.gateway.limits.tenancy, self.user.as_str())?;
+            check_field(tenant, "user_id", request.user_id.as_bytes())?;
+        }
         let request_id = RequestId::copied(&request.request_id)?;
         let subject = Box::new(subject(&request, &self.user)?);
         let statement = Box::new(statement(request)?);

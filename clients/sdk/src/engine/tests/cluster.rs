@@ -147,9 +147,6 @@ impl Cluster {
             Request::Messages(request) => Response::Messages(self.page(&request)),
             Request::Feed(request) => Response::Feed(self.feed(&request)),
             Request::Profiles(request) => {
-                if request.user_ids.iter().any(|id| id == "app.news") {
-                    return Err(crate::error::Error::new("INVALID_ID", "another tenant"));
-                }
                 let profile = |user_id| v1::Profile {
                     user_id,
                     name: self.name.clone(),

@@ -51,24 +51,6 @@ fn blocked_upload_is_rejected_and_later_text_is_sent() {
 }
 
 #[test]
-fn sender_of_another_tenant_hides_no_other_name() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let mut run = Run::new(0, directory.path());
-    run.cluster.name = "Bob".to_owned();
-    for sender in ["app.news", "bob"] {
-        let content = run.content("text");
-        run.cluster.append(sender, sender, Body::Content(content));
-    }
-    run.settle();
-    assert!(
-        run.device()
-            .items
-            .iter()
-            .any(|item| item.sender.name == "Bob")
-    );
-}
-
-#[test]
 fn changed_name_shows_when_its_user_writes() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut run = Run::new(0, directory.path());

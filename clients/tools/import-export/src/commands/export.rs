@@ -569,18 +569,8 @@ impl Export<'_> {
         let mut users = std::mem::take(&mut self.users);
         users.extend(self.privacy.as_ref().map(|own| own.id.clone()));
         let users: Vec<&str> = users.iter().map(String::as_str).collect();
-        let mut batches = Vec::from_iter(users.chunks(USERS_MAX).rev());
-        while let Some(ids) = batches.pop() {
-            let profiles = match self.user.get_profiles(ids).await {
-                // The sender of a broadcast may be of another tenant, and then has no profile.
-                Err(error) if error.reason() == Some("INVALID_ID") => {
-                    if ids.len() > 1 {
-                        batches.extend(ids.chunks(ids.len() / 2).rev());
-                    }
-                    continue;
-                }
-                profiles => profiles?,
-            };
+        for ids in users.chunks(USERS_MAX) {
+            let profiles = self.user.get_profiles(ids).await?;
             let user_ids = ids.iter().map(|id| (*id).to_owned()).collect();
             let accounts = self.backend.call(v1::GetUsersRequest { user_ids }).await;
             let accounts = if_permitted(accounts, self.omissions)?.unwrap_or_default();
