@@ -12,8 +12,10 @@ use carillon_proto::codec::BytesCodec;
 use carillon_proto::json::from_value;
 use carillon_proto::methods::{CHAT, Method};
 use carillon_proto::v1::client_frame::Frame;
+use carillon_proto::v1::set_push_target_request::Transport;
 use carillon_proto::v1::{self, server_frame};
 use carillon_tests::harness::{Cluster, ClusterCredentials, ClusterOptions};
+use carillon_tests::push::DeviceKeys;
 use carillon_tests::rpc;
 use carillon_tests::session::Session;
 use futures_util::future::try_join_all;
@@ -271,6 +273,19 @@ async fn check_broadcast_sender(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// Checks that only a user of the same tenant takes over a push token.
+async fn check_push_tokens(cluster: &Cluster) -> Result<()> {
+    let target = DeviceKeys::new()?.request("phone", Transport::WebhookToken("known".to_owned()));
+    let pat = api(cluster, "acme.pat")?;
+    pat.call(target.clone()).await?;
+    for (user, is_kept) in [("evil.sam", true), ("acme.sam", false)] {
+        api(cluster, user)?.call(target.clone()).await?;
+        let devices = pat.call(v1::ListDevicesRequest {}).await?.devices;
+        assert_eq!(devices[0].push_target.is_some(), is_kept, "{user}");
+    }
+    Ok(())
+}
+
 /// Checks what spans tenants: the application backend, and its broadcasts.
 async fn check_app(cluster: &Cluster) -> Result<()> {
     let backend = BackendClient::new(&cluster.client_addresses(), Credentials::default())?;
@@ -306,8 +321,15 @@ async fn check_app(cluster: &Cluster) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_call_frame_or_search_reaches_another_tenant() -> Result<()> {
+    let secret = tempfile::NamedTempFile::new()?;
+    std::fs::write(&secret, format!("whsec_{}", "dGVzdCEh".repeat(4)))?;
     let with_media = ClusterOptions {
         has_media: true,
+        extra_config: format!(
+            "\n[push]\n[webhooks]\nurl = \"http://127.0.0.1:1/\"\nsecret_file = {:?}\n\
+             events = [\"notification_created\"]\n",
+            secret.path()
+        ),
         ..options(Some("."))
     };
     let cluster = Cluster::start(with_media).await?;
@@ -340,6 +362,7 @@ async fn no_call_frame_or_search_reaches_another_tenant() -> Result<()> {
     check_app(&cluster).await?;
     check_broadcast_sender(&cluster).await?;
     check_files(&cluster).await?;
+    check_push_tokens(&cluster).await?;
 
     for first in (0..TENANTS).step_by(TENANTS_CONCURRENT_MAX) {
         let numbers = first..first + TENANTS_CONCURRENT_MAX;

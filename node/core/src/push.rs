@@ -20,6 +20,7 @@ use carillon_codec::{Decode, Encode};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::ids::{DeviceId, MessageId, SLOTS, Slot, TimestampMs, UserId};
+use crate::tenants::Tenant;
 use crate::text::Text;
 
 /// The maximum number of push targets of a user. A further one replaces that of the least recently
@@ -66,15 +67,20 @@ pub enum Address {
 }
 
 impl Address {
-    /// The hash under which the token is claimed.
-    pub fn token_hash(&self) -> TokenHash {
+    /// The hash under which the token is claimed. Each tenant has its own claims.
+    pub fn token_hash(&self, tenant: Tenant<'_>) -> TokenHash {
         let (transport, token) = match self {
             Address::Apns { token, .. } => (1, token.as_str().to_ascii_lowercase()),
             Address::FcmFid(token) | Address::FcmToken(token) => (2, token.as_str().to_owned()),
             Address::WebPush(token) => (3, token.as_str().to_owned()),
             Address::Webhook(token) => (4, token.as_str().to_owned()),
         };
-        TokenHash(xxh3_128(&[&[transport][..], token.as_bytes()].concat()))
+        let parts = [
+            tenant.prefix().as_bytes(),
+            &[transport][..],
+            token.as_bytes(),
+        ];
+        TokenHash(xxh3_128(&parts.concat()))
     }
 
     /// Whether the transport carries `clear`. Safari revokes a subscription after invisible pushes.

@@ -71,7 +71,7 @@ impl Tenancy {
         tenant.is_some_and(|tenant| tenant.has(other.as_str()))
     }
 
-    /// The tenant whose lists in the name index have this user or group. An id without a tenant
+    /// The tenant whose name index and push tokens have this user or group. An id without a tenant
     /// is in lists that no user searches.
     pub fn index_of(self, id: &str) -> Tenant<'_> {
         self.tenant_of(id).unwrap_or_default()

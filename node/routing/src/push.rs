@@ -8,6 +8,7 @@ use carillon_core::command::{
 };
 use carillon_core::push::{PushTargetChange, TOKEN_OWNERS_MAX, TokenOwner};
 use carillon_core::records::PushTargetRecord;
+use carillon_core::tenants::Tenant;
 use carillon_core::{CommandError, DeviceId, UserId};
 use tokio::time::Instant;
 
@@ -24,6 +25,7 @@ impl Router {
     pub async fn set_push_target(
         &self,
         command: &SetPushTarget,
+        tenant: Tenant<'_>,
         deadline: Instant,
     ) -> Result<Result<(), CommandError>, OperationError> {
         let set = match self.command(command, deadline).await? {
@@ -31,7 +33,7 @@ impl Router {
             other => return Ok(other.map(drop)),
         };
         let claim = ClaimPushToken {
-            token: command.destination.address.token_hash(),
+            token: command.destination.address.token_hash(tenant),
             owner: TokenOwner {
                 user: command.user.clone(),
                 device: command.device.clone(),

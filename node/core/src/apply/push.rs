@@ -38,9 +38,11 @@ impl Apply for SetPushTarget {
             return Err(CommandError::CredentialRevoked);
         }
         let key = UserKeys::new(&user).push_targets().key(&device);
-        let token = destination.address.token_hash();
+        let tenant = cx.batch.tenancy.index_of(user.as_str());
+        let token = destination.address.token_hash(tenant);
         // Concurrent calls of a device share one registration. Two could delete each other.
-        let has_token = |known: &PushTargetRecord| known.destination.address.token_hash() == token;
+        let has_token =
+            |known: &PushTargetRecord| known.destination.address.token_hash(tenant) == token;
         let record = match key.get(view).filter(has_token) {
             Some(known) => PushTargetRecord {
                 registered_at: known.registered_at.max(cx.at),

@@ -41,7 +41,9 @@ pub(super) fn delete_target(
             cx.at.later(UNCONFIRMED_RELEASE_MS)
         },
     };
-    let job = Job::Release(target.destination.address.token_hash(), target.registration);
+    let tenant = cx.batch.tenancy.index_of(user.as_str());
+    let token = target.destination.address.token_hash(tenant);
+    let job = Job::Release(token, target.registration);
     cx.move_job(view, user.slot(), job, None, Some(due));
 }
 

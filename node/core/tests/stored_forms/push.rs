@@ -197,7 +197,7 @@ fn add_variants(forms: &mut Forms) {
         Address::WebPush(text("url")),
         Address::Webhook(text("token")),
     ]);
-    forms.add(&Address::FcmFid(text("fid")).token_hash());
+    forms.add(&Address::FcmFid(text("fid")).token_hash(Default::default()));
     forms.add_variants(&[
         PushTargetChange::Delete,
         PushTargetChange::Revoke(registration),

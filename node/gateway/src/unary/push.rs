@@ -45,7 +45,10 @@ impl Call {
                 credential: credential_of(&self.caller),
             };
             let router = &self.gateway.router;
-            router.set_push_target(&command, self.deadline).await??;
+            let tenant = self.gateway.limits.tenancy.index_of(command.user.as_str());
+            router
+                .set_push_target(&command, tenant, self.deadline)
+                .await??;
         } else {
             let command = ChangePushTarget {
                 user,

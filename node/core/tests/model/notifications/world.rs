@@ -420,7 +420,7 @@ impl Registration {
                     device: self.set.device.clone(),
                     registration: set.registration,
                 };
-                let token = self.set.destination.address.token_hash();
+                let token = self.set.destination.address.token_hash(Default::default());
                 self.commands = vec![
                     change(owner.clone(), PushTargetChange::Confirm(set.registration)),
                     Command::from(ClaimPushToken { token, owner }),
