@@ -1,10 +1,12 @@
 //! The handle of a chat.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use carillon_client::{ChatRequest, ConversationId};
 use carillon_proto::{json, v1};
+use tokio::sync::Mutex;
 
 use crate::error::{Error, Result};
 use crate::feed::Feed;
@@ -17,11 +19,15 @@ use crate::timeline::Timeline;
 use crate::updates::{StatusUpdates, Updates};
 use crate::worker::Worker;
 
+/// How long a chat keeps the answer of `GetServerInfo`.
+const SERVER_INFO_LIFETIME: Duration = Duration::from_secs(300);
+
 /// One user's chat on one device. Cheap to clone. It closes when the last clone and the last view
 /// are dropped.
 #[derive(Debug, Clone)]
 pub struct Chat {
     worker: Worker,
+    server_info: Arc<Mutex<Option<(Instant, v1::GetServerInfoResponse)>>>,
 }
 
 impl Chat {
@@ -33,7 +39,22 @@ impl Chat {
     /// `STORE_FAILED`.
     pub async fn open(options: Options) -> Result<Self> {
         let worker = Worker::start(options).await?;
-        Ok(Self { worker })
+        Ok(Self {
+            worker,
+            server_info: Arc::default(),
+        })
+    }
+
+    /// Returns a recent answer of `GetServerInfo`.
+    pub(crate) async fn server_info(&self) -> Result<v1::GetServerInfoResponse> {
+        if let Some((at, info)) = &*self.server_info.lock().await
+            && at.elapsed() < SERVER_INFO_LIFETIME
+        {
+            return Ok(info.clone());
+        }
+        let info = self.call(v1::GetServerInfoRequest {}).await?;
+        *self.server_info.lock().await = Some((Instant::now(), info.clone()));
+        Ok(info)
     }
 
     /// Returns the user's id.

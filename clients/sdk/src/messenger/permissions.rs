@@ -63,7 +63,7 @@ pub struct Permissions {
 pub struct MessagePermissions {
     /// Reply to it.
     pub reply: bool,
-    /// Add a reaction.
+    /// Add and delete a reaction.
     pub react: bool,
     /// Edit it.
     pub edit: bool,
@@ -208,10 +208,11 @@ impl Permissions {
         let can = |call: &str| facts.may_call(call);
         MessagePermissions {
             reply: is_sent && self.send,
-            react: react && can("AddReaction"),
+            react: react && can("AddReaction") && can("DeleteReaction"),
             edit: can("EditMessage") && may_change && self.send,
             delete: can("DeleteMessage") && (may_change || (is_sent && rank > sender_rank)),
             pin: can("PinMessage")
+                && can("UnpinMessage")
                 && react
                 && (rank > 0 || facts.is(&[Kind::Direct, Kind::Support])),
             forward: can("SendMessage") && is_sent,
@@ -249,7 +250,7 @@ impl Chat {
             Err(error) if error.reason == "CONVERSATION_NOT_FOUND" => Default::default(),
             result => result?,
         };
-        let server = self.call(v1::GetServerInfoRequest {}).await?;
+        let server = self.server_info().await?;
         let found = response.conversation;
         let is_new = found.is_none();
         let mut is_member = found.as_ref().is_some_and(|one| one.inviter_id.is_empty());
@@ -336,6 +337,26 @@ impl Chat {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn action_is_not_offered_if_its_reversal_is_reserved() {
+        let message = v1::Message {
+            seq: 1,
+            body: Some(v1::message::Body::Content(Default::default())),
+            ..Default::default()
+        };
+        for (call, expected) in [
+            ("UnpinMessage", (false, true)),
+            ("DeleteReaction", (true, false)),
+        ] {
+            let mut facts = Facts::default();
+            facts.conversation.set_kind(Kind::Direct);
+            facts.members.push(v1::Member::default());
+            facts.reserved_calls.push(call.to_owned());
+            let may = Permissions::of(facts).message(&message);
+            assert_eq!((may.pin, may.react), expected, "{call}");
+        }
+    }
 
     #[test]
     fn reserved_calls_remove_only_their_own_permissions() {
