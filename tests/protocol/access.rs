@@ -74,6 +74,7 @@ async fn outcomes(
     call!(list_pins, ListPinsRequest);
     call!(list_edits, ListEditsRequest, seq: 2);
     call!(list_reactions, ListReactionsRequest, seq: 2, reaction: "👍".to_owned());
+    call!(list_bans, ListBansRequest);
     call!(list_join_requests, ListJoinRequestsRequest);
     call!(reject_join_requests, RejectJoinRequestsRequest, user_ids: vec![other.clone()]);
     call!(join_conversation, JoinConversationRequest, invite_code: "guess".to_owned());

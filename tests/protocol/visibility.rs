@@ -621,3 +621,26 @@ async fn search_counts_no_hidden_message() -> Result<()> {
     })
     .await
 }
+
+#[tokio::test]
+async fn only_admins_list_the_bans_of_a_group() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [ann, bob, cy, eve] = ["ann", "bob", "cy", "eve"].map(|name| cast.id(name));
+    let group = cast.group("club", &ann, &[&bob, &cy, &eve]).await?;
+    cast.remove(&cy, &group, &cy).await?;
+    let room = cast.create("room", &ann, ConversationKind::Room).await?;
+    let mut chat = cast.chat(1)?;
+    for id in [group, room.conversation_id] {
+        cast.remove(&ann, &id, &eve).await?;
+        let request: v1::ListBansRequest = from_value(json!({"conversation_id": id}))?;
+        let page = chat.list_bans(rpc::as_user(&ann, request.clone())).await?;
+        let bans = page.into_inner().bans;
+        assert_eq!(
+            (bans.len(), &bans[0].user_id, bans[0].removed),
+            (1, &eve, true)
+        );
+        let denied = chat.list_bans(rpc::as_user(&bob, request)).await;
+        rpc::assert_rejected(denied, Code::PermissionDenied, "INSUFFICIENT_ROLE");
+    }
+    Ok(())
+}

@@ -135,6 +135,7 @@
 - JoinConversation: {conversation_id: team, message: I am new in sales.}
   user: frank
 - ListJoinRequests: {conversation_id: team}
+- ListBans: {conversation_id: team}
 - RejectJoinRequests: {conversation_id: team, user_ids: [frank]}
 - CreateInviteCode: {conversation_id: team}
 - DeleteInviteCode: {conversation_id: team}

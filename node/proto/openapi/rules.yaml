@@ -244,6 +244,7 @@ messages:
     conversation_id: required conversation_id
     message: max=REQUEST_MESSAGE_BYTES_MAX
     invite_code: max=INVITE_CODE_BYTES_MAX
+  ListBansRequest: {conversation_id: required conversation_id}
   ListJoinRequestsRequest: {conversation_id: required conversation_id}
   RejectJoinRequestsRequest:
     conversation_id: required conversation_id

@@ -74,6 +74,8 @@ queries! {
                 -> ListFollowersResponse, after UserId, for list_followers;
             112 ListFollowingRequest(user)
                 -> ListFollowingResponse, after UserId, for list_following;
+            117 ListBansRequest(request.conversation_id)
+                -> ListBansResponse, after UserId, for list_bans;
         }
 
         // The other rows: `tag Query(the field that selects the shard) { fields } -> Answer`

@@ -311,7 +311,8 @@ struct Removal {
 
 impl Removal {
     /// Sorts the users, and checks that the actor may remove them all. The application's moderators
-    /// are no actor. A removal that `is_ban` affects each outsider whom the group knows.
+    /// are no actor. A removal that `is_ban` affects each outsider whom the group knows, and without
+    /// an actor any user.
     fn plan(
         view: &impl View,
         keys: &ConversationKeys<'_>,
@@ -352,7 +353,9 @@ impl Removal {
                 Err(_) => {
                     let stored = keys.departures().get(view, &user);
                     let is_banned = is_ban
-                        && (stored.is_some() || keys.join_requests().get(view, &user).is_some());
+                        && (actor.is_none()
+                            || stored.is_some()
+                            || keys.join_requests().get(view, &user).is_some());
                     let departure = stored.unwrap_or_default();
                     if departure.has_left || is_banned {
                         removal.departed.push((user, departure));

@@ -331,7 +331,7 @@ impl MemberRecord {
     }
 
     /// The record bans its user from a room.
-    pub(crate) fn is_ban(&self) -> bool {
+    pub fn is_ban(&self) -> bool {
         self.left_seq == Some(Seq(0)) && self.muted_until.is_none()
     }
 

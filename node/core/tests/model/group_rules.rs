@@ -278,7 +278,7 @@ impl Model {
         assert_eq!(self.role(user), None);
         let known = &mut self.users[user];
         known.inviters.clear();
-        known.is_known |= was_member;
+        known.is_known |= was_member || (actor.is_none() && days.is_some());
         known.has_left |= actor == Some(user);
         if is_sanction && (was_member || known.has_left || (known.is_known && days.is_some())) {
             let days = days.unwrap_or(i64::from(is_public));

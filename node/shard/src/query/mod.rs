@@ -7,6 +7,7 @@
 
 mod annotations;
 mod audit;
+mod bans;
 mod changes;
 mod cold;
 mod consent;
