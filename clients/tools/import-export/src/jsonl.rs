@@ -49,6 +49,8 @@ enum Line {
         muted_until_ms: BTreeMap<String, i64>,
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         joined_after_ms: BTreeMap<String, i64>,
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        banned_until_ms: BTreeMap<String, i64>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         settings: Option<Value>,
     },
@@ -81,6 +83,8 @@ enum Line {
         expires_at_ms: i64,
         #[serde(default, skip_serializing_if = "is_zero")]
         expires_after_read_s: u32,
+        #[serde(default, skip_serializing_if = "Not::not")]
+        withheld: bool,
     },
     File {
         url: String,
@@ -146,6 +150,7 @@ fn item(line: Value) -> serde_json::Result<Item> {
             member_ids,
             admin_ids,
             joined_after_ms,
+            banned_until_ms,
             muted_until_ms,
             settings,
         } => Item::Conversation(Conversation {
@@ -156,6 +161,7 @@ fn item(line: Value) -> serde_json::Result<Item> {
             senders_are_members: false,
             admins: admin_ids,
             joined_after_ms,
+            banned_until_ms,
             muted_until_ms,
             settings: settings.map(json::from_value).transpose()?.map(Box::new),
             is_archived: false,
@@ -184,6 +190,7 @@ fn item(line: Value) -> serde_json::Result<Item> {
             edits,
             expires_at_ms,
             expires_after_read_s,
+            withheld,
         } => Item::Message(Box::new(Message {
             conversation: conversation_id,
             id,
@@ -203,6 +210,7 @@ fn item(line: Value) -> serde_json::Result<Item> {
                 .collect::<Result<_, _>>()?,
             expires_at_ms,
             expires_after_read_s,
+            is_withheld: withheld,
         })),
         Line::File {
             url,
@@ -243,6 +251,7 @@ pub fn write(out: &mut dyn Write, item: &Item) -> io::Result<()> {
             admin_ids: conversation.admins.clone(),
             muted_until_ms: conversation.muted_until_ms.clone(),
             joined_after_ms: conversation.joined_after_ms.clone(),
+            banned_until_ms: conversation.banned_until_ms.clone(),
             settings: conversation.settings.as_deref().map(json::to_value),
         },
         Item::Member { .. } | Item::Read { .. } | Item::Pin { .. } => return Ok(()),
@@ -270,6 +279,7 @@ pub fn write(out: &mut dyn Write, item: &Item) -> io::Result<()> {
             edits: message.edits.iter().map(json::to_value).collect(),
             expires_at_ms: message.expires_at_ms,
             expires_after_read_s: message.expires_after_read_s,
+            withheld: message.is_withheld,
         },
         Item::File(piece) => Line::File {
             url: piece.url.clone(),

@@ -133,6 +133,8 @@ pub struct Conversation {
     pub admins: Vec<String>,
     /// The muted members, with the ends of their mutes in milliseconds since 1970.
     pub muted_until_ms: BTreeMap<String, i64>,
+    /// The removed users, with the ends of their bans in milliseconds since 1970.
+    pub banned_until_ms: BTreeMap<String, i64>,
     /// The members who must not read the messages through a time, in milliseconds since 1970.
     pub joined_after_ms: BTreeMap<String, i64>,
     /// A group's profile and rules, without the name.
@@ -207,6 +209,9 @@ pub struct Message {
     /// The seconds after which it expires once another user has read it; 0 for never.
     #[prost(uint32, tag = "15")]
     pub expires_after_read_s: u32,
+    /// Whether the other user of a direct conversation must not see it.
+    #[prost(bool, tag = "16")]
+    pub is_withheld: bool,
 }
 
 impl Message {

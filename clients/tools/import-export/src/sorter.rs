@@ -61,6 +61,8 @@ struct Collected {
     admins: Vec<String>,
     /// The senders, with their positions in the order of their first message.
     senders: HashMap<String, usize>,
+    /// The sender of withheld messages, who alone reads the whole conversation.
+    withheld_sender: Option<String>,
     has_annotations: bool,
     /// The last [`PINS_MAX`] pins apart from messages, the last one first.
     pins: VecDeque<Pin>,
@@ -245,6 +247,7 @@ impl<'a> ExportSorter<'a> {
         for times in [
             &mut conversation.muted_until_ms,
             &mut conversation.joined_after_ms,
+            &mut conversation.banned_until_ms,
         ] {
             for (mut user, at_ms) in std::mem::take(times) {
                 self.user_map.apply(&mut user);
@@ -352,6 +355,9 @@ impl<'a> ExportSorter<'a> {
         let (number, position) = (collected.number, collected.senders.len());
         let sender = collected.senders.entry(message.sender.clone());
         sender.or_insert(position);
+        if message.is_withheld {
+            collected.withheld_sender = Some(message.sender.clone());
+        }
         let newest = collected.newest.as_ref();
         if newest.is_none_or(|(at_ms, _)| *at_ms <= message.sent_at_ms) {
             collected.newest = Some((message.sent_at_ms, message.sender.clone()));
@@ -451,6 +457,7 @@ impl Collected {
         if let Some((first, second)) = ids::direct_pair(&id) {
             let mut members = vec![first.to_owned(), second.to_owned()];
             members.dedup();
+            members.sort_by_key(|user| Some(user) != self.withheld_sender.as_ref());
             put_active_first(&mut members);
             return Conversation {
                 id,

@@ -70,6 +70,7 @@ impl Apply for ImportMessage {
         let entry = NewEntry {
             client_message_id: Some(self.client_message_id),
             reads: Some(seq),
+            is_withheld: self.is_withheld,
             sent_at: Some(self.sent_at),
             expiry,
             ..NewEntry::system_message(self.sender, |_| self.content)

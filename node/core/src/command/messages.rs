@@ -52,6 +52,8 @@ pub struct ImportMessage {
     /// The entry before it must be an imported message. Otherwise a system message could take the
     /// position of an earlier message that is in flight, and this one would follow the gap.
     pub is_continuation: bool,
+    /// Only its sender sees it. The conversation must be a direct one.
+    pub is_withheld: bool,
 }
 
 /// The edits of an imported message.

@@ -147,6 +147,7 @@ fn any_timed_command() -> impl Strategy<Value = Command> {
                         content,
                         expiry: None,
                         is_continuation: at > 0,
+                        is_withheld: false,
                     }
                 )
             ),

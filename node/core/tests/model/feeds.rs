@@ -634,6 +634,7 @@ fn import_creates_posts_of_their_author_only() {
         edits: None,
         expiry: None,
         is_continuation: false,
+        is_withheld: false,
     };
     assert!(matches!(world.apply(post(2)), Reply::Rejected(_)));
     let Reply::Sent(sent) = world.accept(post(1)) else {

@@ -30,6 +30,7 @@ fn old(seq: u64) -> ImportMessage {
         edits: None,
         expiry: None,
         is_continuation: false,
+        is_withheld: false,
     }
 }
 

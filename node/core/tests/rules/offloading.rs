@@ -438,6 +438,7 @@ fn imported_messages_are_offloaded_from_new_groups() {
             edits: None,
             expiry: None,
             is_continuation: false,
+            is_withheld: false,
         });
     }
     chat.deliver_all("team");
@@ -662,6 +663,7 @@ fn creation_of_a_group_does_not_keep_older_imported_messages() {
             edits: None,
             expiry: None,
             is_continuation: false,
+            is_withheld: false,
         });
     }
     let change = SettingsChange {

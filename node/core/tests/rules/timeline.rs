@@ -176,6 +176,7 @@ fn imported_messages_are_in_order_and_read() {
             edits: None,
             expiry: None,
             is_continuation: false,
+            is_withheld: false,
         };
         chat.apply(command).reply
     };

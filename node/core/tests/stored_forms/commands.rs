@@ -99,6 +99,7 @@ fn message_commands() -> Vec<Command> {
                 starts_on_read: false,
             }),
             is_continuation: true,
+            is_withheld: true,
         }),
         Command::from(ImportAnnotation {
             conversation: id("team"),

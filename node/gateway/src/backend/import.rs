@@ -1,6 +1,6 @@
 //! `ImportMessages` and `ImportAnnotations`: import message history from another system.
 
-use carillon_api::error::Failure;
+use carillon_api::error::{Failure, Reason};
 use carillon_api::limits::{IMPORTED_MAX, QUERIES_CONCURRENT_MAX};
 use carillon_auth::caller::Access;
 use carillon_clock::now;
@@ -122,6 +122,10 @@ impl Call {
         let mut senders = Vec::with_capacity(count);
         for message in &mut request.messages {
             senders.push(self.imported_user(std::mem::take(&mut message.sender_id))?);
+            if message.withheld && (!conversation.is_direct() || conversation.is_notes()) {
+                let why = "only a direct message to another user can be withheld; leave it out";
+                return Err(Failure::new(Reason::InvalidContent, why));
+            }
             if message.edits.len() > EDITS_MAX as usize {
                 let (max, actual) = (EDITS_MAX.into(), message.edits.len() as u64);
                 return Err(Failure::argument_limit("edits_max", max, actual));

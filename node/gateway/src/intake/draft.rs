@@ -267,6 +267,7 @@ pub(crate) struct Import {
     seq: Seq,
     sent_at: TimestampMs,
     edited_at: Option<TimestampMs>,
+    is_withheld: bool,
     expiry: Option<Expiry>,
 }
 
@@ -299,6 +300,7 @@ impl<'a> Draft<'a, Import> {
                 seq,
                 sent_at: TimestampMs(sent_at_ms),
                 edited_at: (message.edited_at_ms != 0).then_some(edited_at),
+                is_withheld: message.withheld,
                 expiry,
             },
             content: encoded(message.content),
@@ -344,6 +346,7 @@ impl Accepted<'_, Import> {
             edits: draft.purpose.edited_at.map(edited),
             expiry: draft.purpose.expiry,
             is_continuation: false,
+            is_withheld: draft.purpose.is_withheld,
         }
     }
 }

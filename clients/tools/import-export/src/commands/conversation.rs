@@ -11,11 +11,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, ensure};
 use carillon_cli::commands::group::all_members;
 use carillon_client::proto as v1;
+use carillon_client::proto::moderate_group_request::Action;
 use carillon_client::proto::update_member_request::Change;
 use carillon_client::{Api, ClientError};
 use carillon_import_export::{Conversation, ExportedConversation, Kind, Message, Omission, fit};
 use carillon_proto::errors::Reason;
-use carillon_proto::limits::{IMPORTED_MAX, MEMBERS_CHANGED_MAX};
+use carillon_proto::limits::{BAN_SECONDS_MAX, IMPORTED_MAX, MEMBERS_CHANGED_MAX};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 
@@ -165,6 +166,8 @@ async fn import_as<'a>(
         is_ours = this.progress.unreadable == 0
             && (this.progress.foreign_at_ms.is_none()
                 || group.creator_id == *conversation.creator());
+        let banned = this.ban(is_ours).await;
+        banned.context("cannot set its bans")?;
         let added = this.add_members(is_ours, false).await;
         added.context("cannot add its members")?;
         this.catch_up().await?;
@@ -190,6 +193,14 @@ async fn import_as<'a>(
     let muted = this.mute(is_ours).await;
     muted.context("cannot mute its members")?;
     Ok(this.new_messages)
+}
+
+/// The seconds until a time in milliseconds since 1970, rounded up; 0 for a past time.
+fn seconds_until(at_ms: i64) -> anyhow::Result<u32> {
+    let at = Duration::from_millis(at_ms.try_into().unwrap_or_default());
+    let left = at.saturating_sub(SystemTime::now().duration_since(UNIX_EPOCH)?);
+    let seconds = left.as_millis().div_ceil(1_000);
+    Ok(seconds.try_into().unwrap_or(u32::MAX))
 }
 
 impl ConversationImport<'_> {
@@ -344,13 +355,38 @@ impl ConversationImport<'_> {
         Ok(())
     }
 
+    /// Sets the bans. They precede the messages, so that a banned user never reads one.
+    async fn ban(&self, may_change: bool) -> anyhow::Result<()> {
+        let bans = &self.conversation.banned_until_ms;
+        if bans.is_empty() {
+            return Ok(());
+        }
+        let present = all_members(&self.owner, self.id).await?.into_iter();
+        let present: HashSet<String> = present.map(|member| member.user_id).collect();
+        for (user, until_ms) in bans {
+            // An admin may have lifted the ban since an earlier run.
+            if !may_change || (self.progress.next_index > 0 && present.contains(user)) {
+                let location = format!("{}, user {user}", self.id);
+                self.import.omissions.add(Omission::Role, &location);
+            } else if !self.progress.removed.contains(user) {
+                let request = v1::ModerateGroupRequest {
+                    conversation_id: self.id.to_owned(),
+                    action: Some(Action::Remove(v1::MemberRemoval {
+                        member_id: user.clone(),
+                        ban_seconds: seconds_until(*until_ms)?.clamp(1, BAN_SECONDS_MAX),
+                    })),
+                };
+                self.import.backend.call(request).await?;
+            }
+        }
+        Ok(())
+    }
+
     async fn mute(&self, may_change: bool) -> anyhow::Result<()> {
         for (user, until_ms) in &self.conversation.muted_until_ms {
-            let until = Duration::from_millis((*until_ms).try_into().unwrap_or_default());
-            let left = until.saturating_sub(SystemTime::now().duration_since(UNIX_EPOCH)?);
-            if !left.is_zero() && !self.progress.has_mute.contains(user) {
-                let seconds = left.as_millis().div_ceil(1_000);
-                let mute = Change::MuteSeconds(seconds.try_into().unwrap_or(u32::MAX));
+            let seconds = seconds_until(*until_ms)?;
+            if seconds > 0 && !self.progress.has_mute.contains(user) {
+                let mute = Change::MuteSeconds(seconds);
                 self.change_member(user, mute, may_change).await?;
             }
         }
@@ -525,6 +561,7 @@ impl ConversationImport<'_> {
             edits,
             expires_at_ms: one.message.expires_at_ms,
             expires_after_read_s: one.message.expires_after_read_s,
+            withheld: one.message.is_withheld,
         }
     }
 

@@ -17,6 +17,7 @@ use carillon_import_export::{
     Conversation, FilePiece, Item, Kind, Message, Omission, Omissions, Reaction, Table, User,
     is_upload, posts_id, visit_files, write,
 };
+use carillon_proto::errors::Reason;
 use carillon_proto::limits::{PAGE_ENTRIES_MAX, USERS_MAX};
 use carillon_proto::twin;
 use clap::{Args, ValueEnum};
@@ -27,7 +28,7 @@ use serde_json::json;
 use super::files::NO_SUCH_FILE;
 use super::import::INCOMPLETE;
 use super::report::{self, ReportArguments};
-use super::restrictions::{Restrictions, close};
+use super::restrictions::{add_bans, close, late_members, seen_by};
 use super::{connect, has_reason};
 
 /// Size from which the bytes of a file are written as a line.
@@ -53,7 +54,10 @@ pub struct ExportArguments {
     /// Leave out the uploaded files
     #[arg(long)]
     without_files: bool,
-    /// Keep groups open although their bans are lost
+    /// Read nothing as other users, such as their blocks
+    #[arg(long)]
+    own_view: bool,
+    /// Ignore the bans and blocks that cannot be read
     #[arg(long)]
     ignore_bans: bool,
     #[command(flatten)]
@@ -93,6 +97,9 @@ impl ExportWriter {
 
 struct Export<'a> {
     user: Api,
+    user_id: &'a str,
+    /// Whether the export tries to read restrictions as other users, which needs an API key.
+    reads_as_others: bool,
     backend: BackendClient,
     /// The user's privacy settings and blocks, if the credentials can read them.
     privacy: Option<User>,
@@ -148,6 +155,8 @@ pub async fn export(
         backend: BackendClient::new(&cluster.endpoints, cluster.credentials()?)?,
         privacy: privacy.context("cannot export the settings and blocks")?,
         ignores_bans: arguments.ignore_bans,
+        user_id: &arguments.actor.user,
+        reads_as_others: arguments.format == ExportFormat::Jsonl && !arguments.own_view,
         out: match arguments.format {
             ExportFormat::Jsonl => ExportWriter::Lines(out),
             ExportFormat::Parquet => ExportWriter::Table(Box::new(Table::new(out)?)),
@@ -332,21 +341,24 @@ impl Export<'_> {
             v1::ConversationKind::Broadcast | v1::ConversationKind::Posts => Vec::new(),
             _ => all_members(&self.user, &id).await?,
         };
-        let restrictions = match conversation.kind() {
-            _ if matches!(self.out, ExportWriter::Table(_)) => Restrictions::default(),
+        let (is_group, may_have_bans) = match conversation.kind() {
+            _ if matches!(self.out, ExportWriter::Table(_)) => (false, false),
             v1::ConversationKind::Direct
             | v1::ConversationKind::Support
-            | v1::ConversationKind::Broadcast => Restrictions::default(),
+            | v1::ConversationKind::Broadcast => (false, false),
             // The author's blocks are the bans of posts.
-            v1::ConversationKind::Posts => Restrictions {
-                may_have_bans: !are_own_posts || self.privacy.is_none(),
-                ..Restrictions::default()
-            },
-            _ => Restrictions::read(&self.user, &conversation, &members).await?,
+            v1::ConversationKind::Posts => (false, !are_own_posts || self.privacy.is_none()),
+            _ => (true, true),
         };
+        let mut joined_after_ms = BTreeMap::new();
+        if is_group && conversation.history_visibility() != v1::HistoryVisibility::FromStart {
+            joined_after_ms = late_members(&self.user, &conversation, &members).await?;
+        }
         let last_seq = conversation.last_seq;
-        let mut described = described(conversation, members, restrictions.joined_after_ms);
-        if restrictions.may_have_bans && !self.ignores_bans {
+        let mut described = described(conversation, members, joined_after_ms);
+        let received = self.received(&described).await?;
+        let knows_bans = is_group && self.read_bans(&mut described).await?;
+        if may_have_bans && !knows_bans && !self.ignores_bans {
             close(&mut described);
             self.omissions.add(Omission::Bans, &id);
         }
@@ -364,10 +376,47 @@ impl Export<'_> {
                     pins = Some(self.pins(&id).await?);
                 }
                 let pin = pins.as_mut().and_then(|pins| pins.remove(&entry.seq));
-                self.message(entry, pin.unwrap_or_default()).await?;
+                let is_withheld = entry.sender_id == self.user_id
+                    && received
+                        .as_ref()
+                        .is_some_and(|seqs| !seqs.contains(&entry.seq));
+                self.message(entry, pin.unwrap_or_default(), is_withheld)
+                    .await?;
             }
         }
         Ok(())
+    }
+
+    /// Adds the bans of a group. Returns whether the credentials can read them.
+    async fn read_bans(&self, group: &mut Conversation) -> Result<bool, ClientError> {
+        let is_admin = group.admins.iter().any(|admin| admin == self.user_id);
+        let admin = match group.members.first() {
+            Some(owner) if self.reads_as_others && !is_admin => owner.as_str(),
+            _ => self.user_id,
+        };
+        let read = add_bans(&self.user.as_user(admin)?, group).await;
+        Ok(if_permitted(read, self.omissions)?.is_some())
+    }
+
+    /// Returns the messages that the other user of a direct conversation is known to see. Returns
+    /// `None` if the export withholds no message.
+    async fn received(&self, direct: &Conversation) -> Result<Option<HashSet<u64>>, ClientError> {
+        let may_withhold =
+            direct.kind == Kind::Direct && matches!(self.out, ExportWriter::Lines(_));
+        let other = direct.members.iter().find(|user| *user != self.user_id);
+        let Some(other) = other.filter(|_| may_withhold) else {
+            return Ok(None);
+        };
+        let mut seen = None;
+        if self.reads_as_others {
+            let read = seen_by(&self.user.as_user(other)?, &direct.id).await;
+            seen = if_permitted(read, self.omissions)?;
+        }
+        if seen.is_none() && !self.ignores_bans {
+            self.omissions.add(Omission::RecipientView, &direct.id);
+            seen = Some(HashSet::new());
+        }
+        Ok(seen)
     }
 
     /// Returns the user's followers.
@@ -416,6 +465,7 @@ impl Export<'_> {
         &mut self,
         entry: v1::Message,
         (pinned_by, pinned_at_ms): (String, i64),
+        is_withheld: bool,
     ) -> anyhow::Result<()> {
         let location = format!("{}, message {}", entry.conversation_id, entry.seq);
         let omissions = self.omissions;
@@ -486,6 +536,7 @@ impl Export<'_> {
             edits,
             expires_at_ms: entry.expires_at_ms,
             expires_after_read_s: entry.expires_after_read_s,
+            is_withheld,
         };
         let mut urls = Vec::new();
         for content in message.contents_mut() {
@@ -565,6 +616,19 @@ impl Export<'_> {
         Ok(())
     }
 
+    /// Reads the settings of another user, and their blocks of `users`, who are sorted.
+    async fn privacy_among(&mut self, id: &str, users: &[&str]) -> anyhow::Result<Option<User>> {
+        let read = privacy(&self.user.as_user(id)?, id).await;
+        // A user's token would be rejected once for each member.
+        let is_token = |error| has_reason(error, &[Reason::NotAllowed]);
+        self.reads_as_others = !read.as_ref().is_err_and(is_token);
+        let mut user = if_permitted(read, self.omissions)?;
+        if let Some(User { blocks, .. }) = &mut user {
+            blocks.retain(|block| users.binary_search(&block.user_id.as_str()).is_ok());
+        }
+        Ok(user)
+    }
+
     async fn profiles(&mut self) -> anyhow::Result<()> {
         let mut users = std::mem::take(&mut self.users);
         users.extend(self.privacy.as_ref().map(|own| own.id.clone()));
@@ -579,8 +643,11 @@ impl Export<'_> {
                 banned.extend(account.restriction.map(|_| *id));
             }
             for profile in profiles {
-                let own = self.privacy.take_if(|own| own.id == profile.user_id);
+                let mut own = self.privacy.take_if(|own| own.id == profile.user_id);
                 let is_deactivated = profile.deleted || banned.contains(profile.user_id.as_str());
+                if own.is_none() && self.reads_as_others && !is_deactivated {
+                    own = self.privacy_among(&profile.user_id, &users).await?;
+                }
                 let location = format!("user {}", profile.user_id);
                 self.file(&profile.avatar_url, &location).await?;
                 let rest = v1::ProfileUpdate {
@@ -640,6 +707,7 @@ fn described(
         name: conversation.name,
         admins: admins.map(|member| member.user_id.clone()).collect(),
         muted_until_ms: muted.collect(),
+        banned_until_ms: BTreeMap::new(),
         joined_after_ms,
         members: members.into_iter().map(|member| member.user_id).collect(),
         senders_are_members: false,

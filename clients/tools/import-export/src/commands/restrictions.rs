@@ -1,76 +1,80 @@
-//! Finds the restrictions of a group that are not in its settings. An export keeps each one, or
-//! replaces it with a stricter one.
+//! Finds the restrictions of a conversation that are not in its settings. An export keeps each one,
+//! or replaces it with a stricter one.
 
 use std::collections::{BTreeMap, HashSet};
 
-use carillon_client::proto::system_message::Change;
 use carillon_client::{Api, ClientError, Range, proto as v1};
 use carillon_import_export::{Conversation, Kind};
 use carillon_proto::limits::PAGE_ENTRIES_MAX;
 
-#[derive(Default)]
-pub(super) struct Restrictions {
-    /// As in [`Conversation`].
-    pub joined_after_ms: BTreeMap<String, i64>,
-    /// No call lists bans. So this is false only if the whole timeline names no user outside the group.
-    pub may_have_bans: bool,
-}
-
-impl Restrictions {
-    /// Reads them from the timeline of a group.
-    pub async fn read(
-        api: &Api,
-        group: &v1::Conversation,
-        members: &[v1::Member],
-    ) -> Result<Self, ClientError> {
-        let ids: HashSet<&String> = members.iter().map(|member| &member.user_id).collect();
-        // The time of the newest message between each join and the one before it.
-        let mut joins: BTreeMap<u64, Option<i64>> =
-            members.iter().map(|one| (one.joined_seq, None)).collect();
-        let (mut next, mut harmless) = (group.first_seq.max(1), 0);
-        while next <= group.last_seq {
-            let end = group.last_seq.min(next + u64::from(PAGE_ENTRIES_MAX) - 1);
-            // Other pages leave out that users leave a large group.
-            let page = api.list_messages(group.conversation_id.as_str(), Range::seqs(next..=end));
-            let entries = page.await?.messages;
-            next = entries.last().map_or(end, |entry| entry.seq) + 1;
-            for entry in entries {
-                harmless += u64::from(rules_out_ban(&entry, &ids));
-                if entry.content().is_some()
-                    && let Some((_, at_ms)) = joins.range_mut(entry.seq..).next()
-                {
-                    *at_ms = Some(entry.sent_at_ms).max(*at_ms);
-                }
+/// Reads [`Conversation::joined_after_ms`] from the timeline of a group.
+pub(super) async fn late_members(
+    api: &Api,
+    group: &v1::Conversation,
+    members: &[v1::Member],
+) -> Result<BTreeMap<String, i64>, ClientError> {
+    // The time of the newest message between each join and the one before it.
+    let mut joins: BTreeMap<u64, Option<i64>> =
+        members.iter().map(|one| (one.joined_seq, None)).collect();
+    let mut next = group.first_seq.max(1);
+    while next <= group.last_seq {
+        let end = group.last_seq.min(next + u64::from(PAGE_ENTRIES_MAX) - 1);
+        let page = api.list_messages(group.conversation_id.as_str(), Range::seqs(next..=end));
+        let entries = page.await?.messages;
+        next = entries.last().map_or(end, |entry| entry.seq) + 1;
+        for entry in entries {
+            if entry.content().is_some()
+                && let Some((_, at_ms)) = joins.range_mut(entry.seq..).next()
+            {
+                *at_ms = Some(entry.sent_at_ms).max(*at_ms);
             }
         }
-        let mut newest_ms: Option<i64> = None;
-        for at_ms in joins.values_mut() {
-            newest_ms = newest_ms.max(*at_ms);
-            *at_ms = newest_ms;
+    }
+    let mut newest_ms: Option<i64> = None;
+    for at_ms in joins.values_mut() {
+        newest_ms = newest_ms.max(*at_ms);
+        *at_ms = newest_ms;
+    }
+    let late = members.iter();
+    let late = late.filter_map(|one| Some((one.user_id.clone(), joins[&one.joined_seq]?)));
+    Ok(late.collect())
+}
+
+/// Adds the bans of a group, and the mutes of its visitors. `admin` must be its owner or an admin.
+pub(super) async fn add_bans(admin: &Api, group: &mut Conversation) -> Result<(), ClientError> {
+    let mut request = v1::ListBansRequest {
+        conversation_id: group.id.clone(),
+        page_size: PAGE_ENTRIES_MAX,
+        page_token: String::new(),
+    };
+    loop {
+        let page = admin.call(request.clone()).await?;
+        for ban in page.bans {
+            // Only a room can mute a user who is no member.
+            let ends = match group.kind {
+                Kind::Room if !ban.removed => &mut group.muted_until_ms,
+                _ => &mut group.banned_until_ms,
+            };
+            ends.insert(ban.user_id, ban.banned_until_ms.max(ban.muted_until_ms));
         }
-        let hides_history = group.history_visibility() != v1::HistoryVisibility::FromStart;
-        let late = members.iter().filter(|_| hides_history);
-        let late = late.filter_map(|one| Some((one.user_id.clone(), joins[&one.joined_seq]?)));
-        Ok(Self {
-            joined_after_ms: late.collect(),
-            may_have_bans: harmless < group.last_seq,
-        })
+        request.page_token = page.next_page_token;
+        if request.page_token.is_empty() {
+            return Ok(());
+        }
     }
 }
 
-/// Whether an entry shows no outsider. A user who has left, was invited or has asked to join can be
-/// banned without a further entry.
-fn rules_out_ban(entry: &v1::Message, members: &HashSet<&String>) -> bool {
-    let are_members = |users: &[String]| users.iter().all(|user| members.contains(user));
-    match entry.system().and_then(|system| system.change.as_ref()) {
-        Some(Change::MembersRemoved(change)) => are_members(&change.member_ids),
-        Some(Change::MembersInvited(change)) => are_members(&change.user_ids),
-        Some(Change::JoinRequested(change)) => members.contains(&change.actor_id),
-        Some(Change::Muted(change)) => members.contains(&change.member_id),
-        Some(_) => true,
-        // A hidden or lost entry has no id.
-        None => !entry.client_message_id.is_empty(),
+/// Returns the seqs of the messages that a user sees in a conversation.
+pub(super) async fn seen_by(user: &Api, id: &str) -> Result<HashSet<u64>, ClientError> {
+    let mut seen = HashSet::new();
+    let mut next = Some(Range::after(0).limit(PAGE_ENTRIES_MAX));
+    while let Some(range) = next {
+        let page = user.list_messages(id, range.clone()).await?;
+        next = range.next(&page);
+        let messages = page.messages.iter().filter(|one| one.content().is_some());
+        seen.extend(messages.map(|one| one.seq));
     }
+    Ok(seen)
 }
 
 /// Lets only those admit a user who could also lift a ban.

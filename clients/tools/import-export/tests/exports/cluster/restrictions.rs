@@ -49,7 +49,7 @@ pub(super) async fn export_widens_no_access(source: &Cluster, target: &Cluster) 
         &["export", "--as", "una", "gang", "yard", "posts:una", "--to"],
         &file,
     )?;
-    assert_eq!(left_out(&report, Omission::Bans), 2, "{report:#}");
+    assert_eq!(left_out(&report, Omission::Bans), 0, "{report:#}");
     let (una, troll) = (target.api("una")?, target.api("troll")?);
     for _ in 0..2 {
         assert_eq!(target.import("jsonl", &file)?["left_out"], json!({}));
@@ -65,6 +65,7 @@ pub(super) async fn export_widens_no_access(source: &Cluster, target: &Cluster) 
         assert_eq!((members.len(), members[0].user_id.as_str()), (1, "wes"));
         assert!(call!(troll, JoinConversationRequest, {"conversation_id": "gang"}).is_err());
         assert!(una.add_members("gang", &["troll"]).await.is_err());
+        assert!(texts(&target.api("guest")?, "yard").await.is_ok());
         for id in ["gang", "yard", "posts:una"] {
             assert!(texts(&troll, id).await.is_err(), "{id}");
         }
@@ -73,13 +74,52 @@ pub(super) async fn export_widens_no_access(source: &Cluster, target: &Cluster) 
         assert_eq!(settings.context("no settings")?.presence, Some(false));
     }
 
-    source.run(
-        &["export", "--as", "una", "--ignore-bans", "gang", "--to"],
-        &file,
-    )?;
+    call!(target.api("guest")?, JoinConversationRequest, {"conversation_id": "gang"})?;
+
+    // The imported ban is in no timeline, and the next export has it, too.
+    target.run(&["export", "--as", "una", "gang", "--to"], &file)?;
+    assert!(std::fs::read_to_string(&file)?.contains(r#""banned_until_ms":{"troll":"#));
+
+    // Una is no admin of the group, so her own view has no bans.
+    let own_view = ["export", "--as", "una", "--own-view", "gang"];
+    let report = source.run(&[&own_view[..], &["--to"]].concat(), &file)?;
+    assert_eq!(left_out(&report, Omission::Bans), 1, "{report:#}");
+    assert!(std::fs::read_to_string(&file)?.contains("JOIN_RULE_INVITE"));
+    source.run(&[&own_view[..], &["--ignore-bans", "--to"]].concat(), &file)?;
     let exported = std::fs::read_to_string(&file)?;
     assert!(exported.contains("JOIN_RULE_PUBLIC"));
     // It has neither the block of an outsider nor a permissive default.
     assert!(!exported.contains("troll") && !exported.contains("WHO_EVERYONE"));
+    withheld_messages_stay_withheld(source, target).await
+}
+
+async fn withheld_messages_stay_withheld(source: &Cluster, target: &Cluster) -> Result<()> {
+    let (zed, file) = (source.api("zed")?, source.file("zed.jsonl", "")?);
+    for (user, is_own_view) in [("yan", false), ("yul", true)] {
+        let id = format!("direct:{user},zed");
+        let id = id.as_str();
+        source.api(user)?.send(id, text("hello")).await?;
+        zed.send(id, text("before")).await?;
+        call!(source.api(user)?, BlockUserRequest, {"user_id": "zed", "block_mode": "BLOCK_MODE_SHADOW"})?;
+        zed.send(id, text("withheld")).await?;
+        let mut arguments = vec!["export", "--as", "zed", id];
+        arguments.extend(is_own_view.then_some("--own-view"));
+        arguments.push("--to");
+        source.run(&arguments, &file)?;
+        assert_eq!(
+            std::fs::read_to_string(&file)?.contains("BLOCK_MODE"),
+            !is_own_view
+        );
+        for _ in 0..2 {
+            assert_eq!(target.import("jsonl", &file)?["left_out"], json!({}));
+        }
+        let all = ["hello", "before", "withheld"];
+        assert_eq!(texts(&target.api("zed")?, id).await?, all);
+        if !is_own_view {
+            target.api("zed")?.send(id, text("still blocked")).await?;
+        }
+        let seen = if is_own_view { 1 } else { 2 };
+        assert_eq!(texts(&target.api(user)?, id).await?, all[..seen]);
+    }
     Ok(())
 }
