@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_auth::keys::Scope;
-use carillon_client::{Api, Client, ClientError, ConversationId, proto as v1, text};
+use carillon_client::{Api, Client, ClientError, ConversationId, Event, proto as v1, text};
 use carillon_core::consent::RECENT_GROUPS_MAX;
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterCredentials, ClusterOptions};
 use futures_util::future::try_join_all;
+use tokio::time::timeout;
 
 const CONFIG: &str = r#"
 [clients]
@@ -248,7 +249,7 @@ async fn stored_bytes_have_a_budget(ann: &Api, backend: &Api) -> Result<()> {
 const CLOSED_APP: &str = r#"
 [clients]
 reserved_kinds = ["direct", "posts"]
-reserved_calls = ["CreateConversation", "MarkRead"]
+reserved_calls = ["CreateConversation", "GetPresence", "MarkRead"]
 "#;
 
 #[tokio::test]
@@ -268,7 +269,7 @@ async fn users_of_closed_app_use_only_what_backend_has_begun() -> Result<()> {
     let phone = client("buyer", secured.token("buyer")?).device("phone");
     let (buyer, stream) = (phone.api()?, phone.connect().await?);
     let seller = client("seller", secured.token("seller")?).api()?;
-    let backend = client("seller", key).api()?;
+    let backend = client("seller", key.clone()).api()?;
     let to = |other| ConversationId::direct("buyer", other);
     let posts = || ConversationId::posts("seller");
     let schedule = |id: ConversationId| v1::ScheduleMessageRequest {
@@ -283,7 +284,10 @@ async fn users_of_closed_app_use_only_what_backend_has_begun() -> Result<()> {
 
     let info = buyer.call(v1::GetServerInfoRequest {}).await?;
     assert!(info.features.iter().any(|name| name == "closed_app"));
-    assert_eq!(info.reserved_calls, ["CreateConversation", "MarkRead"]);
+    assert_eq!(
+        info.reserved_calls,
+        ["CreateConversation", "GetPresence", "MarkRead"]
+    );
     let kinds = [v1::ConversationKind::Direct, v1::ConversationKind::Posts];
     assert_eq!(info.reserved_kinds, kinds.map(i32::from));
 
@@ -347,6 +351,35 @@ async fn users_of_closed_app_use_only_what_backend_has_begun() -> Result<()> {
     assert_eq!(reasons, ["NOT_ALLOWED"; 4]);
     backend.call(piece).await?;
     backend.send("order", markdown()).await?;
+    let server = client("buyer", key).device("server").connect().await?;
+    only_backend_sees_presence(&stream, &server).await
+}
+
+async fn only_backend_sees_presence(user: &Client, backend: &Client) -> Result<()> {
+    let user_ids = vec!["buyer".to_owned()];
+    let presence = user.api().call(v1::GetPresenceRequest { user_ids }).await;
+    assert_eq!(rejected(presence)?, "NOT_ALLOWED");
+    for client in [user, backend] {
+        client.watch_presence(&["seller"]).await;
+        client.watch(&["order"]).await?;
+    }
+    let mut events = backend.events().context("no events")?;
+    loop {
+        let event = timeout(DELIVERY_LIMIT, events.next()).await?;
+        if let Event::Presence(_) = event.context("the stream has ended")? {
+            break;
+        }
+    }
+    backend.send("order", text("goodbye")).await?;
+    let mut events = user.events().context("no events")?;
+    loop {
+        let event = timeout(DELIVERY_LIMIT, events.next()).await?;
+        let event = event.context("the stream has ended")?;
+        ensure!(!matches!(event, Event::Presence(_)), "{event:?}");
+        if format!("{event:?}").contains("goodbye") {
+            break;
+        }
+    }
     Ok(())
 }
 

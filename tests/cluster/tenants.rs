@@ -14,6 +14,7 @@ use carillon_proto::methods::{CHAT, Method};
 use carillon_proto::v1::client_frame::Frame;
 use carillon_proto::v1::set_push_target_request::Transport;
 use carillon_proto::v1::{self, server_frame};
+use carillon_tests::bucket::{BUCKET, Bucket};
 use carillon_tests::harness::{Cluster, ClusterCredentials, ClusterOptions};
 use carillon_tests::push::DeviceKeys;
 use carillon_tests::rpc;
@@ -417,11 +418,17 @@ async fn key_bound_to_the_users_of_a_tenant_serves_only_that_tenant() -> Result<
     }
     let secured = Arc::new(ClusterCredentials::new()?);
     let (secret, entry) = make("acme", &Scope::ALL)?;
-    secured.set_api_keys(&format!("{entry}users = ['acme.*']\n"))?;
-    let with_keys = ClusterOptions {
+    let (bot_secret, bot_entry) = make("bot", &Scope::ALL)?;
+    secured.set_api_keys(&format!(
+        "{entry}users = ['acme.*']\n{bot_entry}conversations = ['acme.open']\n"
+    ))?;
+    let bucket = Bucket::start().await?;
+    let mut with_keys = ClusterOptions {
         secured: Some(secured.clone()),
+        extra_config: format!("\n[media]\nstore = \"s3://{BUCKET}/media\"\n"),
         ..options(Some("."))
     };
+    with_keys.env.extend(bucket.environment());
     let cluster = Cluster::start(with_keys).await?;
     let key = || secured.anonymous().token(secret.as_str());
     for (user, conversation, expected) in [
@@ -450,5 +457,25 @@ async fn key_bound_to_the_users_of_a_tenant_serves_only_that_tenant() -> Result<
         reason(backend.call(v1::SearchRequest::default()).await),
     ];
     assert_eq!(searches, ["NOT_ALLOWED"; 3]);
+
+    // A key that is bound to a conversation gets no other file of its user.
+    let client = || Client::builder(cluster.client_addresses()).user("acme.ann");
+    let ann = client().credentials(key()).api()?;
+    let bot_key = secured.anonymous().token(bot_secret.as_str());
+    let bot = client().credentials(bot_key).api()?.as_user("acme.bob")?;
+    for (group, is_allowed) in [("acme.open", true), ("acme.closed", false)] {
+        ann.create_group(Some(group.into()), "Files", &["acme.bob"])
+            .await?;
+        let url = ann.upload("a.png", "image/png", 3, &b"abc"[..]).await?.url;
+        let picture = super::media::picture(&url, 0);
+        ann.send(group, picture.clone()).await?;
+        ensure!(ann.as_user("acme.bob")?.download(&url).await.is_ok());
+        assert_eq!(bot.download(&url).await.is_ok(), is_allowed, "{group}");
+        assert_eq!(
+            bot.send("acme.open", picture).await.is_ok(),
+            is_allowed,
+            "{group}"
+        );
+    }
     Ok(())
 }

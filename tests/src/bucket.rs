@@ -214,6 +214,19 @@ impl Inner {
         respond(StatusCode::OK, Bytes::new())
     }
 
+    /// `source` begins with the name of the bucket.
+    fn copy(&self, source: &str, key: &str) -> Response {
+        let (_, source) = source.split_once('/').unwrap_or_default();
+        let bytes = lock(&self.objects)
+            .get(source)
+            .filter(|object| object.until.is_none())
+            .map(|object| object.bytes.clone());
+        match bytes {
+            Some(bytes) => self.put(key, bytes),
+            None => respond(StatusCode::NOT_FOUND, Bytes::new()),
+        }
+    }
+
     fn get(&self, key: &str, range: Option<&str>, with_body: bool) -> Response {
         let objects = lock(&self.objects);
         let Some(object) = objects.get(key).filter(|object| object.until.is_none()) else {
@@ -360,7 +373,10 @@ async fn answer(State(state): State<Arc<Inner>>, request: Request) -> Response {
     let range = head.headers.get(header::RANGE);
     let range = range.and_then(|range| range.to_str().ok());
     let response = match head.method {
-        Method::PUT => state.put(key, body),
+        Method::PUT => match head.headers.get("x-amz-copy-source") {
+            Some(source) => state.copy(source.to_str().unwrap_or_default(), key),
+            None => state.put(key, body),
+        },
         Method::GET if key.is_empty() => state.list(&query),
         Method::GET => state.get(key, range, true),
         Method::HEAD => state.get(key, range, false),
