@@ -34,6 +34,8 @@ const INDEX_LIMIT: Duration = Duration::from_secs(30);
 enum Lack {
     /// She may see it. This shows that each call would return it.
     Nothing,
+    /// She may see it, but her phone disconnects. This shows that a delayed notification comes.
+    Disconnected,
     Stranger,
     Left,
     Removed,
@@ -57,7 +59,10 @@ enum Lack {
 impl Lack {
     /// Whether Eve first gets the message by right.
     fn follows_delivery(self) -> bool {
-        matches!(self, HidMessage | HidConversation | Deleted | Expired)
+        matches!(
+            self,
+            HidMessage | HidConversation | Deleted | Expired | Disconnected
+        )
     }
 }
 
@@ -319,7 +324,9 @@ async fn run(
         &eve
     };
     let (id, group) = create(&cast, place, &ann, first_reader).await?;
-    let phone = if is_asleep {
+    // A silent stream delays her notifications until it ends, which is after her loss of access.
+    let is_delayed = is_asleep && lack.follows_delivery();
+    let phone = if is_asleep && !is_delayed {
         None
     } else {
         Some(watching(&cast, &eve, &id).await?)
@@ -366,7 +373,7 @@ async fn run(
     let mut request = rpc::send_request(&id, "secret", content);
     if lack == Expired {
         request.expiry = Some(from_value(
-            json!({"after_seconds": 1, "starts_on_read": true}),
+            json!({"after_seconds": 1, "starts_on_read": !is_asleep}),
         )?);
     }
     let sent = cast
@@ -383,26 +390,34 @@ async fn run(
         }
         _ => {}
     }
-    cast.edit(&author, &id, seq, &format!("more {SECRET}"))
-        .await?;
+    if !is_delayed {
+        cast.edit(&author, &id, seq, &format!("more {SECRET}"))
+            .await?;
+    }
     let Some(mut phone) = phone else {
         return Ok(BTreeSet::new());
     };
-    if place != Place::Support {
+    if place != Place::Support && !is_delayed {
         cast.pin(&ann, &id, seq).await?;
     }
-    wait_until_indexed(&cast, &id).await?;
-    if matches!(place, Place::Direct | Place::Group) {
-        let has_access = lack == Nothing || lack.follows_delivery();
-        cast.delivered(if has_access { &eve } else { &ann }, &id, seq + 1)
-            .await?;
+    if !is_delayed {
+        wait_until_indexed(&cast, &id).await?;
+        if matches!(place, Place::Direct | Place::Group) {
+            let has_access = lack == Nothing || lack.follows_delivery();
+            cast.delivered(if has_access { &eve } else { &ann }, &id, seq + 1)
+                .await?;
+        }
+    } else if matches!(place, Place::Direct | Place::Group) {
+        cast.delivered(&eve, &id, seq).await?;
     }
     match lack {
         HidMessage => cast.hide(&eve, &id, &[seq]).await?,
         HidConversation => cast.hide_conversation(&eve, &id).await?,
         Expired => {
             eventually(INDEX_LIMIT, async || {
-                cast.read(&eve, &id, seq, false).await?;
+                if !is_asleep {
+                    cast.read(&eve, &id, seq, false).await?;
+                }
                 let history = cast.history(&ann, &id).await?;
                 ensure!(!format!("{history:?}").contains(SECRET), "not expired");
                 Ok(())
@@ -413,6 +428,9 @@ async fn run(
         Banned => return showing_to_banned(&cast, phone, (&id, seq), &file).await,
         Deleted => drop(cast.delete(&author, &id, seq).await?),
         _ => {}
+    }
+    if is_asleep {
+        return Ok(BTreeSet::new());
     }
     let mut showing = showing_calls(&cast, &eve, &id, seq, Code::NotFound).await?;
     if !lack.follows_delivery() && lack != AuthorBanned {
@@ -438,7 +456,8 @@ async fn run_asleep(
     let mut sleepers = BTreeMap::new();
     for (place, lacks) in CASES {
         let mut lacks = [lacks, &[Banned, Nothing][..]].concat();
-        lacks.retain(|lack| !lack.follows_delivery() && *lack != AuthorBanned);
+        lacks.retain(|lack| *lack != AuthorBanned);
+        lacks.extend((place == Place::LargeGroup).then_some(Disconnected));
         // She may read a blocked sender in a group, but nothing notifies her.
         lacks.extend(matches!(place, Place::Group | Place::LargeGroup).then_some(Blocking));
         let case = async |lack: Lack| {
@@ -455,13 +474,15 @@ async fn run_asleep(
 }
 
 /// Returns the users and the kinds of the events that have shown the secret. A last message to each
-/// user ends the wait, because its events are due after all others.
+/// user ends the wait, together with the delayed notification of the user `disconnected`.
 async fn showing_events(
     cast: &Cast,
     receiver: &mut WebhookReceiver,
     users: Vec<&String>,
+    disconnected: &str,
 ) -> Result<Vec<(String, &'static str)>> {
     let (mut awaited, mut showing) = (BTreeSet::new(), Vec::new());
+    awaited.insert((disconnected.to_owned(), SECRET));
     for user in users {
         let friend = cast.another().id("friend");
         cast.say(&friend, &rpc::direct_id(&friend, user), "last", LAST)
@@ -473,6 +494,7 @@ async fn showing_events(
         let batch = receiver.next_batch().await;
         for told in batch.with_context(|| format!("waiting for {awaited:?}"))? {
             if told.text.contains(SECRET) {
+                awaited.remove(&(told.user.clone(), SECRET));
                 showing.push((told.user, told.kind));
             } else if told.text.contains(LAST) {
                 awaited.remove(&(told.user, told.kind));
@@ -513,9 +535,11 @@ async fn no_call_shows_a_message_without_access() -> Result<()> {
     // A banned user gets no last message. Lifting the ban would give her the secret by right.
     let mut notified = Vec::from_iter(sleepers.keys());
     notified.retain(|user| sleepers[*user].1 != Banned);
-    for (user, kind) in showing_events(&cast, &mut receiver, notified).await? {
+    let disconnected = sleepers.iter().find(|(_, case)| case.1 == Disconnected);
+    let (disconnected, _) = disconnected.context("no phone has disconnected")?;
+    for (user, kind) in showing_events(&cast, &mut receiver, notified, disconnected).await? {
         match sleepers.get(&user) {
-            Some((_, Nothing)) => _ = tried.insert(kind),
+            Some((_, Nothing | Disconnected)) => _ = tried.insert(kind),
             Some(&(place, lack)) => leaks.push((place, lack, BTreeSet::from([kind]))),
             None => {}
         }
