@@ -327,10 +327,14 @@ fn word(run: &str) -> Option<Condition> {
     let Some(text) = run.strip_suffix('*') else {
         return word_forms(run);
     };
-    let prefix = typed_words(text);
+    let mut prefix = typed_words(text);
+    // The first word of a tag has all of it.
+    let mut all = prefix.iter();
+    let tag = all.position(|word| word.text.starts_with('#') && word.end == text.len());
+    prefix.truncate(tag.map_or(prefix.len(), |at| at + 1));
     let last = prefix.last()?;
     // After a dot or a character that is a word of its own, any word may follow.
-    let is_whole = last.end < text.len() || !last.is_open;
+    let is_whole = last.end < text.len() || !(last.is_open || tag.is_some());
     let letters = last.text.chars().filter(|letter| !"#@".contains(*letter));
     if is_whole || letters.count() < PREFIX_CHARACTERS_MIN {
         words(text)

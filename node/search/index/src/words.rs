@@ -13,6 +13,8 @@ use crate::letters::{LetterKind, Letters};
 
 /// Maximum length of a word in bytes, in the index and in queries. The rest is cut off.
 pub const WORD_BYTES_MAX: usize = 48;
+/// Length in bytes from which a `#tag` of several words is cut off.
+const TAG_BYTES_MAX: usize = 192;
 
 /// A word of a text.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -83,6 +85,9 @@ impl<'a> Words<'a> {
     pub fn advance(&mut self) -> bool {
         if let Some(mark) = self.marked.take() {
             self.word.text.insert(0, mark);
+            if mark == '#' {
+                self.complete_tag();
+            }
             return true;
         }
         self.word.text.clear();
@@ -120,12 +125,35 @@ impl<'a> Words<'a> {
         self.word.is_open = kind == Some(LetterKind::Word);
         self.word.position = self.next_position;
         self.next_position += 1;
-        self.marked = mark.filter(|_| kind == Some(LetterKind::Word));
+        let may_be_tag = mark == Some('#') && self.word.text.starts_with(char::is_alphabetic);
+        self.marked = mark.filter(|_| self.word.is_open || may_be_tag);
         if self.gives_both {
             true
         } else {
             self.marked.is_none() || self.advance()
         }
+    }
+
+    /// Extends the first word of a tag to the whole tag, so that `#東京` differs from `#東京タワー`,
+    /// and `#new` from `#new_york`. The further words still follow on their own.
+    fn complete_tag(&mut self) {
+        let (start, word) = (self.word.end, &mut self.word);
+        let is_in_tag = |(letter, kind): (char, LetterKind)| match kind {
+            LetterKind::Word | LetterKind::Attached => true,
+            LetterKind::Alone => letter.is_alphanumeric(),
+            LetterKind::Between => letter == '_',
+        };
+        for (at, character) in self.text[start..].char_indices() {
+            let letters = Letters::of(character);
+            if word.text.len() >= TAG_BYTES_MAX || !letters.iter().all(is_in_tag) {
+                break;
+            }
+            word.text.extend(letters.iter().map(|(letter, _)| letter));
+            if character != '_' {
+                word.end = start + at + character.len_utf8();
+            }
+        }
+        word.text.truncate(word.text.trim_end_matches('_').len());
     }
 
     fn push(&mut self, letter: char) {

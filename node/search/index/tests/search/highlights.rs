@@ -28,6 +28,7 @@ fn highlight_marks_matches() {
         ("wor*", "Hello World, word", "Hello [World], [word]"),
         ("a.wor*", "a world", "[a world]"),
         ("京都", "東京都", "東[京都]"),
+        ("#東京", "#東京都 #東京", "#東京都 #[東京]"),
         ("#tag", "tag #tag", "tag #[tag]"),
         ("tag", "tag #tag", "[tag] #[tag]"),
         ("a -b", "a b", "[a] b"),

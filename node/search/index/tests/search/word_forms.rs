@@ -91,6 +91,43 @@ fn exact_forms_come_first_and_operators_keep_their_meaning() {
     }
 }
 
+#[test]
+fn tag_matches_only_as_a_whole_in_each_script() {
+    let texts = [
+        "#東京",
+        "#東京タワー",
+        "東京",
+        "＃東京2020👍",
+        "#서울",
+        "#서울맛집",
+        "_#new_",
+        "#new_york",
+        "#new東",
+    ];
+    let directory = tempfile::tempdir().expect("free disk space");
+    let index = index(directory.path(), &[], &texts);
+    let rows: [(&str, &[usize]); 9] = [
+        ("#東京", &[0]),
+        ("#東京タワー", &[1]),
+        ("#東京2020", &[3]),
+        ("#東京*", &[0, 1, 3]),
+        ("東京 -#東京", &[1, 2, 3]),
+        ("#서울", &[4]),
+        ("#new", &[6]),
+        ("#new_y*", &[7]),
+        ("york", &[7]),
+    ];
+    for (typed, expected) in rows {
+        let mut found = found(&index, &query(typed), &texts);
+        found.sort_by_key(|text| texts.iter().position(|known| known == text));
+        assert_eq!(
+            found,
+            Vec::from_iter(expected.iter().map(|at| texts[*at])),
+            "{typed}"
+        );
+    }
+}
+
 proptest! {
     /// A panic in a stemmer would stop the indexer.
     #[test]
