@@ -8,6 +8,7 @@
 //! Invariants: no entry of a file makes a reader fail; each entry that a reader leaves out is an
 //! [`Omission`]; memory grows with users and memberships, but not with messages.
 
+mod blocks;
 mod channels;
 mod content;
 mod emoji;

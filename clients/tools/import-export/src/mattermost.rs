@@ -369,6 +369,13 @@ fn message(
         marked.push('\n');
         marked.push_str(&preview.fallback);
     }
+    for field in ["card", "cards", "blocks", "mm_blocks", "app_bindings"] {
+        let words = slack::words_of(&props[field]);
+        if !marked.is_empty() && !words.is_empty() {
+            marked.push('\n');
+        }
+        marked.push_str(&words);
+    }
     let mut content = Markup::Markdown(users).content(&marked);
     let author = text(&props["override_username"]);
     content

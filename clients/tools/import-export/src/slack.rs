@@ -17,8 +17,8 @@ use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_128;
 use zip::ZipArchive;
 
-pub(crate) use self::posts::append_cards;
 use self::posts::{Names, message};
+pub(crate) use self::posts::{append_cards, words_of};
 use crate::channels::Channel;
 use crate::entries::{Entry, Scanner, first_text, joined, text};
 use crate::ids::{direct, group_id};

@@ -6,6 +6,7 @@ use std::io;
 use carillon_proto::v1;
 use serde_json::Value;
 
+use crate::blocks::parts;
 use crate::entries::{Entry, first_text, integer, joined, text};
 use crate::markup::{Markup, unescaped};
 use crate::times::exact_ms;
@@ -175,7 +176,7 @@ fn content(post: &Value, names: &Names, entry: &mut Entry<'_>) -> v1::Content {
     content
 }
 
-/// Adds the words of a message's blocks to its text. Counts buttons and pictures.
+/// Adds the words of a message's blocks to its text. Counts buttons, pictures, and blocks without words.
 fn merge_blocks(marked: &mut String, post: &Value, entry: &mut Entry<'_>) {
     let blocks = entry.list(post, "blocks");
     // Rich text repeats the text. With other blocks, the text is only a summary for notifications.
@@ -184,12 +185,12 @@ fn merge_blocks(marked: &mut String, post: &Value, entry: &mut Entry<'_>) {
     }
     let mut words = String::new();
     for block in blocks {
-        let is_unsupported = matches!(block["type"].as_str(), Some("actions" | "image" | "input"));
-        if is_unsupported || !block["accessory"].is_null() {
+        let length = words.len();
+        append_blocks(&mut words, block);
+        let is_lost = words.len() == length && block["type"] != "divider";
+        let has_media = matches!(block["type"].as_str(), Some("image" | "video"));
+        if is_lost || has_media || !block["accessory"].is_null() {
             entry.omit_part(Omission::UnsupportedPart, "blocks");
-        }
-        if !is_unsupported {
-            append_blocks(&mut words, block);
         }
     }
     let words = words.trim_end();
@@ -211,17 +212,44 @@ fn append_blocks(marked: &mut String, block: &Value) {
         (_, "broadcast") => marked.push_str(&format!("<!{}>", field("range"))),
         (_, "emoji") => marked.push_str(&format!(":{}:", field("name"))),
         (_, "link") => marked.push_str(&format!("<{}|{}>", field("url"), field("text"))),
-        (_, "text") => marked.push_str(&field("text").replace('&', "&amp;").replace('<', "&lt;")),
+        (_, "text" | "raw_text") => {
+            marked.push_str(&field("text").replace('&', "&amp;").replace('<', "&lt;"));
+        }
+        (_, "raw_number") => marked.extend(first_text([&block["text"], &block["value"]])),
+        (_, "date") => marked.push_str(field("fallback")),
+        (_, "actions" | "button" | "input" | "file") => {}
         (Value::Object(_), _) => {
-            for part in ["text", "fields", "elements"] {
-                append_blocks(marked, &block[part]);
-            }
-            if !marked.is_empty() && !marked.ends_with('\n') {
-                marked.push('\n');
+            for (name, part) in parts(block) {
+                match (name, part) {
+                    ("accessory", _) => {}
+                    ("rows", Value::Array(rows)) => {
+                        rows.iter().for_each(|row| append_row(marked, row))
+                    }
+                    _ => append_blocks(marked, part),
+                }
+                if !marked.is_empty() && !marked.ends_with('\n') {
+                    marked.push('\n');
+                }
             }
         }
         _ => {}
     }
+}
+
+/// Appends the row of a table as a line.
+fn append_row(marked: &mut String, row: &Value) {
+    let cells = row
+        .as_array()
+        .map_or(std::slice::from_ref(row), Vec::as_slice);
+    marked.push_str(&Vec::from_iter(cells.iter().map(words_of)).join(" | "));
+    marked.push('\n');
+}
+
+/// Returns the words of blocks.
+pub(crate) fn words_of(blocks: &Value) -> String {
+    let mut words = String::new();
+    append_blocks(&mut words, blocks);
+    words.trim_end().to_owned()
 }
 
 /// Appends the words of the `attachments` of apps and of shared messages. Returns the previews of
@@ -235,18 +263,17 @@ pub(crate) fn append_cards(
     for card in entry.list(post, "attachments") {
         let mut lines = vec![joined(
             card,
-            &["pretext", "title", "title_link", "text"],
+            &["pretext", "author_name", "title", "title_link", "text"],
             "\n",
         )];
         let fields = entry.list(card, "fields").iter();
         lines.extend(fields.map(|field| joined(field, &["title", "value"], ": ")));
-        let mut blocks = String::new();
-        append_blocks(&mut blocks, &card["blocks"]);
-        lines.push(blocks.trim_end().to_owned());
+        lines.push(words_of(&card["blocks"]));
         lines.retain(|line| !line.is_empty());
         if lines.is_empty() {
             lines.extend(text(&card["fallback"]));
         }
+        lines.extend(text(&card["footer"]));
         let link = first_text([&card["original_url"], &card["from_url"]]);
         if let Some(url) = link.filter(|_| card["is_share"] != true) {
             previews.push(preview(card, url));

@@ -9,20 +9,20 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::user_id;
 use crate::Omission;
+use crate::blocks::parts;
 use crate::content::{file, style_length};
 use crate::entries::{Entry, first_text, integer, joined, text};
 
 /// First character of the text that replaces a file that was not exported.
 const NOT_EXPORTED: char = '(';
 /// The fields with parts of a message that have no form in Carillon.
-const UNSUPPORTED_FIELDS: [&str; 7] = [
+const UNSUPPORTED_FIELDS: [&str; 6] = [
     "inline_bot_buttons",
     "invoice_information",
     "giveaway_information",
     "giveaway_results",
     "paid_stars_amount",
     "contact_vcard",
-    "rich_message",
 ];
 
 /// Converts the content of a message. Polls, lists, contacts and games become text.
@@ -33,6 +33,7 @@ pub(super) fn content(post: &Value, entry: &mut Entry<'_>) -> v1::Content {
         &post[if has_text { "text" } else { "text_entities" }],
         entry,
     );
+    words.append_block(&post["rich_message"], entry);
     for (list, title) in [("poll", "question"), ("todo_list", "title")] {
         let list = &post[list];
         if !list.is_null() {
@@ -175,6 +176,8 @@ struct StyledText {
     content: v1::Content,
     /// The length of the text, in the unit of styles.
     length: u32,
+    /// What precedes the next block instead of a line break, such as the start of a list item.
+    separator: Option<&'static str>,
 }
 
 impl StyledText {
@@ -188,6 +191,46 @@ impl StyledText {
             self.push("\n");
         }
         self.push(words);
+    }
+
+    /// Appends the blocks of a rich message, each as a line. Counts their pictures and files.
+    fn append_block(&mut self, block: &Value, entry: &mut Entry<'_>) {
+        if !block["photo"].is_null() || !block["file"].is_null() {
+            entry.omit_part(Omission::UnsupportedPart, "rich_message");
+        }
+        match block {
+            Value::Array(all) => all.iter().for_each(|one| self.append_block(one, entry)),
+            Value::String(_) => self.append_line(block, entry),
+            _ => {}
+        }
+        for (name, part) in parts(block) {
+            match (name, part) {
+                // The block itself may have a style.
+                ("text", _) => self.append_line(block, entry),
+                ("items" | "cells", Value::Array(items)) => {
+                    for (index, item) in items.iter().enumerate() {
+                        self.separator = Some(match (name, index) {
+                            ("items", _) => "\n- ",
+                            (_, 0) => "\n",
+                            _ => " | ",
+                        });
+                        self.append_block(item, entry);
+                    }
+                    self.separator = None;
+                }
+                _ => self.append_block(part, entry),
+            }
+        }
+    }
+
+    fn append_line(&mut self, words: &Value, entry: &mut Entry<'_>) {
+        let separator = self.separator.take().unwrap_or("\n");
+        self.push(if self.length == 0 {
+            separator.trim_start()
+        } else {
+            separator
+        });
+        self.append(words, entry);
     }
 
     /// Appends a string, a part with a style, or a list of both. Telegram may write any text in
@@ -213,6 +256,9 @@ impl StyledText {
                     length,
                     style: Some(style),
                 });
+            }
+            Value::Object(_) if parts(words).next().is_some() => {
+                parts(words).for_each(|(_, part)| self.append(part, entry));
             }
             Value::Object(_) | Value::Bool(_) => entry.omit_part(Omission::UnreadablePart, "text"),
         }

@@ -354,6 +354,60 @@ fn entry_with_a_million_values_is_counted_and_not_parsed() {
 }
 
 #[test]
+fn telegram_rich_messages_keep_their_words() {
+    let plain = |text| json!({"type": "plain", "text": text});
+    let bold = json!({"type": "bold", "text": plain("nine")});
+    let blocks = json!([
+        {"type": "heading", "level": 1, "text": plain("Saturday")},
+        {"type": "paragraph", "text": {"type": "concat", "text": [plain("At "), bold]}},
+        {"type": "list", "kind": "bullet", "items": [{"content": "text", "text": plain("water")}]},
+        {"type": "table", "rows": [{"cells": [{"text": plain("a")}, {"text": plain("b")}]}]},
+        {"type": "new", "id": "x", "title": "Map", "panels": [{"caption": plain("north")}]},
+    ]);
+    let rich = json!({"rich_message": {"rtl": false, "blocks": blocks}});
+    let file = telegram_group(json!([with(telegram_message(1, Value::Null), rich)]));
+    let export = Parsed::new(file.to_string(), Format::Telegram);
+    assert_eq!(
+        export.texts("chat7"),
+        ["Saturday\nAt nine\n- water\na | b\nMap\nnorth"]
+    );
+    let style = &export.messages("chat7")[0].content.styles[0];
+    assert_eq!((style.start, style.length), (12, 4));
+}
+
+#[test]
+fn tables_and_unknown_blocks_keep_their_words() {
+    let cell = |text| json!({"type": "raw_text", "text": text});
+    let rich = json!({"type": "rich_text", "elements": [{"type": "text", "text": "d"}]});
+    let blocks = json!([
+        {"type": "table", "rows": [[cell("a"), cell("b")], [cell("c"), rich]]},
+        {"type": "new", "block_id": "x", "title": "Plan", "tasks": [{"title": "pack"}]},
+        {"type": "call", "call_id": "R1"},
+    ]);
+    let expected = "a | b\nc | d\nPlan\npack";
+    let day = json!([
+        with(slack_post(1, ""), json!({"blocks": blocks})),
+        with(
+            slack_post(2, ""),
+            json!({"attachments": [{"blocks": blocks}]})
+        ),
+    ]);
+    let file = slack_workspace("", &[("bühne/2021-03-01.json", day.to_string())]);
+    let export = Parsed::new(file, Format::Slack);
+    assert_eq!(export.texts("C1"), [expected; 2]);
+    assert_eq!(export.count(Omission::UnsupportedPart), 1);
+
+    let post = json!({"team": "t", "channel": "c", "user": "ida", "create_at": 1,
+        "props": {"blocks": blocks}});
+    let file = lines(&[
+        json!({"type": "version", "version": 1}),
+        json!({"type": "post", "post": post}),
+    ]);
+    let export = Parsed::new(file, Format::Mattermost);
+    assert_eq!(export.texts(export.ids()[0]), [expected]);
+}
+
+#[test]
 fn telegram_votes_are_counted() {
     let poll = json!({"poll": {"question": "When?", "total_voters": 3}});
     let file = telegram_group(json!([with(telegram_message(1, ""), poll)]));
