@@ -270,6 +270,8 @@ async fn users_of_closed_app_use_only_what_backend_has_begun() -> Result<()> {
     let (buyer, stream) = (phone.api()?, phone.connect().await?);
     let seller = client("seller", secured.token("seller")?).api()?;
     let backend = client("seller", key.clone()).api()?;
+    let intruder = client("seller", "carillon_development".to_owned()).api()?;
+    assert!(intruder.list_conversations(1, "").await.is_err());
     let to = |other| ConversationId::direct("buyer", other);
     let posts = || ConversationId::posts("seller");
     let schedule = |id: ConversationId| v1::ScheduleMessageRequest {
@@ -401,6 +403,13 @@ async fn closed_app_rejects_reserved_send_as_call_and_as_frame() -> Result<()> {
         rejected(stream.send("order", text("hello")).await)?,
     ];
     assert_eq!(reasons, ["NOT_ALLOWED"; 2]);
+
+    let key = carillon_client::Credentials::default()
+        .loopback()
+        .token("carillon_development");
+    let backend = Client::builder(cluster.client_addresses()).user("ann");
+    let backend = backend.credentials(key).api()?;
+    backend.send("order", text("hello")).await?;
     Ok(())
 }
 

@@ -21,6 +21,8 @@ use crate::tokens::KeyThumbprint;
 
 /// Prefix of every secret, so that leaked secrets can be recognized.
 pub const SECRET_PREFIX: &str = "carillon_";
+/// The secret of [`ApiKey::development`].
+pub const DEVELOPMENT_SECRET: &str = "carillon_development";
 /// Number of random bytes in a secret.
 const SECRET_BYTES: usize = 32;
 /// Maximum number of keys in one file.
@@ -85,6 +87,20 @@ pub struct ApiKey {
     pub thumbprint: KeyThumbprint,
     /// When the key expires, and what it is bound to.
     pub restrictions: Arc<Restrictions>,
+}
+
+impl ApiKey {
+    /// The only key of development mode. It lets a node tell an application backend from its users.
+    #[must_use]
+    pub fn development() -> Self {
+        Self {
+            name: "development".to_owned(),
+            scopes: Scope::ALL.to_vec(),
+            console_roles: Vec::new(),
+            thumbprint: KeyThumbprint::of(DEVELOPMENT_SECRET.as_bytes()),
+            restrictions: Arc::default(),
+        }
+    }
 }
 
 /// Why a file of API keys cannot be used. The text repeats nothing from the file: a secret may have

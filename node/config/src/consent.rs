@@ -100,8 +100,8 @@ impl ConsentRules {
         limit.filter(|max| Into::<u64>::into(*max) > 0 && Self::apply_to(caller))
     }
 
-    /// The `can_add` of users who have not chosen one. Development mode has no API keys that could
-    /// fill a group, and each caller can act as any user.
+    /// The `can_add` of users who have not chosen one. In development mode each caller can act as
+    /// any user, so an invitation would protect no user.
     pub fn can_add(&self, caller: &Caller) -> Who {
         self.can_add.unwrap_or(match caller {
             Caller::Anyone => Who::Everyone,

@@ -14,7 +14,7 @@ use carillon_api::error::{Failure, Reason};
 use carillon_auth::caller::{Access, AuthenticationError, AuthorizationError, Caller, Credentials};
 use carillon_auth::console::{ConsoleSession, SessionError, SessionKeys};
 use carillon_auth::issuers::Issuer;
-use carillon_auth::keys::random_token;
+use carillon_auth::keys::{ApiKey, DEVELOPMENT_SECRET, random_token};
 use carillon_auth::signing_key::SigningKey;
 use carillon_auth::tls::Tls;
 use carillon_auth::token_checks::TokenCheck;
@@ -139,7 +139,13 @@ impl Security {
         connection: Option<&ConnectionInfo>,
     ) -> Result<Caller, Failure> {
         let Some(state) = &self.state else {
-            return Ok(Caller::Anyone);
+            let given = headers.get(AUTHORIZATION).and_then(|all| all.to_str().ok());
+            return Ok(
+                match given.and_then(|given| given.strip_prefix("Bearer ")) {
+                    Some(DEVELOPMENT_SECRET) => Caller::Backend(ApiKey::development()),
+                    _ => Caller::Anyone,
+                },
+            );
         };
         let mut given = headers.get_all(AUTHORIZATION).iter();
         if let Some(authorization) = given.next() {
@@ -306,7 +312,8 @@ impl TrustedKeys for Security {
         conversation: Option<&ConversationId>,
     ) -> bool {
         let Some(SecurityState { credentials, .. }) = &self.state else {
-            return credential == Credential::Anonymous;
+            return credential == Credential::Anonymous
+                || credential == Credential::ApiKey(ApiKey::development().thumbprint.short());
         };
         match credential {
             Credential::Anonymous => false,
