@@ -51,7 +51,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         config.boxed(format!(".carillon.v1.Attachment.kind.{kind}"));
     }
     // A sorted map, so that equal contents have equal bytes.
-    config.btree_map([".carillon.v1.Content.attributes"]);
+    config.btree_map([
+        ".carillon.v1.Content.attributes",
+        ".carillon.v1.ConversationSummary.attributes",
+    ]);
     tonic_prost_build::configure()
         // No transport functions, because their `connect` would conflict with the call `Connect`.
         // Create clients with `new(channel)`.

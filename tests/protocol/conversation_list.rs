@@ -200,3 +200,54 @@ async fn message_can_be_marked_read_before_inbox_delivery() -> Result<()> {
     assert_eq!(list(&cast, &alice, 0, "").await?.unread_total, 0);
     Ok(())
 }
+
+#[tokio::test]
+async fn rows_of_members_have_attributes_within_the_bytes_of_a_page() -> Result<()> {
+    const ORDERS: usize = 70;
+    let cast = Cast::new().await?;
+    let (shop, guest, status) = (cast.id("shop"), cast.id("guest"), "x".repeat(16_000));
+    let update = Some(v1::UserSettings {
+        can_add: v1::Who::Nobody.into(),
+        ..Default::default()
+    });
+    let request = rpc::as_user(&guest, v1::UpdateSettingsRequest { update });
+    let mut chat = cast.chat(1)?;
+    chat.update_settings(request).await?;
+    for number in 0..ORDERS {
+        let request = v1::CreateConversationRequest {
+            request_id: format!("order-{number}"),
+            member_ids: Vec::from_iter((number == 0).then(|| guest.clone())),
+            update: Some(v1::ConversationUpdate {
+                attributes: [("status".to_owned(), status.clone())].into(),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        chat.create_conversation(rpc::as_user(&shop, request))
+            .await?;
+    }
+    carillon_tests::eventually(rpc::CALL_LIMIT, async || {
+        let first = list(&cast, &shop, 100, "").await?;
+        anyhow::ensure!(!first.next_page_token.is_empty(), "the page is not full");
+        let second = list(&cast, &shop, 100, &first.next_page_token).await?;
+        let rows = first.conversations.iter().chain(&second.conversations);
+        let count = rows
+            .filter(|row| row.attributes.get("status") == Some(&status))
+            .count();
+        anyhow::ensure!(count == ORDERS, "{count} rows have the status");
+
+        let filter = v1::ConversationFilter::Invitations.into();
+        let request = v1::ListConversationsRequest {
+            which: Some(v1::list_conversations_request::Which::Filter(filter)),
+            ..Default::default()
+        };
+        let invited = cast
+            .chat(1)?
+            .list_conversations(rpc::as_user(&guest, request))
+            .await?;
+        let row = invited.get_ref().conversations.first();
+        assert!(row.context("no invitation")?.attributes.is_empty());
+        Ok(())
+    })
+    .await
+}

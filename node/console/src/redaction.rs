@@ -15,9 +15,10 @@ const CLOSED_TYPES: [&str; 6] = [
     "carillon.v1.WebhookEvent",
 ];
 /// In other types, these fields are content or give access to it.
-const CLOSED_FIELDS: [&str; 3] = [
+const CLOSED_FIELDS: [&str; 4] = [
     "announcement",
     "carillon.v1.Conversation.attributes",
+    "carillon.v1.ConversationSummary.attributes",
     "invite_code",
 ];
 

@@ -38,6 +38,7 @@ static FEATURES: &[Feature] = &[
     ("name_search", ClusterVersion::V1, |_| true),
     ("partial_messages", ClusterVersion::V1, |_| true),
     ("push", ClusterVersion::V1, |config| config.push.is_some()),
+    ("row_attributes", ClusterVersion::V1, |_| true),
     ("search", ClusterVersion::V1, |config| {
         let search = config.search.as_ref();
         search.is_some_and(|search| search.enabled)

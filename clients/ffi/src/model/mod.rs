@@ -2,6 +2,8 @@
 
 mod timeline;
 
+use std::collections::HashMap;
+
 use carillon_sdk::{self as sdk, json, proto};
 
 use crate::error::ErrorInfo;
@@ -40,6 +42,8 @@ pub struct ConversationRow {
     pub title: String,
     /// The address of the group's or the other user's picture; may be empty.
     pub avatar_url: String,
+    /// The attributes of the conversation, which the application defines.
+    pub attributes: HashMap<String, String>,
     /// The text of the last message, else the fallback of its first attachment; may be empty.
     pub preview: String,
     /// The number of unread messages.
@@ -162,6 +166,7 @@ impl From<sdk::ConversationRow> for ConversationRow {
             draft: row.draft,
             active_at_ms: row.active_at_ms,
             summary_json: json::to_value(&row.summary).to_string(),
+            attributes: row.summary.attributes.into_iter().collect(),
         }
     }
 }

@@ -167,6 +167,7 @@ impl Call {
                         inviter: profiles.get(&about.inviter_id).cloned(),
                         name: about.name,
                         avatar_url: about.avatar_url,
+                        attributes: about.attributes.into_iter().collect(),
                         other_user: other.and_then(|user| profiles.get(user.as_str()).cloned()),
                         last_sender: last_message
                             .as_ref()

@@ -130,18 +130,19 @@ pub(super) fn previews(
             ..convert::message(id, seq, record)
         });
         answer.messages.push(message.unwrap_or_default());
-        let shown = match timeline {
-            Some(timeline) => timeline
-                .summary()
-                .map(listed)
-                .map(|group| match group.kind() {
-                    // An invited user is a visitor of a room.
-                    v1::ConversationKind::Room => for_invitee(view, id, user).unwrap_or(group),
-                    _ => group,
-                }),
-            None => for_invitee(view, id, user)
-                .or_else(|| read::conversation(view, id).map(listed).map(for_outsider)),
-        };
+        let shown =
+            match timeline {
+                Some(timeline) => timeline
+                    .summary()
+                    .map(with_attributes)
+                    .map(|group| match group.kind() {
+                        // An invited user is a visitor of a room.
+                        v1::ConversationKind::Room => for_invitee(view, id, user).unwrap_or(group),
+                        _ => group,
+                    }),
+                None => for_invitee(view, id, user)
+                    .or_else(|| read::conversation(view, id).map(listed).map(for_outsider)),
+            };
         answer.conversations.extend(shown);
     }
     answer
@@ -154,9 +155,13 @@ pub(super) fn end_of(view: &impl ReadView, conversation: &ConversationId) -> Mes
 
 /// A conversation as lists show it.
 pub(super) fn listed(mut summary: ConversationSummary) -> v1::Conversation {
-    // Lists show neither of them, and they may be large.
-    summary.profile.announcement = Default::default();
     summary.profile.attributes = Default::default();
+    with_attributes(summary)
+}
+
+/// A conversation as the row of a member shows it. The announcement may be large.
+fn with_attributes(mut summary: ConversationSummary) -> v1::Conversation {
+    summary.profile.announcement = Default::default();
     convert::conversation(&summary)
 }
 
