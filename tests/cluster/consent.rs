@@ -248,6 +248,7 @@ async fn stored_bytes_have_a_budget(ann: &Api, backend: &Api) -> Result<()> {
 
 const CLOSED_APP: &str = r#"
 [clients]
+message_change_window = "1ms"
 reserved_kinds = ["direct", "posts"]
 reserved_calls = ["CreateConversation", "GetPresence", "MarkRead"]
 "#;
@@ -297,6 +298,7 @@ async fn users_of_closed_app_use_only_what_backend_has_begun() -> Result<()> {
         .create_group(Some("order".into()), "", &["buyer"])
         .await?;
     stream.send("order", text("hello")).await?;
+    let early = seller.send("order", text("for sale")).await?.seq;
     buyer.send(to("buyer"), text("a note")).await?;
     let update = Some(v1::UserSettings {
         can_message: v1::Who::Everyone.into(),
@@ -354,7 +356,20 @@ async fn users_of_closed_app_use_only_what_backend_has_begun() -> Result<()> {
     backend.call(piece).await?;
     backend.send("order", markdown()).await?;
     let server = client("buyer", key).device("server").connect().await?;
-    only_backend_sees_presence(&stream, &server).await
+    only_backend_sees_presence(&stream, &server).await?;
+
+    let late = rejected(seller.call(edit(early, text("sold"))).await)?;
+    assert_eq!(late, "CHANGE_WINDOW_EXPIRED");
+    backend.call(edit(early, text("sold"))).await?;
+    Ok(())
+}
+
+fn edit(seq: u64, content: v1::Content) -> v1::EditMessageRequest {
+    v1::EditMessageRequest {
+        conversation_id: "order".to_owned(),
+        seq,
+        content: Some(content),
+    }
 }
 
 async fn only_backend_sees_presence(user: &Client, backend: &Client) -> Result<()> {

@@ -4,12 +4,16 @@
 //! other work.
 
 use carillon_api::error::Failure;
+use carillon_config::consent::ConsentRules;
 use carillon_core::command::ChangeMessage;
 use carillon_core::{ConversationId, Seq};
 use carillon_proto::v1;
 
 use crate::intake::Draft;
 use crate::unary::Call;
+
+/// A change window that never ends. It is the largest integer that JavaScript reads exactly.
+const ENDLESS_WINDOW_MS: u64 = (1 << 53) - 1;
 
 impl Call {
     pub(super) async fn edit_message(
@@ -45,8 +49,11 @@ impl Call {
         })
     }
 
-    /// How long after sending a message its sender may edit or delete it.
+    /// How long after sending a message the caller may edit or delete it.
     pub(super) fn change_window_ms(&self) -> u64 {
+        if !ConsentRules::apply_to(&self.caller) {
+            return ENDLESS_WINDOW_MS;
+        }
         let window = self.gateway.limits.message_change_window;
         u64::try_from(window.as_millis()).unwrap_or(u64::MAX)
     }
