@@ -249,6 +249,7 @@ async fn stored_bytes_have_a_budget(ann: &Api, backend: &Api) -> Result<()> {
 const CLOSED_APP: &str = r#"
 [clients]
 message_change_window = "1ms"
+reserved_attributes = ["status"]
 reserved_kinds = ["direct", "posts"]
 reserved_calls = ["CreateConversation", "GetPresence", "MarkRead"]
 "#;
@@ -361,6 +362,76 @@ async fn users_of_closed_app_use_only_what_backend_has_begun() -> Result<()> {
     let late = rejected(seller.call(edit(early, text("sold"))).await)?;
     assert_eq!(late, "CHANGE_WINDOW_EXPIRED");
     backend.call(edit(early, text("sold"))).await?;
+
+    let forged = stream.send("order", with_attribute("status")).await;
+    assert_eq!(rejected(forged)?, "NOT_ALLOWED");
+    only_backend_sets_status(&seller, &backend).await
+}
+
+fn with_attribute(name: &str) -> v1::Content {
+    v1::Content {
+        attributes: [(name.to_owned(), "refunded".to_owned())].into(),
+        ..text("news")
+    }
+}
+
+fn status_update(value: &str) -> v1::ConversationUpdate {
+    v1::ConversationUpdate {
+        attributes: [("status".to_owned(), value.to_owned())].into(),
+        ..Default::default()
+    }
+}
+
+/// Both callers act as the owner of the group `order`.
+async fn only_backend_sets_status(seller: &Api, backend: &Api) -> Result<()> {
+    let status = || with_attribute("status");
+    let update = |value: &str| v1::UpdateConversationRequest {
+        conversation_id: "order".to_owned(),
+        update: Some(status_update(value)),
+    };
+    backend.call(update("paid")).await?;
+    let official = backend.send("order", status()).await?;
+    let own = seller.send("order", with_attribute("mood")).await?;
+    let forward = |seq: Option<u64>| {
+        let source = seq.map(|seq| serde_json::json!({"conversation_id": "order", "seq": seq}));
+        let mut copy = serde_json::json!({
+            "sender_id": "seller", "sent_at_ms": official.sent_at_ms,
+            "content": {"text": "news", "attributes": {"status": "refunded"}},
+        });
+        match source {
+            Some(source) => copy["source"] = source,
+            None => copy["verified"] = true.into(),
+        }
+        let attachment = serde_json::json!({"fallback": "news", "forwarded": {"messages": [copy]}});
+        let content = serde_json::json!({"attachments": [attachment]});
+        carillon_proto::json::from_value::<v1::Content>(content)
+    };
+    seller.send("order", forward(Some(official.seq))?).await?;
+    let schedule = v1::ScheduleMessageRequest {
+        conversation_id: "order".to_owned(),
+        client_message_id: "status".to_owned(),
+        content: Some(status()),
+        ..Default::default()
+    };
+    let profile = v1::UpdateProfileRequest {
+        update: Some(v1::ProfileUpdate {
+            attributes: status_update("trusted").attributes,
+            ..Default::default()
+        }),
+    };
+    let reasons = [
+        rejected(seller.send("order", status()).await)?,
+        rejected(seller.send("order", with_attribute("Status")).await)?,
+        rejected(seller.send("order", forward(None)?).await)?,
+        rejected(seller.send("order", forward(Some(own.seq))?).await)?,
+        rejected(seller.call(schedule).await)?,
+        rejected(seller.call(edit(own.seq, status())).await)?,
+        rejected(seller.call(edit(official.seq, text("no status"))).await)?,
+        rejected(seller.call(update("refunded")).await)?,
+        rejected(seller.call(update("")).await)?,
+        rejected(seller.call(profile).await)?,
+    ];
+    assert_eq!(reasons, ["NOT_ALLOWED"; 10]);
     Ok(())
 }
 
@@ -406,7 +477,9 @@ async fn closed_app_rejects_reserved_send_as_call_and_as_frame() -> Result<()> {
         nodes: 1,
         shards: 1,
         replication_factor: 1,
-        extra_config: "\n[clients]\nreserved_calls = ['SendMessage']\n".to_owned(),
+        extra_config:
+            "\n[clients]\nreserved_calls = ['SendMessage']\nreserved_attributes = ['status']\n"
+                .to_owned(),
         ..ClusterOptions::default()
     })
     .await?;
@@ -425,6 +498,13 @@ async fn closed_app_rejects_reserved_send_as_call_and_as_frame() -> Result<()> {
     let backend = Client::builder(cluster.client_addresses()).user("ann");
     let backend = backend.credentials(key).api()?;
     backend.send("order", text("hello")).await?;
+    let create = v1::CreateConversationRequest {
+        request_id: "paid".to_owned(),
+        update: Some(status_update("paid")),
+        ..Default::default()
+    };
+    assert_eq!(rejected(calls.call(create.clone()).await)?, "NOT_ALLOWED");
+    backend.call(create).await?;
     Ok(())
 }
 

@@ -18,6 +18,8 @@ const NEW_CONTACTS_DEFAULT: u32 = 50;
 const GROUPS_DEFAULT: u32 = 2_000;
 /// Default budget of stored bytes per day of such a user.
 const STORED_BYTES_DEFAULT: u64 = 100 << 20;
+/// Maximum number of reserved attributes.
+const RESERVED_ATTRIBUTES_MAX: usize = 100;
 /// Maximum number of reserved prefixes.
 const RESERVED_PREFIXES_MAX: usize = 1_000;
 
@@ -66,6 +68,7 @@ pub struct ConsentRules {
     /// The kinds of conversations that only application backends begin.
     pub reserved_kinds: Vec<ConversationKind>,
     new_contacts_per_day: Option<u32>,
+    reserved_attributes: Vec<String>,
     /// In lower case.
     reserved_prefixes: Vec<String>,
 }
@@ -119,6 +122,15 @@ impl ConsentRules {
         self.reserved_calls.iter().any(|call| call == name) && Self::apply_to(caller)
     }
 
+    /// The attributes that the caller may not set.
+    pub fn denied_attributes(&self, caller: &Caller) -> &[String] {
+        if Self::apply_to(caller) {
+            &self.reserved_attributes
+        } else {
+            &[]
+        }
+    }
+
     /// Whether the caller may not begin this conversation, which its first use would create.
     pub fn denies_beginning(&self, caller: &Caller, id: &ConversationId) -> bool {
         let has_kind = |kind: &ConversationKind| match kind {
@@ -142,8 +154,14 @@ impl ClientConfig {
     /// The rules of consent.
     ///
     /// # Errors
-    /// [`ConfigError`] when `clients.reserved_calls` or `clients.reserved_prefixes` is invalid.
+    /// [`ConfigError`] when a list of reserved names is invalid.
     pub fn consent_rules(&self) -> Result<ConsentRules, ConfigError> {
+        if self.reserved_attributes.len() > RESERVED_ATTRIBUTES_MAX {
+            return Err(ConfigError::Invalid {
+                field: "clients.reserved_attributes",
+                problem: format!("must have at most {RESERVED_ATTRIBUTES_MAX} entries"),
+            });
+        }
         // Clients learn from `GetServerInfo` what is reserved.
         let can_reserve = |name: &str| {
             name != "GetServerInfo" && Method::at(&format!("/{CHAT}/{name}")).is_some()
@@ -193,6 +211,7 @@ impl ClientConfig {
             stored_bytes_per_day: self.stored_bytes_per_day,
             searchable: self.searchable,
             new_contacts_per_day: self.new_contacts_per_day,
+            reserved_attributes: self.reserved_attributes.clone(),
             reserved_calls: self.reserved_calls.clone(),
             reserved_kinds: kinds.collect(),
             reserved_prefixes: prefixes

@@ -430,6 +430,9 @@ pub struct ClientConfig {
     /// Reports that a user may make in a day. 0: no limit. Application backends have no limit. The
     /// same on all nodes. Default: 20, in development mode no limit.
     pub reports_per_day: Option<u32>,
+    /// Attributes of messages, conversations and profiles that only application backends set.
+    /// Default: none.
+    pub reserved_attributes: Vec<String>,
     /// Calls of `Chat` that only application backends make, such as `AddMembers`. Default: none.
     pub reserved_calls: Vec<String>,
     /// Kinds of conversations that only application backends begin. Default: none.
@@ -517,6 +520,7 @@ impl Default for ClientConfig {
             searchable: false,
             new_contacts_per_day: None,
             reports_per_day: None,
+            reserved_attributes: Vec::new(),
             reserved_calls: Vec::new(),
             reserved_kinds: Vec::new(),
             reserved_prefixes: Vec::new(),

@@ -38,6 +38,9 @@ static FEATURES: &[Feature] = &[
     ("name_search", ClusterVersion::V1, |_| true),
     ("partial_messages", ClusterVersion::V1, |_| true),
     ("push", ClusterVersion::V1, |config| config.push.is_some()),
+    ("reserved_attributes", ClusterVersion::V1, |config| {
+        !config.clients.reserved_attributes.is_empty()
+    }),
     ("row_attributes", ClusterVersion::V1, |_| true),
     ("search", ClusterVersion::V1, |config| {
         let search = config.search.as_ref();

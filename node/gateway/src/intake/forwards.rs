@@ -158,7 +158,7 @@ impl Intake {
 }
 
 /// The forwarded messages of a content, without those inside of them.
-fn copies(content: &mut v1::Content) -> impl Iterator<Item = &mut v1::ForwardedMessage> {
+pub(super) fn copies(content: &mut v1::Content) -> impl Iterator<Item = &mut v1::ForwardedMessage> {
     let attachments = content.attachments.iter_mut();
     let lists = attachments.filter_map(|attachment| match &mut attachment.kind {
         Some(Kind::Forwarded(forwarded)) => Some(&mut forwarded.messages),

@@ -6,7 +6,7 @@
 //! | in | step | applies to |
 //! |---|---|---|
 //! | [`Draft`] | 1. the ids, the expiry and the time to send | all |
-//! | [`Intake::check`] | 2. the size and the form of the [`content`], and the types of declared attributes | all |
+//! | [`Intake::check`] | 2. the size and the form of the [`content`], the types of declared attributes, and [`reserved_attributes`] | all |
 //! | | 3. the conversation: no user writes to a broadcast; at its rate limit, `review` rejects a member | sent and scheduled messages |
 //! | [`Intake::review`] | 4. reserved kinds; the prices of indexing a long text, and of files | all but imports |
 //! | | 5. the [`filters`]; `check` already passes a short text without a match | all but imports and the backend's own messages |
@@ -51,6 +51,7 @@ mod late_reviews;
 pub(crate) mod media;
 mod rendering;
 pub(crate) mod request_size;
+mod reserved_attributes;
 pub(crate) mod retry_order;
 mod reviews;
 mod screening;
@@ -134,6 +135,7 @@ impl Intake {
             check_api_key(draft.actor.caller, "Content.markdown")?;
         }
         self.check_attributes(&draft.content)?;
+        self.check_reserved_attributes(&draft)?;
         let tenancy = self.admission.limits.tenancy;
         tenants::check_content(tenancy, draft.actor.user, &draft.content)?;
         if P::HAS_CONVERSATION_LIMIT {
@@ -203,6 +205,7 @@ impl Intake {
             self.admission.pay_files(caller, user, files)?;
         }
         let verified = Box::pin(self.verify_forwards(&mut draft)).await?;
+        self.check_reserved_attributes(&draft)?;
         self.filter_draft(&mut draft).await?;
         self.check_attributes(&draft.content)?;
         self.check_media(draft.actor, P::IS_HISTORY, &draft.content)

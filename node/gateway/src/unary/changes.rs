@@ -23,6 +23,10 @@ impl Call {
         let accepted = self.accept(Draft::edit(self.actor(), request)?).await?;
         let flagged = accepted.flagged();
         let command = accepted.command(self.change_window_ms());
+        let intake = &self.gateway.intake;
+        intake
+            .check_replaced_attributes(&self.caller, &command, self.deadline)
+            .await?;
         let changed = self.execute(&command).await?;
         if let Some(flagged) = flagged {
             flagged.report(Some(command.seq));

@@ -53,7 +53,11 @@ impl Call {
         let in_tenant = id.as_str().strip_prefix(tenant.prefix());
         let in_tenant = ConversationId::copied(in_tenant.unwrap_or_default())?;
         self.check_not_reserved(kind, (!is_generated).then_some(&in_tenant))?;
-        let settings = Box::new(first_settings(kind, request.update.unwrap_or_default())?);
+        let update = request.update.unwrap_or_default();
+        self.gateway
+            .intake
+            .check_attribute_names(&self.caller, update.attributes.keys())?;
+        let settings = Box::new(first_settings(kind, update)?);
         let members = members::first_members(&self.user, request.member_ids)?;
         let picture = settings.avatar_url.as_ref();
         let (intake, holder) = (&self.gateway.intake, Holder::Conversation(id.clone()));

@@ -27,7 +27,11 @@ impl Call {
         request: v1::UpdateConversationRequest,
     ) -> Result<v1::UpdateConversationResponse, Failure> {
         let id = ConversationId::parse(request.conversation_id)?;
-        let change = settings(request.update.unwrap_or_default())?;
+        let update = request.update.unwrap_or_default();
+        self.gateway
+            .intake
+            .check_attribute_names(&self.caller, update.attributes.keys())?;
+        let change = settings(update)?;
         if let Some(author) = id.author() {
             let conversation = Some(self.change_follow_rules(author, &change).await?);
             return Ok(v1::UpdateConversationResponse { conversation });

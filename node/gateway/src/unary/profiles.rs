@@ -85,7 +85,11 @@ impl Call {
         self,
         request: v1::UpdateProfileRequest,
     ) -> Result<v1::UpdateProfileResponse, Failure> {
-        let mut change = profile_change(request.update.unwrap_or_default())?;
+        let update = request.update.unwrap_or_default();
+        self.gateway
+            .intake
+            .check_attribute_names(&self.caller, update.attributes.keys())?;
+        let mut change = profile_change(update)?;
         change.locked_for_all = Some(self.gateway.limits.locked_profile_fields.clone());
         if change.name.is_some() {
             self.admit_rename().await?;

@@ -1,0 +1,86 @@
+//! The attributes that only application backends set: `clients.reserved_attributes`.
+//!
+//! Owner of no state.
+
+use carillon_api::error::{Failure, Reason};
+use carillon_auth::caller::Caller;
+use carillon_core::command::ChangeMessage;
+use carillon_proto::v1;
+use carillon_routing::query;
+use prost::Message as _;
+use tokio::time::Instant;
+
+use crate::intake::{Draft, Intake, Purpose, content, forwards};
+
+impl Intake {
+    fn denied_attributes(&self, caller: &Caller) -> &[String] {
+        self.admission.limits.consent.denied_attributes(caller)
+    }
+
+    /// Rejects a user who names a reserved attribute. Case does not matter, because some parsers of
+    /// JSON take `Status` for `status`.
+    pub(crate) fn check_attribute_names<'a>(
+        &self,
+        caller: &Caller,
+        names: impl Iterator<Item = &'a String>,
+    ) -> Result<(), Failure> {
+        let denied = self.denied_attributes(caller);
+        for name in names {
+            if denied.iter().any(|one| one.eq_ignore_ascii_case(name)) {
+                let message = format!(
+                    "the attribute {name} is reserved for the application backend; use an API key"
+                );
+                return Err(Failure::new(Reason::NotAllowed, message));
+            }
+        }
+        Ok(())
+    }
+
+    /// The same for a draft whose form is checked.
+    pub(super) fn check_reserved_attributes<P: Purpose>(
+        &self,
+        draft: &Draft<'_, P>,
+    ) -> Result<(), Failure> {
+        let caller = draft.actor.caller;
+        if self.denied_attributes(caller).is_empty()
+            || draft.is_exempt()
+            || content::is_plain(&draft.content)
+        {
+            return Ok(());
+        }
+        let mut unchecked = vec![v1::Content::decode(draft.content.clone()).unwrap_or_default()];
+        while let Some(mut content) = unchecked.pop() {
+            self.check_attribute_names(caller, content.attributes.keys())?;
+            // A verified copy has the attributes of its original. A copy with a source gets this
+            // check again after its verification, which also removes a false mark.
+            let copies = forwards::copies(&mut content);
+            let unverified = copies.filter(|copy| !copy.verified && copy.source.is_none());
+            unchecked.extend(unverified.filter_map(|copy| copy.content.take()));
+        }
+        Ok(())
+    }
+
+    /// Rejects a user's edit that would remove a reserved attribute from their message.
+    pub(crate) async fn check_replaced_attributes(
+        &self,
+        caller: &Caller,
+        edit: &ChangeMessage,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        if self.denied_attributes(caller).is_empty() {
+            return Ok(());
+        }
+        // A read in the user's name would miss a message that the user has hidden.
+        let query = query::MessagesByRef {
+            refs: vec![(edit.conversation.clone(), edit.seq)],
+            user: None,
+            previews: false,
+        };
+        let stored = self.shards.query(query, deadline).await?.messages.pop();
+        let own = stored.filter(|message| message.sender_id == edit.actor.as_str());
+        match own.as_ref().and_then(v1::Message::content) {
+            Some(content) => self.check_attribute_names(caller, content.attributes.keys()),
+            None => Ok(()),
+        }
+    }
+}
