@@ -413,6 +413,7 @@ def check_all_modules(crates):
 # The files under node/ that may use `read::unrestricted` of the core, and for whom they read.
 UNRESTRICTED = {
     "api/src/reports.rs": "moderators",
+    "api/src/webhook_entry.rs": "the application backend",
     "search/src/indexer.rs": "the index",
     "search/src/indexer/reindex.rs": "the index",
     "shard/src/lib.rs": "the fan-out and the webhooks",

@@ -279,6 +279,15 @@ async fn webhooks_are_ordered_and_complete_across_crashes() -> Result<()> {
         }
     }
     assert_eq!(seen, sent, "events are missing or out of order");
+    let edit = v1::EditMessageRequest {
+        conversation_id: GROUP.to_owned(),
+        seq: sent[0],
+        content: Some(text("hello again")),
+    };
+    ann.call(edit).await?;
+    let entry = told.next_of("message_created").await?;
+    let edited = &entry["system"]["message_edited"]["message"];
+    assert_eq!(body(edited), "hello again", "{entry}");
     ensure!(
         !seen.contains(&last_rejected),
         "the rejected event was sent again"

@@ -6,6 +6,7 @@
 //! - [`rpc`]: the table of handlers, and the framing of answers
 //! - [`convert`]: core records as messages of the API
 //! - [`reports`]: reports as messages of the API
+//! - [`webhook_entry`]: timeline entries for webhooks
 //! - [`concealment`]: system messages for readers who may not see the members
 //! - [`recent_errors`]: the log behind `ListRecentErrors`
 
@@ -17,3 +18,4 @@ pub mod pages;
 pub mod recent_errors;
 pub mod reports;
 pub mod rpc;
+pub mod webhook_entry;

@@ -3,9 +3,10 @@
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use carillon_api::convert;
+use carillon_api::webhook_entry::with_changed_message;
 use carillon_core::records::MessageRecord;
 use carillon_core::reports::ReportId;
+use carillon_core::view::ReadView;
 use carillon_core::webhooks::{EventId, REPORT_CREATED_SEQ, TimelineId};
 use carillon_core::{ConversationId, InboxSeq, Seq, UserId};
 use carillon_proto::{json, v1};
@@ -16,6 +17,7 @@ static BATCH: LazyLock<MessageDescriptor> = LazyLock::new(|| json::descriptor("W
 
 /// The event for a new entry of a conversation.
 pub fn message_created(
+    view: &impl ReadView,
     conversation: &ConversationId,
     seq: Seq,
     record: MessageRecord,
@@ -27,7 +29,7 @@ pub fn message_created(
     v1::WebhookEvent {
         id: id.to_string(),
         event: Some(v1::webhook_event::Event::MessageCreated(Box::new(
-            convert::message(conversation, seq, record),
+            with_changed_message(view, conversation, seq, record),
         ))),
         ..Default::default()
     }

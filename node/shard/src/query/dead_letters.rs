@@ -1,7 +1,7 @@
 //! Queries for dead letters: webhook events that the application backend rejected.
 
-use carillon_api::convert::message;
 use carillon_api::reports;
+use carillon_api::webhook_entry::with_changed_message;
 use carillon_core::records::InboxEntry;
 use carillon_core::view::ReadView;
 use carillon_core::webhooks::{DeadLetter, TimelineId};
@@ -44,7 +44,7 @@ fn dead_letter(view: &impl ReadView, letter: &DeadLetter) -> v1::DeadLetter {
         TimelineId::Conversation(conversation) => {
             let entry = read::unrestricted::message(view, conversation, Seq(seq));
             Event::MessageCreated(Box::new(match entry {
-                Some(record) => message(conversation, Seq(seq), record),
+                Some(record) => with_changed_message(view, conversation, Seq(seq), record),
                 None => message_reference(conversation.as_str(), seq),
             }))
         }

@@ -155,12 +155,13 @@ fn read_markers(pending: &Mutex<PendingTimelines>, reader: &ShardReader) {
 
 fn entries(reader: &ShardReader, conversation: ConversationId, round: &mut Round) {
     let max = EVENTS_MAX.saturating_sub(round.events.len()).max(1);
-    let bytes = EVENT_BYTES_MAX.saturating_sub(round.event_bytes);
+    let mut bytes = EVENT_BYTES_MAX.saturating_sub(round.event_bytes);
     let Some(page) = read::pending_webhook_entries(reader, &conversation, max, bytes) else {
         return;
     };
-    let through = page.messages.last().map_or(page.last_seq, |(seq, _)| *seq);
+    let (mut through, mut found) = (page.last_seq, Vec::new());
     for (seq, record) in page.messages {
+        through = seq;
         // A withheld message is visible only to its sender, so it causes no event.
         if !record.is_withheld {
             let origin = Origin {
@@ -171,8 +172,17 @@ fn entries(reader: &ShardReader, conversation: ConversationId, round: &mut Round
                 sender: record.sender.as_str().to_owned(),
                 at_ms: record.at.0,
             };
-            round.add(events::message_created(&conversation, seq, record), origin);
+            let event = events::message_created(reader, &conversation, seq, record);
+            // The page has not counted the messages that edits bring with them.
+            bytes = bytes.saturating_sub(event.encoded_len());
+            found.push((event, origin));
+            if bytes == 0 {
+                break;
+            }
         }
+    }
+    for (event, origin) in found {
+        round.add(event, origin);
     }
     let timeline = TimelineId::Conversation(conversation);
     round.positions.push(WebhookPosition {
