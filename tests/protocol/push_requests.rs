@@ -100,6 +100,7 @@ async fn custom_notification_is_checked_against_its_limits() -> Result<()> {
             // Each of these has two bytes in JSON.
             text: "\n".repeat(772),
             data: String::new(),
+            urgent: false,
         };
         change(&mut request);
         rpc::within(request, rpc::CALL_LIMIT)

@@ -103,6 +103,8 @@ pub struct PushNotification {
     pub notification_id: String,
     /// The data of a custom notification.
     pub data: String,
+    /// When to stop showing an urgent notification, in milliseconds since the Unix epoch; else 0.
+    pub expires_at_ms: i64,
 }
 
 /// `carillon_sdk::decrypt_notification`. Each SDK has that name for its own function.
@@ -130,6 +132,7 @@ fn notification(all: proto::Notification) -> Option<PushNotification> {
         created_at_ms: all.created_at_ms,
         notification_id: all.notification_id,
         data: all.data,
+        expires_at_ms: all.expires_at_ms,
     })
 }
 

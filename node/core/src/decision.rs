@@ -2,7 +2,7 @@
 
 use crate::ids::{DeviceId, NodeId, Seq, TimestampMs, UserId};
 use crate::notifications::{
-    AttemptId, Candidate, CustomContent, EXPIRY_MS, NotificationKind, NotificationStep, PushReport,
+    AttemptId, Candidate, CustomContent, NotificationKind, NotificationStep, PushReport,
     RETENTION_MS, SourceQuery, Subject, TargetStep,
 };
 use crate::push::PushResult;
@@ -87,6 +87,11 @@ impl Pending {
         self.record.custom.as_ref().map(|(_, content)| content)
     }
 
+    /// When it expires, if it is urgent.
+    pub fn urgent_until(&self) -> Option<TimestampMs> {
+        self.record.urgent_until()
+    }
+
     /// The time of its last news, or of the last change of what is unread.
     pub fn changed_at(&self) -> TimestampMs {
         self.record.changed_at
@@ -154,7 +159,7 @@ impl Pending {
                 Skip::NoTarget
             } else if self.is_paused {
                 Skip::Restricted
-            } else if self.record.is_older_than(EXPIRY_MS, self.at) {
+            } else if self.record.is_expired(self.at) {
                 Skip::Expired
             } else if wanted.is_none() {
                 Skip::NotWanted
@@ -217,10 +222,10 @@ impl Pending {
             Some(_) => progress.settled != wanted,
             None => progress.is_shown && target.destination.address.can_clear(),
         };
-        if !is_needed || self.is_paused || self.record.is_older_than(EXPIRY_MS, self.at) {
+        if !is_needed || self.is_paused || self.record.is_expired(self.at) {
             return TargetStep::Settle(wanted);
         }
-        if wanted.is_none() {
+        if wanted.is_none() || self.urgent_until().is_some() {
             return TargetStep::Attempt(target.registration);
         }
         if let Some((_, frame_at)) = active.iter().find(|(other, _)| *other == progress.device) {

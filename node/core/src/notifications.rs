@@ -25,6 +25,8 @@ use crate::user_settings::NotificationLevel;
 
 /// How long a notification is retried, in milliseconds.
 pub const EXPIRY_MS: i64 = 24 * 60 * 60 * 1_000;
+/// The same for an urgent notification.
+pub const URGENT_EXPIRY_MS: i64 = 60_000;
 /// How long a record waits for the read that clears its notification, in milliseconds.
 pub const RETENTION_MS: i64 = 30 * EXPIRY_MS;
 /// The time after which an attempt without a result is repeated, in milliseconds. A send must end
@@ -62,6 +64,8 @@ pub struct CustomContent {
     pub text: Text<NOTIFICATION_BYTES_MAX>,
     /// Any text for the app.
     pub data: Text<NOTIFICATION_BYTES_MAX>,
+    /// It has no delay, also goes to active devices, and ends after [`URGENT_EXPIRY_MS`].
+    pub is_urgent: bool,
 }
 
 /// The range of a conversation that has the messages of a pending notification.

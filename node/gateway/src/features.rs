@@ -50,6 +50,9 @@ static FEATURES: &[Feature] = &[
     ("tenants", ClusterVersion::V1, |config| {
         config.cluster.tenant_separator.is_some()
     }),
+    ("urgent_notifications", ClusterVersion::V1, |config| {
+        config.push.is_some()
+    }),
     ("verified_forwards", ClusterVersion::V1, |_| true),
     ("webhooks", ClusterVersion::V1, |config| {
         config.webhooks.is_some()

@@ -16,7 +16,7 @@ use serde_json::json;
 use crate::client::HttpClient;
 use crate::keys::{JwtCache, KeyFile, parse_p256};
 use crate::outcome::{Cause, Response, SendResult, usual_meaning};
-use crate::payload::{Payload, TIME_TO_LIVE};
+use crate::payload::Payload;
 
 const PROVIDER: &str = "APNs";
 /// The key of the alert that iOS shows unless the app decrypts the payload. If the app has no text
@@ -72,10 +72,7 @@ impl Apns {
             .header("apns-topic", target.destination.app_id.as_str())
             .header("apns-push-type", push_type)
             .header("apns-priority", priority)
-            .header(
-                "apns-expiration",
-                now_s + TIME_TO_LIVE.as_secs().cast_signed(),
-            )
+            .header("apns-expiration", now_s + payload.time_to_live_s())
             .header("apns-collapse-id", &payload.collapse_id);
         let response = client
             .send(PROVIDER, request, body.to_string().into())

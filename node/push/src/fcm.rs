@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use crate::client::HttpClient;
 use crate::keys::{KeyFile, jwt};
 use crate::outcome::{Cause, Response, SendError, SendResult, usual_meaning};
-use crate::payload::{Payload, TIME_TO_LIVE};
+use crate::payload::Payload;
 
 const PROVIDER: &str = "FCM";
 const OAUTH_PROVIDER: &str = "Google's OAuth server";
@@ -173,7 +173,7 @@ impl Fcm {
         // No collapse key: FCM keeps only four for a device, and would drop other conversations.
         let mut message = json!({
             "data": {"carillon": STANDARD.encode(&payload.bytes)},
-            "android": {"priority": priority, "ttl": format!("{}s", TIME_TO_LIVE.as_secs())},
+            "android": {"priority": priority, "ttl": format!("{}s", payload.time_to_live_s())},
         });
         message[field] = address.into();
         let url = format!(

@@ -1,7 +1,6 @@
 //! The JSON of a notification, and its encryption by RFC 8291.
 
 use std::sync::LazyLock;
-use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
@@ -11,13 +10,14 @@ use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use carillon_clock as clock;
 use carillon_core::push::Destination;
 use carillon_proto::json;
 use carillon_proto::v1::{self, notification::Kind};
 use prost_reflect::{DynamicMessage, MessageDescriptor};
 
-/// Time for which a provider keeps a notification for a device that is offline.
-pub const TIME_TO_LIVE: Duration = Duration::from_secs(24 * 60 * 60);
+/// Time for which a provider keeps a notification for a device that is offline, in seconds.
+const TIME_TO_LIVE_S: i64 = 24 * 60 * 60;
 /// Maximum size of the JSON. Encrypted and in base64 it fits the 4,096 bytes of APNs and FCM.
 const JSON_BYTES_MAX: usize = 2_500;
 /// Size in the JSON up to which a name takes precedence over the text.
@@ -42,6 +42,8 @@ pub struct Payload {
     pub is_clear: bool,
     /// Whether the user has quiet hours.
     pub is_quiet: bool,
+    /// When an urgent notification expires; 0 for all others.
+    pub expires_at_ms: i64,
 }
 
 impl Payload {
@@ -62,7 +64,16 @@ impl Payload {
             collapse_id: URL_SAFE_NO_PAD.encode(&digest.as_ref()[..COLLAPSE_ID_BYTES]),
             is_clear: notification.kind() == Kind::Clear,
             is_quiet: notification.quiet,
+            expires_at_ms: notification.expires_at_ms,
         })
+    }
+
+    /// The time from now for which a provider may keep it, in seconds.
+    pub fn time_to_live_s(&self) -> i64 {
+        match self.expires_at_ms {
+            0 => TIME_TO_LIVE_S,
+            at_ms => (at_ms - clock::now().0).max(0) / 1_000,
+        }
     }
 }
 

@@ -328,6 +328,9 @@ impl Permit {
         let (providers, target, user_id) = (&self.providers, &self.target, &self.ticket.user_id);
         let destination = &target.destination;
         let app_id = destination.app_id.as_str();
+        if payload.time_to_live_s() == 0 {
+            return Err(SendError::rejected("the urgent notification has expired"));
+        }
         if payload.is_clear && !destination.address.can_clear() {
             return Err(SendError::rejected("Web Push carries no CLEAR"));
         }
@@ -372,6 +375,7 @@ impl Permit {
                     webhook_token: token.as_str().to_owned(),
                     payload: payload.bytes.clone(),
                     silent: payload.is_clear,
+                    expires_at_ms: payload.expires_at_ms,
                 };
                 let subject = &payload.collapse_id;
                 let mut event = events::notification_created(created, subject, at_ms);

@@ -16,7 +16,7 @@ use crate::address;
 use crate::client::HttpClient;
 use crate::keys::{JwtCache, KeyFile, parse_p256};
 use crate::outcome::{Cause, Response, SendResult, usual_meaning};
-use crate::payload::{Payload, TIME_TO_LIVE};
+use crate::payload::Payload;
 
 const PROVIDER: &str = "the Web Push provider";
 /// Lifetime of a JWT, in seconds. Half of the maximum, so that clocks may differ.
@@ -64,7 +64,7 @@ impl WebPush {
             )
             .header(header::CONTENT_ENCODING, "aes128gcm")
             .header(header::CONTENT_TYPE, "application/octet-stream")
-            .header("ttl", TIME_TO_LIVE.as_secs())
+            .header("ttl", payload.time_to_live_s())
             .header("urgency", if payload.is_quiet { "normal" } else { "high" })
             .header("topic", &payload.collapse_id);
         classify(

@@ -58,6 +58,7 @@ async fn events_notify_the_right_devices() -> Result<()> {
         case("an invitation notifies", invitation(setup)),
         case("a waiting customer notifies", waiting_customer(setup)),
         case("the backend notifies", custom(setup)),
+        case("a call rings at once", urgent(setup)),
         case("UNREGISTERED deletes the target", unregistered(setup)),
         case("a ban pauses the target", ban(setup)),
     ])
@@ -402,6 +403,7 @@ async fn custom(setup: &Setup) -> Result<()> {
         title: "Shipped".to_owned(),
         text: "It arrives today.".to_owned(),
         data: "/orders/7".to_owned(),
+        urgent: false,
     };
     backend(setup)?.call(request.clone()).await?;
     for (user, phone) in &phones {
@@ -415,6 +417,24 @@ async fn custom(setup: &Setup) -> Result<()> {
         })
         .await?;
     }
+    Ok(())
+}
+
+async fn urgent(setup: &Setup) -> Result<()> {
+    let bob = "bob.urgent";
+    let phone = setup.target(bob, "phone", Provider::WebPush).await?;
+    let _desktop = connect(setup, 1, bob, "desktop").await?;
+    let request = v1::SendNotificationRequest {
+        user_ids: vec![bob.to_owned()],
+        notification_id: "call".to_owned(),
+        title: "Ann calls".to_owned(),
+        urgent: true,
+        ..Default::default()
+    };
+    backend(setup)?.call(request).await?;
+    wait_for(&phone, DELAY_WHILE_ACTIVE / 2, |one| one.expires_at_ms > 0).await?;
+    let ttl_s: u32 = phone.received()[0].headers["ttl"].to_str()?.parse()?;
+    ensure!(ttl_s <= 60, "the provider keeps it for {ttl_s} s");
     Ok(())
 }
 

@@ -116,6 +116,7 @@ fn parse(json: &[u8]) -> Option<v1::Notification> {
         attachment_kind: text("attachment_kind"),
         notification_id: text("notification_id"),
         data: text("data"),
+        expires_at_ms: number("expires_at_ms").unwrap_or(0).cast_signed(),
     })
 }
 
@@ -172,6 +173,7 @@ mod tests {
             attachment_kind: "image".to_owned(),
             notification_id: "id".to_owned(),
             data: "data".to_owned(),
+            expires_at_ms: 60_100,
         };
         let receive = |changes: Value| {
             let mut fields = json::to_value(&first);

@@ -107,6 +107,13 @@ fn add(
         };
         target.waits_since.get_or_insert(at);
         target.check_at.get_or_insert(cx.batch.push_due(at));
+        if record.urgent_until().is_some() {
+            // It does not inherit the back-off of an earlier notification with its id.
+            (target.check_at, target.failures) = (Some(at), 0);
+            if target.attempt.is_none() {
+                target.retry_at = TimestampMs(0);
+            }
+        }
         record.targets.push(target);
     }
     save(view, cx, user, subject, record);
@@ -331,7 +338,12 @@ impl Apply for SendNotification {
                 delete(view, cx, user, &oldest, record);
             }
         }
-        let (news, when) = (News::Custom(self.content), (Priority::Group, cx.at));
+        let priority = if self.content.is_urgent {
+            Priority::Direct
+        } else {
+            Priority::Group
+        };
+        let (news, when) = (News::Custom(self.content), (priority, cx.at));
         add(view, cx, (user, &listed), &subject, news, when);
         Ok(())
     }

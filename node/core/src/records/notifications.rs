@@ -5,7 +5,8 @@ use carillon_codec::{Decode, Encode};
 use crate::ids::{DeviceId, MessageId, Seq, TimestampMs, UserId};
 use crate::jobs::{Due, Priority};
 use crate::notifications::{
-    Announcement, AttemptId, CustomContent, MessageSpan, RETENTION_MS, Request,
+    Announcement, AttemptId, CustomContent, EXPIRY_MS, MessageSpan, RETENTION_MS, Request,
+    URGENT_EXPIRY_MS,
 };
 
 /// The number of failures after which a target waits behind all other work.
@@ -71,6 +72,21 @@ impl NotificationRecord {
     /// Whether it has not changed for this time.
     pub(crate) fn is_older_than(&self, age_ms: i64, now: TimestampMs) -> bool {
         self.changed_at.later(age_ms) <= now
+    }
+
+    /// When it expires, if it is urgent.
+    pub(crate) fn urgent_until(&self) -> Option<TimestampMs> {
+        let (_, content) = self.custom.as_ref()?;
+        content
+            .is_urgent
+            .then(|| self.changed_at.later(URGENT_EXPIRY_MS))
+    }
+
+    /// Whether it is too old for an attempt.
+    pub(crate) fn is_expired(&self, now: TimestampMs) -> bool {
+        self.urgent_until()
+            .unwrap_or(self.changed_at.later(EXPIRY_MS))
+            <= now
     }
 
     /// When the leader must decide next.

@@ -315,8 +315,13 @@ fn any_push_command() -> impl Strategy<Value = Command> {
             public_key,
             auth_secret,
         });
-    let content = (any_text(), any_text(), any_text());
-    let content = content.prop_map(|(title, text, data)| CustomContent { title, text, data });
+    let content = (any_text(), any_text(), any_text(), any::<bool>());
+    let content = content.prop_map(|(title, text, data, is_urgent)| CustomContent {
+        title,
+        text,
+        data,
+        is_urgent,
+    });
     prop_oneof![
         (any_user(), any_device(), destination).prop_map(|(user, device, destination)| {
             Command::from(SetPushTarget {

@@ -62,6 +62,7 @@ fn content() -> CustomContent {
         title: text("title"),
         text: text("text"),
         data: text("data"),
+        is_urgent: true,
     }
 }
 

@@ -326,6 +326,7 @@ mod tests {
             title: SECRET.into(),
             text: SECRET.into(),
             data: SECRET.into(),
+            urgent: false,
         };
         let subject = of("v1.Backend/SendNotification", &notification);
         assert_eq!(subject, "user/al user/bo||");

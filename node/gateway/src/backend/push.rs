@@ -115,6 +115,7 @@ fn commands(request: v1::SendNotificationRequest) -> Result<Vec<SendNotification
         title: text("notification_title_bytes_max", request.title)?,
         text: text(BYTES_LIMIT, request.text)?,
         data: text(BYTES_LIMIT, request.data)?,
+        is_urgent: request.urgent,
     };
     let mut commands: Vec<SendNotification> = Vec::new();
     for user_id in request.user_ids {

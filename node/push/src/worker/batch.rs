@@ -282,7 +282,8 @@ fn take_accepted(
         return item.claim;
     }
     let (pending, step) = (&item.pending, &item.decision.step);
-    let content = payload::content(&step.subject, item.source, pending.custom(), names);
+    let mut content = payload::content(&step.subject, item.source, pending.custom(), names);
+    content.expires_at_ms = pending.urgent_until().map_or(0, |until| until.0);
     let content = payload::addressed(content, &step.user, &pending.settings, badge, step.at);
     for (outgoing, permit) in item.decision.outgoing.into_iter().zip(item.permits) {
         let entry = decisions::entry(step, &outgoing.device);

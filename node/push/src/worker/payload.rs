@@ -108,6 +108,7 @@ mod tests {
             title: Text::cut("Title"),
             text: Text::cut("Text"),
             data: Text::cut("/sale"),
+            is_urgent: false,
         };
         let expected = v1::Notification {
             kind: Kind::Custom.into(),

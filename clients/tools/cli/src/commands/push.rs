@@ -59,6 +59,9 @@ pub struct SendArguments {
     /// Text for your app, such as the URL to open
     #[arg(long, value_name = "TEXT")]
     data: Option<String>,
+    /// Notify at once, and drop the notification after 60 s
+    #[arg(long)]
+    urgent: bool,
     /// Notification ID (default: random)
     ///
     /// The notification replaces an earlier one with this ID.
@@ -162,6 +165,7 @@ async fn send(arguments: SendArguments, cluster: &Cluster, output: Output) -> an
             title: arguments.title.clone(),
             text: arguments.text.clone().unwrap_or_default(),
             data: arguments.data.clone().unwrap_or_default(),
+            urgent: arguments.urgent,
         };
         let stored = server.call(request).await;
         stored.with_context(|| format!("cannot send the notification {id}"))?;

@@ -331,6 +331,35 @@ fn custom_notifications_replace_each_other_and_are_bounded() {
 }
 
 #[test]
+fn urgent_notification_rings_at_once_or_never() {
+    let mut world = world();
+    let call = |is_urgent| SendNotification {
+        user: id("bo"),
+        id: id("call"),
+        content: CustomContent {
+            is_urgent,
+            ..CustomContent::default()
+        },
+    };
+    for active in ["desktop", "phone"] {
+        world.active.insert(id("bo"), vec![(id(active), world.now)]);
+        world.apply(call(true));
+        assert_eq!(world.pass(10), ["bo phone call Custom"], "{active}");
+    }
+    world.active.clear();
+
+    world.apply(call(true));
+    world.run(2 * MINUTE_MS, |_| OVERLOADED);
+    assert_eq!(world.pass(EXPIRY_MS), NOTHING);
+    assert_eq!(world.keys_of(keys::NOTIFICATION), 0);
+
+    world.apply(call(false));
+    world.run(10 * MINUTE_MS, |_| OVERLOADED);
+    world.apply(call(true));
+    assert_eq!(world.pass(10), ["bo phone call Custom"]);
+}
+
+#[test]
 fn users_without_targets_cause_no_records_until_they_set_one() {
     let mut world = World::new();
     world.say(DIRECT, "al");
