@@ -70,6 +70,8 @@ pub enum NotificationKind {
     Custom,
     /// Remove the conversation's notification, and set the badge.
     Clear,
+    /// The sender asks to join a group, and the user can approve that.
+    JoinRequest,
 }
 
 /// A decrypted notification. Android and Foundation each have a type named `Notification`.
@@ -116,7 +118,7 @@ pub fn decrypt_payload(directory: String, payload: Vec<u8>) -> Result<Option<Pus
 fn notification(all: proto::Notification) -> Option<PushNotification> {
     Some(PushNotification {
         kind: twin!(all.kind(), Kind => NotificationKind {
-            Message, Mention, Request, Support, Custom, Clear; Unspecified => return None
+            Message, Mention, Request, Support, Custom, Clear, JoinRequest; Unspecified => return None
         }),
         is_direct: all.conversation_kind() == proto::ConversationKind::Direct,
         user_id: all.user_id,

@@ -11,6 +11,7 @@ const TEXTS: Record<string, NotificationTexts> = {
     mention: (sender, text) => `${sender} 提到了你：${text}`,
     contactRequest: "请求添加你为联系人",
     invitation: sender => `${sender} 邀请你加入`,
+    joinRequest: sender => `${sender} 申请加入`,
     support: customer => `${customer} 正在等待客服`,
   },
   ar: {
@@ -20,6 +21,7 @@ const TEXTS: Record<string, NotificationTexts> = {
     mention: (sender, text) => `أشار إليك ${sender}: ${text}`,
     contactRequest: "يريد إضافتك إلى جهات اتصاله",
     invitation: sender => `دعوة من ${sender}`,
+    joinRequest: sender => `طلب انضمام من ${sender}`,
     support: customer => `${customer} بانتظار موظف دعم`,
   },
 };

@@ -34,6 +34,8 @@ pub const RETENTION_MS: i64 = 30 * EXPIRY_MS;
 pub const ATTEMPT_MS: i64 = 20_000;
 /// The maximum number of pending custom notifications of a user. A further one replaces the oldest.
 pub const CUSTOM_NOTIFICATIONS_MAX: usize = 20;
+/// The number of a group's pending join requests beyond which a new one notifies no member.
+pub const NOTIFIED_JOIN_REQUESTS_MAX: u32 = 10;
 /// The maximum length of the title of a custom notification, in bytes.
 pub const TITLE_BYTES_MAX: usize = 256;
 /// The maximum size of the title, text and data of a custom notification, in bytes.
@@ -88,6 +90,8 @@ pub enum RequestKind {
     Invitation = 2,
     /// To handle a waiting customer.
     Support = 3,
+    /// To approve a join request.
+    Join = 4,
 }
 
 /// A request that notifies while it is open.
@@ -112,6 +116,8 @@ pub enum NotificationKind {
     Support = 4,
     /// The application backend has sent it.
     Custom = 5,
+    /// A user asks to join a group.
+    JoinRequest = 6,
 }
 
 /// What the targets of a user should show for a subject.

@@ -31,7 +31,7 @@ pub struct Source {
 impl Source {
     fn of(notification: v1::Notification) -> Option<Source> {
         let kind = twin!(notification.kind(), Kind => NotificationKind {
-            Message, Mention, Request, Support;
+            Message, Mention, Request, Support, JoinRequest;
             Unspecified | Custom | Clear => return None,
         });
         let candidate = Candidate {

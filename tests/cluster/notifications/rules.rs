@@ -56,6 +56,7 @@ async fn events_notify_the_right_devices() -> Result<()> {
         case("the webhook carries it", webhook(setup, &mut events)),
         case("a contact request notifies", contact_request(setup)),
         case("an invitation notifies", invitation(setup)),
+        case("a join request notifies", join_request(setup)),
         case("a waiting customer notifies", waiting_customer(setup)),
         case("the backend notifies", custom(setup)),
         case("a call rings at once", urgent(setup)),
@@ -372,6 +373,33 @@ async fn invitation(setup: &Setup) -> Result<()> {
     })
     .await
     .map(drop)
+}
+
+async fn join_request(setup: &Setup) -> Result<()> {
+    let (ann, bob) = ("ann.join", "bob.join");
+    let phone = setup.target(bob, "phone", Provider::Fcm).await?;
+    let create = v1::CreateConversationRequest {
+        conversation_id: "choir".to_owned(),
+        request_id: "choir".to_owned(),
+        update: Some(v1::ConversationUpdate {
+            join_rule: v1::JoinRule::OnRequest.into(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    setup.user(bob)?.call(create).await?;
+    let join = v1::JoinConversationRequest {
+        conversation_id: "choir".to_owned(),
+        message: "cheap watches".to_owned(),
+        ..Default::default()
+    };
+    setup.user(ann)?.call(join).await?;
+    let found = wait_for(&phone, NOTIFIED_LIMIT, |one| {
+        one.kind() == Kind::JoinRequest
+    })
+    .await?;
+    ensure!(found.sender_id == ann && found.text.is_empty(), "{found:?}");
+    Ok(())
 }
 
 async fn waiting_customer(setup: &Setup) -> Result<()> {

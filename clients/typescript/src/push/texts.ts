@@ -20,6 +20,7 @@ export const ENGLISH = {
   mention: (sender: string, text: string) => `${sender} mentioned you: ${text}`,
   contactRequest: "Wants to add you as a contact",
   invitation: (sender: string) => `${sender} invites you`,
+  joinRequest: (sender: string) => `${sender} asks to join`,
   support: (customer: string) => `${customer} is waiting for an agent`,
 };
 
@@ -39,6 +40,7 @@ export function describeNotification(notification: Notification, replacements?: 
     MESSAGE: name ? texts.inGroup(sender, content) : content,
     MENTION: name ? texts.mention(sender, content) : content,
     REQUEST: isDirect ? texts.contactRequest : texts.invitation(sender),
+    JOIN_REQUEST: texts.joinRequest(sender),
     SUPPORT: texts.support(sender),
     CUSTOM: text ?? "",
   };

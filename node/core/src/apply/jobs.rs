@@ -1,5 +1,5 @@
 //! The jobs for notifications, and the markers of news that reach no inbox: messages of large
-//! groups, and waiting customers.
+//! groups, and waiting customers. Join requests use them, too, because only some members are told.
 //!
 //! Invariant: a [`MembersMarker`] has exactly one job. A pass over the members of a large group
 //! begins at least a minute after the previous one.
@@ -93,7 +93,8 @@ pub(super) fn announce_removal(
     announce(view, cx, conversation, news);
 }
 
-/// Plans the notifications of a support team for a customer who begins to wait with an entry.
+/// Plans the notifications for an entry with which a customer begins to wait, or a user asks to
+/// join a group.
 pub(super) fn announce_waiting(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -105,6 +106,16 @@ pub(super) fn announce_waiting(
         ..Announcement::default()
     };
     announce(view, cx, conversation, news);
+}
+
+/// Plans the end of the notifications for a join request that is approved or rejected.
+pub(super) fn announce_answer(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    group: &ConversationId,
+) {
+    // No message has this position, so only members with a request decide again.
+    announce_removal(view, cx, group, (Seq(0), Seq(0)));
 }
 
 fn announce(

@@ -7,13 +7,14 @@
 use super::members::{add_users, distinct, reject_joins};
 use super::open_group::OpenGroup;
 use super::timeline::{NewEntry, append, current_member};
-use super::{Apply, ApplyContext, invitations};
+use super::{Apply, ApplyContext, invitations, jobs};
 use crate::command::{JoinGroup, RejectJoinRequests};
 use crate::contacts::RequestMessage;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, UserId};
 use crate::joining::REJOIN_AFTER_MS;
 use crate::keys::ConversationKeys;
+use crate::notifications::NOTIFIED_JOIN_REQUESTS_MAX;
 use crate::permissions::Action;
 use crate::records::{ConversationHead, JoinRecord};
 use crate::reply::{ConversationSummary, GroupChanged};
@@ -106,6 +107,9 @@ fn request(
     cx.save(view, &key, &record);
     let message = append(view, cx, &keys, &mut head, entry);
     cx.save(view, &keys.head(), &head);
+    if head.join_requests <= NOTIFIED_JOIN_REQUESTS_MAX {
+        jobs::announce_waiting(view, cx, &conversation, head.last_seq);
+    }
     cx.report_stored(conversation, head.last_seq, message);
 }
 
@@ -140,6 +144,7 @@ impl Apply for RejectJoinRequests {
         }
         group.head.join_requests -= rejected.len() as u32;
         cx.save(view, &keys.head(), &group.head);
+        jobs::announce_answer(view, cx, &conversation);
         Ok(GroupChanged {
             changed: rejected,
             invited: Vec::new(),

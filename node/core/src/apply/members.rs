@@ -11,7 +11,7 @@
 use super::invitations::{self, Invitees};
 use super::open_group::{OpenGroup, changed, save_role};
 use super::timeline::{NewEntry, append, current_member};
-use super::{Apply, ApplyContext, BANS_MAX, EARLIER_PERIODS_MAX, MEMBERS_MAX, count, grants};
+use super::{Apply, ApplyContext, BANS_MAX, EARLIER_PERIODS_MAX, MEMBERS_MAX, count, grants, jobs};
 use crate::command::{AddMembers, RemoveMembers};
 use crate::contacts::RequestMessage;
 use crate::error::CommandError;
@@ -157,10 +157,14 @@ pub(super) fn add_users(
         system_message::with_size(&system_message::members_added(actor, &added), size)
     });
     let message = append(view, cx, &keys, &mut group.head, entry);
+    let join_requests = group.head.join_requests;
     for (user, record) in added.iter().zip(&records) {
         cx.save(view, &keys.members().key(user), record);
         remove_request(view, &keys, &mut group.head, user);
         invitations::clear(view, &keys, user);
+    }
+    if group.head.join_requests < join_requests {
+        jobs::announce_answer(view, cx, &conversation);
     }
     Ok(changed(view, cx, conversation, group, added, message))
 }

@@ -296,27 +296,41 @@ fn notify_member(
         conversation,
         row,
     };
-    let (news, at, is_wanted) = match (announcement.messages, announcement.waiting) {
-        (Some(new), _) if recipient.is_unread(new.last) => {
-            let span = MessageSpan {
-                first: new.first,
-                last: new.last,
-                default_level: row.default_level(new.is_channel),
-            };
-            let is_wanted = recipient.wants(view, span.default_level, new.has_mention, cx.at);
-            (News::Messages(span), new.at, is_wanted)
+    let unread = announcement
+        .messages
+        .filter(|new| recipient.is_unread(new.last));
+    let messages = unread.map(|new| {
+        let span = MessageSpan {
+            first: new.first,
+            last: new.last,
+            default_level: row.default_level(new.is_channel),
+        };
+        (
+            News::Messages(span),
+            new.at,
+            span.default_level,
+            new.has_mention,
+        )
+    });
+    let request = announcement.waiting.map(|(seq, at)| {
+        let kind = if conversation.is_support() {
+            RequestKind::Support
+        } else {
+            RequestKind::Join
+        };
+        (
+            News::Request(Request { kind, seq }),
+            at,
+            NotificationLevel::All,
+            true,
+        )
+    });
+    for (news, at, default_level, is_personal) in messages.into_iter().chain(request) {
+        if recipient.wants(view, default_level, is_personal, cx.at) && cx.at < at.later(EXPIRY_MS) {
+            let subject = Subject::Conversation(conversation.clone());
+            let when = (command.priority, at);
+            add(view, cx, (user, &listed), &subject, news, when);
         }
-        (_, Some((seq, at))) => {
-            let kind = RequestKind::Support;
-            let is_wanted = recipient.wants(view, NotificationLevel::All, true, cx.at);
-            (News::Request(Request { kind, seq }), at, is_wanted)
-        }
-        _ => return,
-    };
-    if is_wanted && cx.at < at.later(EXPIRY_MS) {
-        let subject = Subject::Conversation(conversation.clone());
-        let when = (command.priority, at);
-        add(view, cx, (user, &listed), &subject, news, when);
     }
 }
 

@@ -47,7 +47,7 @@ pub struct Announcement {
     pub messages: Option<NewMessages>,
     /// Entries within this range no longer notify.
     pub removed: Option<(Seq, Seq)>,
-    /// The entry with which the customer began to wait, and its time.
+    /// The entry with which a customer began to wait or a user asked to join, and its time.
     pub waiting: Option<(Seq, TimestampMs)>,
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BinaryHeap;
 use std::ops::ControlFlow;
 
+use super::notification_sources::is_told_of_join_requests;
 use super::{members_page, message, outbox_marker};
 use crate::command::{AdvanceJob, NotifyMembers, ReleasePushToken};
 use crate::delivery::Mentions;
@@ -93,8 +94,10 @@ pub fn job_plan(view: &impl ReadView, job: &DueJob) -> Option<JobPlan> {
                 if !announcement.is_empty() {
                     let team = conversation.support_pair().map(|(team, _)| team);
                     let group = team.as_ref().unwrap_or(conversation);
+                    let is_join_request =
+                        team.is_none() && last.is_none() && announcement.removed.is_none();
                     let users;
-                    (users, next) = next_members(view, group, after.as_ref());
+                    (users, next) = next_members(view, group, after.as_ref(), is_join_request);
                     notify = Some(NotifyMembers {
                         conversation: conversation.clone(),
                         announcement: announcement.clone(),
@@ -126,6 +129,7 @@ fn next_members(
     view: &impl ReadView,
     group: &ConversationId,
     after: Option<&UserId>,
+    is_join_request: bool,
 ) -> (Vec<UserId>, Option<UserId>) {
     let keys = ConversationKeys::new(group);
     if group.is_posts() {
@@ -134,18 +138,17 @@ fn next_members(
         let users = page.items.into_iter().map(|(user, _)| user);
         return (users.collect(), page.next);
     }
-    if keys
-        .head()
-        .get(view)
-        .is_none_or(|head| head.member_count == 0)
-    {
+    let Some(head) = keys.head().get(view).filter(|head| head.member_count > 0) else {
         return (Vec::new(), None);
-    }
+    };
     let ranked = |user: UserId| (user.slot().0.reverse_bits(), user);
     let (after, mut page, mut has_more) = (after.cloned().map(ranked), BinaryHeap::new(), false);
     keys.members().all().for_each(view, |entry| {
         let member = ranked(entry.id());
         if Some(&member) <= after.as_ref() || !entry.record().is_current() {
+            return;
+        }
+        if is_join_request && !is_told_of_join_requests(entry.record().role, &head) {
             return;
         }
         if page.len() < MEMBERS_PAGE {

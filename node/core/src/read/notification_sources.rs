@@ -8,7 +8,8 @@ use super::{Reader, Visibility, offer, support};
 use crate::ids::{Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, Table};
 use crate::notifications::{Candidate, NotificationKind, RequestKind, SourceQuery};
-use crate::records::{ConversationInfo, MessageRecord, SeqBlock};
+use crate::permissions::{Action, allows};
+use crate::records::{ConversationHead, ConversationInfo, MessageRecord, SeqBlock};
 use crate::settings::Role;
 use crate::support::SupportState;
 use crate::view::ReadView;
@@ -125,12 +126,28 @@ fn open_request(reader: &mut Reader<'_, impl ReadView>, query: &SourceQuery) -> 
             let message = reader.message(seq).ok();
             (NotificationKind::Support, customer, message)
         }
+        RequestKind::Join => {
+            let keys = ConversationKeys::new(conversation);
+            let (head, role) = (keys.head().get(view)?, reader.access().ok()?.member.role);
+            let (entry, _) = reader.delivered(seq)?;
+            let asked = keys.join_requests().get(view, &entry.sender)?;
+            if asked.rejected_until.is_some() || !is_told_of_join_requests(role, &head) {
+                return None;
+            }
+            // A stranger puts no text on a lock screen.
+            (NotificationKind::JoinRequest, entry.sender, None)
+        }
     };
     if sender == *user || query.blocked.contains(&sender) {
         return None;
     }
     let sender = Some(sender);
     Some((Candidate { kind, seq, sender }, message))
+}
+
+/// Whether a join request notifies a member. A stranger must not reach all members of a large group.
+pub(super) fn is_told_of_join_requests(role: Role, head: &ConversationHead) -> bool {
+    allows(role, Action::Add, head.rules) && (role != Role::Member || !head.is_large)
 }
 
 /// Whether `mentions_all` of a sender notifies the members of a large group.

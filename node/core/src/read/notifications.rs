@@ -62,6 +62,7 @@ impl Recipient<'_> {
             (RequestKind::Contact, None) => false,
             (RequestKind::Invitation, _) => self.row.is_invited,
             (RequestKind::Support, _) => true,
+            (RequestKind::Join, _) => self.is_unread(request.seq),
         }
     }
 
@@ -160,7 +161,7 @@ pub(crate) fn holds(
                     .messages
                     .is_some_and(|span| recipient.wants(view, span.default_level, is_mention, now))
         }
-        NotificationKind::Request | NotificationKind::Support => {
+        NotificationKind::Request | NotificationKind::Support | NotificationKind::JoinRequest => {
             let request = recipient.request(view, record, now);
             request.is_some_and(|request| request.seq == seq)
         }

@@ -223,6 +223,7 @@ fn add_variants(forms: &mut Forms) {
         RequestKind::Contact,
         RequestKind::Invitation,
         RequestKind::Support,
+        RequestKind::Join,
     ]);
     forms.add_variants(&[
         NotificationKind::Message,
@@ -230,6 +231,7 @@ fn add_variants(forms: &mut Forms) {
         NotificationKind::Request,
         NotificationKind::Support,
         NotificationKind::Custom,
+        NotificationKind::JoinRequest,
     ]);
     forms.add_variants(&[
         TargetStep::Wait(at),

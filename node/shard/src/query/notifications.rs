@@ -64,7 +64,7 @@ fn notification(
 ) -> v1::Notification {
     let (candidate, info) = (source.candidate, source.info);
     let kind = twin!(candidate.kind, NotificationKind => Kind {
-        Message, Mention, Request, Support, Custom,
+        Message, Mention, Request, Support, Custom, JoinRequest,
     });
     let shown = |record: MessageRecord| {
         let known = previews.entry((query.conversation.clone(), candidate.seq));

@@ -11,11 +11,13 @@ use carillon_core::delivery::{DeliveryInfo, Mentions};
 use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
 use carillon_core::jobs::{Job, Priority};
 use carillon_core::notifications::{
-    Announcement, CUSTOM_NOTIFICATIONS_MAX, CustomContent, EXPIRY_MS, PushReport, Subject,
+    Announcement, CUSTOM_NOTIFICATIONS_MAX, CustomContent, EXPIRY_MS, NOTIFIED_JOIN_REQUESTS_MAX,
+    PushReport, Subject,
 };
 use carillon_core::push::{Outcome, PUSH_TARGETS_MAX, PushResult};
 use carillon_core::records::ConversationKind::{Channel, Group, Room, SupportTeam};
 use carillon_core::reply::ItemsAccepted;
+use carillon_core::settings::{GroupChange, GroupPermission, JoinRule, SettingsChange};
 use carillon_core::support::SupportChange;
 use carillon_core::text::Text;
 use carillon_core::user_settings::NotificationLevel;
@@ -609,4 +611,79 @@ fn target_is_deleted_when_no_node_has_trusted_it_for_thirty_days() {
     assert_eq!(report(&mut world, 30, Outcome::Untrusted), 1);
     assert_eq!(report(&mut world, 29, Outcome::Untrusted), 1);
     assert_eq!(report(&mut world, 1, Outcome::Untrusted), 0);
+}
+
+/// A world with the group `club` of the owner `bo` and the member `al`. Both have a target.
+fn club(is_large: bool, approvers: GroupPermission) -> World {
+    let mut world = world();
+    world.register("al", "phone", "other token");
+    world.create("club", Group, is_large, &["bo", "al"]);
+    world.apply(ChangeGroup {
+        conversation: id("club"),
+        actor: id("bo"),
+        change: GroupChange::Settings(SettingsChange {
+            join_rule: Some(JoinRule::OnRequest),
+            add_members_permission: Some(approvers),
+            ..SettingsChange::default()
+        }),
+    });
+    world
+}
+
+fn ask_to_join(world: &mut World, user: &str) -> Seq {
+    let reply = world.apply(JoinGroup {
+        conversation: id("club"),
+        user: id(user),
+        message: Text::default(),
+        invite_code: Default::default(),
+    });
+    assert_eq!(reply, Reply::JoinRequested);
+    world.fan_out(&id("club"));
+    read::timeline_end(&world.view, &id("club"))
+}
+
+#[test]
+fn join_request_notifies_approvers_until_it_is_answered() {
+    for (is_large, approvers, told) in [
+        (false, GroupPermission::Admins, vec!["bo"]),
+        (false, GroupPermission::Everyone, vec!["al", "bo"]),
+        (true, GroupPermission::Everyone, vec!["bo"]),
+    ] {
+        let mut world = club(is_large, approvers);
+        let each = |what: &str| {
+            Vec::from_iter(told.iter().map(|user| format!("{user} phone club {what}")))
+        };
+        let rejection = Command::from(RejectJoinRequests {
+            conversation: id("club"),
+            actor: id("bo"),
+            users: vec![id("cy")],
+        });
+        let approval = Command::from(AddMembers {
+            conversation: id("club"),
+            actor: id("bo"),
+            members: vec![id("di")],
+            consent: None,
+        });
+        for (user, answer) in [("cy", rejection), ("di", approval)] {
+            let seq = ask_to_join(&mut world, user);
+            assert_eq!(world.pass(10_000), each(&format!("JoinRequest {seq}")));
+            world.apply(answer);
+            assert_eq!(world.pass(5 * MINUTE_MS), each("Clear"));
+        }
+        assert_eq!(world.keys_of(keys::NOTIFICATION), 0);
+        assert_eq!(world.keys_of(keys::MEMBERS_MARKER), 0);
+    }
+}
+
+#[test]
+fn join_requests_of_many_strangers_notify_a_few_times() {
+    for (pause_ms, expected) in [(1_000, 2), (2 * MINUTE_MS, NOTIFIED_JOIN_REQUESTS_MAX)] {
+        let (mut world, mut got) = (club(false, GroupPermission::Admins), Vec::new());
+        for number in 0..2 * NOTIFIED_JOIN_REQUESTS_MAX {
+            ask_to_join(&mut world, &format!("stranger{number}"));
+            got.extend(world.pass(pause_ms));
+        }
+        got.extend(world.pass(5 * MINUTE_MS));
+        assert_eq!(got.len(), expected as usize, "{got:?}");
+    }
 }
