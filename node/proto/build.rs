@@ -45,6 +45,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".carillon.v1.Disconnect.next_node");
     config.boxed(".carillon.v1.InboxEntry.state");
     config.boxed(".carillon.v1.InboxEntry.contact");
+    config.boxed(".carillon.v1.NotificationCreated.notification");
     config.boxed(".carillon.v1.WebhookEvent.event.message_missed");
     config.boxed(".carillon.v1.WebhookEvent.event.message_created");
     for kind in ["image", "audio", "video", "file", "link", "location"] {

@@ -46,6 +46,16 @@ async fn unusable_push_target_is_rejected_and_not_stored() -> Result<()> {
             changed(|one| one.public_key = vec![4_u8; 65].into()),
         ),
         ("auth_secret", changed(|one| one.auth_secret.truncate(15))),
+        ("unencrypted", changed(|one| one.unencrypted = true)),
+        (
+            "unencrypted",
+            v1::SetPushTargetRequest {
+                device_id: "phone".to_owned(),
+                transport: Some(url("https://example.com/a")),
+                unencrypted: true,
+                ..Default::default()
+            },
+        ),
         ("transport", changed(|one| one.transport = None)),
     ];
     for (field, request) in invalid {

@@ -33,6 +33,9 @@ pub struct PushTarget {
     /// The app in the cluster's configuration. APNs and FCM need it.
     #[uniffi(default = "")]
     pub app_id: String,
+    /// The provider gets the text, and the system shows it without the app. Not for Web Push.
+    #[uniffi(default = false)]
+    pub unencrypted: bool,
 }
 
 /// The step that the registration of a push target has reached.

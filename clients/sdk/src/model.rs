@@ -289,6 +289,8 @@ pub struct PushTarget {
     pub address: String,
     /// The app in the cluster's configuration. APNs and FCM need it.
     pub app_id: String,
+    /// The provider gets the text, and the system shows it without the app. Not for Web Push.
+    pub unencrypted: bool,
 }
 
 /// Whether the cluster has the push target of a chat.

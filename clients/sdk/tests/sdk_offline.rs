@@ -218,6 +218,7 @@ async fn push_target_survives_reopening_and_sign_out_deletes_everything() {
         transport: PushTransport::Apns,
         address: address.to_owned(),
         app_id: "com.example.chat".to_owned(),
+        unencrypted: false,
     };
     let chat = open(&directory).await;
     let invalid = chat.set_push_target(target("32 bytes")).await;

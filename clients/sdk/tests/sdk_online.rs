@@ -257,6 +257,7 @@ async fn target_that_was_set_offline_is_registered_after_a_restart_and_deleted_b
         transport: PushTransport::WebPush,
         address: "https://push.example.com/pia".to_owned(),
         app_id: String::new(),
+        unencrypted: false,
     };
     phone.set_push_target(target).await.expect("stored");
     phone.close().await;

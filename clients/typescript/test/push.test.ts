@@ -166,6 +166,11 @@ test("an app that is not active gets notifications, and cannot read them after a
   await expect.poll(() => targets("bob"), POLL).toBe(1);
   await push.deletePushTarget();
   await expect.poll(() => targets("bob"), POLL).toBe(0);
+
+  // The node finds the target valid, and only lacks the webhook.
+  const unencrypted = push.setPushTarget({ webhook_token: "token", unencrypted: true });
+  await expect(unencrypted).rejects.toMatchObject({ reason: "PUSH_NOT_CONFIGURED" });
+  expect([...keys.texts]).toEqual([]);
 });
 
 /** The configuration of Web Push with a new key, for a provider on this machine. */

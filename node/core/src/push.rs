@@ -96,6 +96,13 @@ pub struct Destination {
     pub app_id: Text<APP_ID_BYTES_MAX>,
     /// The transport and the token.
     pub address: Address,
+    /// None: the provider may read the notifications.
+    pub keys: Option<TargetKeys>,
+}
+
+/// The keys with which notifications are encrypted for a device.
+#[derive(Clone, PartialEq, Eq, Decode, Encode)]
+pub struct TargetKeys {
     /// The device's key for RFC 8291.
     pub public_key: Bytes,
     /// The device's secret for RFC 8291.

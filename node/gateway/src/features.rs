@@ -50,6 +50,9 @@ static FEATURES: &[Feature] = &[
     ("tenants", ClusterVersion::V1, |config| {
         config.cluster.tenant_separator.is_some()
     }),
+    ("unencrypted_push", ClusterVersion::V1, |config| {
+        config.push.is_some()
+    }),
     ("urgent_notifications", ClusterVersion::V1, |config| {
         config.push.is_some()
     }),

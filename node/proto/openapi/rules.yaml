@@ -282,11 +282,14 @@ messages:
     public_key: public_key
     auth_secret: auth_secret
     forms:
-      - apns public_key auth_secret
-      - fcm public_key auth_secret
-      - web_push_url public_key auth_secret
-      - webhook_token public_key auth_secret
-      - -apns -fcm -web_push_url -webhook_token -public_key -auth_secret
+      - apns public_key auth_secret -unencrypted
+      - fcm public_key auth_secret -unencrypted
+      - web_push_url public_key auth_secret -unencrypted
+      - webhook_token public_key auth_secret -unencrypted
+      - -apns -fcm -web_push_url -webhook_token -public_key -auth_secret -unencrypted
+      - apns unencrypted -public_key -auth_secret
+      - fcm unencrypted -public_key -auth_secret
+      - webhook_token unencrypted -public_key -auth_secret
   Apns: {token: required apns_token}
   Fcm: {address: required, fid: nonempty max=TOKEN_BYTES_MAX, token: nonempty max=TOKEN_BYTES_MAX}
 

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 
 use aws_lc_rs::signature::EcdsaKeyPair;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use carillon_clock as clock;
 use carillon_config::push::ApnsConfig;
 use carillon_core::TimestampMs;
@@ -16,7 +14,7 @@ use serde_json::json;
 use crate::client::HttpClient;
 use crate::keys::{JwtCache, KeyFile, parse_p256};
 use crate::outcome::{Cause, Response, SendResult, usual_meaning};
-use crate::payload::Payload;
+use crate::payload::{Payload, alert};
 
 const PROVIDER: &str = "APNs";
 /// The key of the alert that iOS shows unless the app decrypts the payload. If the app has no text
@@ -52,16 +50,27 @@ impl Apns {
             let header = json!({"alg": "ES256", "kid": config.key_id});
             (header, json!({"iss": config.team_id, "iat": now_s}))
         })?;
-        let (push_type, priority, mut aps) = if payload.is_clear {
-            ("background", "5", json!({"content-available": 1}))
-        } else {
-            let aps = json!({"alert": {"loc-key": ALERT_KEY}, "mutable-content": 1});
-            ("alert", "10", aps)
-        };
-        if !payload.is_clear && !payload.is_quiet {
-            aps["sound"] = "default".into();
+        let (mut push_type, mut priority, mut aps) = ("alert", "10", payload.aps());
+        match (payload.readable(), payload.is_clear) {
+            (Some(readable), false) => aps["alert"] = alert(readable),
+            (None, false) => {
+                aps["alert"] = json!({"loc-key": ALERT_KEY});
+                aps["mutable-content"] = 1.into();
+            }
+            // The system sets the badge itself, but not from a background push.
+            (Some(readable), true) if readable.badge.is_some() => priority = "5",
+            (_, true) => {
+                (push_type, priority) = ("background", "5");
+                aps["content-available"] = 1.into();
+            }
         }
-        let body = json!({"aps": aps, "carillon": STANDARD.encode(&payload.bytes)});
+        let (data_field, data) = payload.data();
+        let mut body = json!({"aps": aps});
+        body[data_field] = match payload.readable() {
+            // As a string, its escapes would double and pass the size limit.
+            Some(_) => serde_json::from_str(&data).unwrap_or_default(),
+            None => data.into(),
+        };
         let url = if sandbox {
             &config.sandbox_url
         } else {

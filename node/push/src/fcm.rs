@@ -6,8 +6,6 @@ use std::time::Duration;
 use anyhow::Context as _;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use carillon_clock as clock;
 use carillon_config::push::FcmConfig;
 use carillon_proto::v1::push_result::Outcome::{Rejected, Unavailable, Unregistered};
@@ -21,7 +19,7 @@ use tokio::time::Instant;
 use crate::client::HttpClient;
 use crate::keys::{KeyFile, jwt};
 use crate::outcome::{Cause, Response, SendError, SendResult, usual_meaning};
-use crate::payload::Payload;
+use crate::payload::{Payload, alert};
 
 const PROVIDER: &str = "FCM";
 const OAUTH_PROVIDER: &str = "Google's OAuth server";
@@ -170,12 +168,29 @@ impl Fcm {
         let (token, age) = self.access_token(client, account).await?;
         // Android lowers the priority of an app whose urgent messages show nothing.
         let priority = if payload.is_clear { "NORMAL" } else { "HIGH" };
+        let (data_field, data) = payload.data();
         // No collapse key: FCM keeps only four for a device, and would drop other conversations.
         let mut message = json!({
-            "data": {"carillon": STANDARD.encode(&payload.bytes)},
+            "data": {data_field: data},
             "android": {"priority": priority, "ttl": format!("{}s", payload.time_to_live_s())},
         });
         message[field] = address.into();
+        if let Some(readable) = payload.readable() {
+            if !payload.is_clear {
+                message["notification"] = alert(readable);
+                message["android"]["notification"] = json!({
+                    "tag": payload.collapse_id,
+                    "default_sound": !payload.is_quiet,
+                    "notification_count": readable.badge.unwrap_or(0),
+                });
+            }
+            // Apps on React Native and Flutter often reach iOS through FCM, too.
+            let expiration = (clock::now().0 / 1_000 + payload.time_to_live_s()).to_string();
+            message["apns"] = json!({
+                "headers": {"apns-collapse-id": payload.collapse_id, "apns-expiration": expiration},
+                "payload": {"aps": payload.aps()},
+            });
+        }
         let url = format!(
             "{}/v1/projects/{}/messages:send",
             self.url, account.project_id

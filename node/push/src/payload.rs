@@ -8,7 +8,7 @@ use aws_lc_rs::agreement::{self, ECDH_P256, PrivateKey, UnparsedPublicKey};
 use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::hmac;
 use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use carillon_clock as clock;
 use carillon_core::push::Destination;
@@ -32,10 +32,49 @@ const COLLAPSE_ID_BYTES: usize = 24;
 static NOTIFICATION: LazyLock<MessageDescriptor> =
     LazyLock::new(|| json::descriptor("Notification"));
 
+/// What a provider passes to the device.
+enum Content {
+    /// The encrypted JSON.
+    Encrypted(Bytes),
+    /// For a target without keys.
+    Readable {
+        notification: Box<v1::Notification>,
+        /// Its JSON without the texts of its [`alert`], which would not fit twice.
+        json: String,
+    },
+}
+
+impl Content {
+    fn readable(notification: v1::Notification) -> anyhow::Result<Self> {
+        let mut rest = notification.clone();
+        (rest.conversation_name, rest.sender_name, rest.text) = Default::default();
+        Ok(Self::Readable {
+            notification: Box::new(notification),
+            json: String::from_utf8(to_json(&mut rest)?)?,
+        })
+    }
+}
+
+/// The title and the body that the system shows, in the form of APNs and FCM.
+pub fn alert(notification: &v1::Notification) -> serde_json::Value {
+    let (name, sender) = (&notification.conversation_name, &notification.sender_name);
+    let is_direct = notification.conversation_kind() == v1::ConversationKind::Direct;
+    let text = match (notification.kind(), notification.text.as_str()) {
+        (Kind::Request, _) if is_direct => "Wants to add you as a contact",
+        (Kind::Request, _) => "Invites you",
+        (Kind::JoinRequest, _) => "Asks to join",
+        (Kind::Message | Kind::Mention | Kind::Support, "") => "New message",
+        (_, text) => text,
+    };
+    match (name.as_str(), sender.as_str()) {
+        (title, "") | ("", title) => serde_json::json!({"title": title, "body": text}),
+        _ => serde_json::json!({"title": name, "body": format!("{sender}: {text}")}),
+    }
+}
+
 /// A notification for one target, and all that a provider may know about it.
 pub struct Payload {
-    /// The encrypted JSON.
-    pub bytes: Bytes,
+    content: Content,
     /// Equal for notifications that replace each other. It hides the conversation.
     pub collapse_id: String,
     /// Whether the kind is `CLEAR`.
@@ -47,25 +86,68 @@ pub struct Payload {
 }
 
 impl Payload {
-    /// Cuts the notification to its maximum size, and encrypts it for the target.
+    /// Cuts the notification to its maximum size, and encrypts it if the target has keys.
     pub fn new(target: &Destination, notification: &v1::Notification) -> anyhow::Result<Self> {
-        let json = to_json(notification.clone())?;
-        let encrypted = PrivateKey::generate(&ECDH_P256).and_then(|own| {
-            let mut salt = [0; 16];
-            aws_lc_rs::rand::fill(&mut salt)?;
-            encrypt(&json, &target.public_key, &target.auth_secret, &own, &salt)
-        });
-        let encrypted = encrypted.ok().context("the target has invalid keys")?;
+        let mut cut = notification.clone();
+        let json = to_json(&mut cut)?;
+        let (content, secret) = match &target.keys {
+            Some(keys) => {
+                let encrypted = PrivateKey::generate(&ECDH_P256).and_then(|own| {
+                    let mut salt = [0; 16];
+                    aws_lc_rs::rand::fill(&mut salt)?;
+                    encrypt(&json, &keys.public_key, &keys.auth_secret, &own, &salt)
+                });
+                let encrypted = encrypted.ok().context("the target has invalid keys")?;
+                (Content::Encrypted(encrypted.into()), &keys.auth_secret[..])
+            }
+            None => (Content::readable(cut)?, "unencrypted".as_bytes()),
+        };
         let (conversation, id) = (&notification.conversation_id, &notification.notification_id);
         let subject = format!("collapse\0{conversation}\0{id}");
-        let digest = mac(&target.auth_secret, &[subject.as_bytes()]);
+        let digest = mac(secret, &[subject.as_bytes()]);
         Ok(Self {
-            bytes: encrypted.into(),
+            content,
             collapse_id: URL_SAFE_NO_PAD.encode(&digest.as_ref()[..COLLAPSE_ID_BYTES]),
             is_clear: notification.kind() == Kind::Clear,
             is_quiet: notification.quiet,
             expires_at_ms: notification.expires_at_ms,
         })
+    }
+
+    /// The field in which APNs and FCM pass it to the app, and its value.
+    pub fn data(&self) -> (&'static str, String) {
+        match &self.content {
+            Content::Encrypted(bytes) => ("carillon", STANDARD.encode(bytes)),
+            Content::Readable { json, .. } => ("carillon_json", json.clone()),
+        }
+    }
+
+    /// The encrypted JSON; empty for a target without keys.
+    pub fn encrypted(&self) -> Bytes {
+        match &self.content {
+            Content::Encrypted(bytes) => bytes.clone(),
+            Content::Readable { .. } => Bytes::new(),
+        }
+    }
+
+    /// The notification, if the provider may read it.
+    pub fn readable(&self) -> Option<&v1::Notification> {
+        match &self.content {
+            Content::Encrypted(_) => None,
+            Content::Readable { notification, .. } => Some(notification.as_ref()),
+        }
+    }
+
+    /// The badge and the sound, for the dictionary `aps` of Apple's devices.
+    pub fn aps(&self) -> serde_json::Value {
+        let mut aps = serde_json::json!({});
+        if let Some(badge) = self.readable().and_then(|readable| readable.badge) {
+            aps["badge"] = badge.into();
+        }
+        if !self.is_clear && !self.is_quiet {
+            aps["sound"] = "default".into();
+        }
+        aps
     }
 
     /// The time from now for which a provider may keep it, in seconds.
@@ -81,7 +163,7 @@ impl Payload {
 type Field = fn(&mut v1::Notification) -> &mut String;
 
 /// Encodes a notification. While it is too large, cuts long names, then the text, then the names.
-fn to_json(mut notification: v1::Notification) -> anyhow::Result<Vec<u8>> {
+fn to_json(notification: &mut v1::Notification) -> anyhow::Result<Vec<u8>> {
     let sender: Field = |notification| &mut notification.sender_name;
     let conversation: Field = |notification| &mut notification.conversation_name;
     let text: Field = |notification| &mut notification.text;
@@ -95,7 +177,7 @@ fn to_json(mut notification: v1::Notification) -> anyhow::Result<Vec<u8>> {
     .into_iter();
     loop {
         let mut message = DynamicMessage::new(NOTIFICATION.clone());
-        message.transcode_from(&notification)?;
+        message.transcode_from(&*notification)?;
         let json = json::write(&message)?;
         let excess_bytes = json.len().saturating_sub(JSON_BYTES_MAX);
         if excess_bytes == 0 {
@@ -104,7 +186,7 @@ fn to_json(mut notification: v1::Notification) -> anyhow::Result<Vec<u8>> {
         let Some((field, bytes_min)) = cuts.next() else {
             bail!("its ids and data have more than {JSON_BYTES_MAX} bytes");
         };
-        let field = field(&mut notification);
+        let field = field(notification);
         let mut bytes: usize = field.chars().map(json_bytes).sum();
         let bytes_max = bytes.saturating_sub(excess_bytes).max(bytes_min);
         while bytes > bytes_max
@@ -214,7 +296,7 @@ mod tests {
                 text: long.clone(),
                 ..Default::default()
             };
-            let bytes = to_json(notification.clone()).expect("JSON");
+            let bytes = to_json(&mut notification.clone()).expect("JSON");
             let size = bytes.len();
             let sizes = JSON_BYTES_MAX - 5..=JSON_BYTES_MAX;
             assert!(sizes.contains(&size), "{piece:?}: {size}");
@@ -232,10 +314,10 @@ mod tests {
 
     #[test]
     fn data_is_never_cut() {
-        let notification = v1::Notification {
+        let mut notification = v1::Notification {
             data: "d".repeat(JSON_BYTES_MAX),
             ..Default::default()
         };
-        assert!(to_json(notification).is_err());
+        assert!(to_json(&mut notification).is_err());
     }
 }

@@ -373,7 +373,8 @@ impl Permit {
                     device_id: self.ticket.device_id.clone(),
                     app_id: app_id.to_owned(),
                     webhook_token: token.as_str().to_owned(),
-                    payload: payload.bytes.clone(),
+                    payload: payload.encrypted(),
+                    notification: payload.readable().cloned().map(Box::new),
                     silent: payload.is_clear,
                     expires_at_ms: payload.expires_at_ms,
                 };

@@ -5,7 +5,7 @@ use std::fmt;
 use aws_lc_rs::agreement::{ECDH_P256, ParsedPublicKey, UnparsedPublicKey};
 use bytes::Bytes;
 use carillon_config::push::AllowedHosts;
-use carillon_core::push::{Address, Destination, Token};
+use carillon_core::push::{Address, Destination, TargetKeys, Token};
 use carillon_core::text::Text;
 use carillon_proto::v1::{self, set_push_target_request::Transport};
 
@@ -103,6 +103,26 @@ pub fn parse(
         return Err(invalid("app_id", problem));
     };
     let address = parse_address(transport, allowed)?;
+    let keys = if !request.unencrypted {
+        Some(parse_keys(request)?)
+    } else if matches!(address, Address::WebPush(_)) {
+        return Err(invalid("unencrypted", "must be false for Web Push"));
+    } else if !request.public_key.is_empty() || !request.auth_secret.is_empty() {
+        return Err(invalid(
+            "unencrypted",
+            "takes no keys; omit public_key and auth_secret",
+        ));
+    } else {
+        None
+    };
+    Ok(Some(Destination {
+        app_id,
+        address,
+        keys,
+    }))
+}
+
+fn parse_keys(request: &v1::SetPushTargetRequest) -> Result<TargetKeys, TargetError> {
     let key: &[u8] = &request.public_key;
     let is_point = key.len() == PUBLIC_KEY_BYTES
         && key[0] == UNCOMPRESSED
@@ -114,13 +134,11 @@ pub fn parse(
     if request.auth_secret.len() != AUTH_SECRET_BYTES {
         return Err(invalid("auth_secret", "must have 16 bytes"));
     }
-    Ok(Some(Destination {
-        app_id,
-        address,
+    Ok(TargetKeys {
         // Copies, so that the target does not keep the buffer of the request.
         public_key: Bytes::copy_from_slice(key),
         auth_secret: Bytes::copy_from_slice(&request.auth_secret),
-    }))
+    })
 }
 
 fn parse_address(transport: &Transport, allowed: &AllowedHosts) -> Result<Address, TargetError> {

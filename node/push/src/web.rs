@@ -67,11 +67,7 @@ impl WebPush {
             .header("ttl", payload.time_to_live_s())
             .header("urgency", if payload.is_quiet { "normal" } else { "high" })
             .header("topic", &payload.collapse_id);
-        classify(
-            &client
-                .send(PROVIDER, request, payload.bytes.clone())
-                .await?,
-        )
+        classify(&client.send(PROVIDER, request, payload.encrypted()).await?)
     }
 }
 

@@ -11,9 +11,10 @@ use carillon_proto::v1::{
 };
 use carillon_tests::eventually;
 use carillon_tests::harness::ClusterOptions;
-use carillon_tests::push::{Answer, DeviceKeys, FakeProviders, Provider};
+use carillon_tests::push::{APP_ID, Answer, DeviceKeys, FakeDevice, FakeProviders, Provider};
 use carillon_tests::session::Session;
 use futures_util::future::join_all;
+use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -54,6 +55,7 @@ async fn events_notify_the_right_devices() -> Result<()> {
             wrong_environment(setup),
         ),
         case("the webhook carries it", webhook(setup, &mut events)),
+        case("only a target without keys is readable", unencrypted(setup)),
         case("a contact request notifies", contact_request(setup)),
         case("an invitation notifies", invitation(setup)),
         case("a join request notifies", join_request(setup)),
@@ -331,9 +333,71 @@ async fn webhook(setup: &Setup, events: &mut ReceivedEvents) -> Result<()> {
         ensure!(created.silent == (kind == Kind::Clear), "{created:?}");
         let found = keys.decrypt(&created.payload)?;
         ensure!(summary(&found) == about(kind, &sent), "{found:?}");
+        ensure!(created.notification.is_none(), "{created:?}");
         setup.read(bob, &sent).await?;
     }
+
+    let request = without_keys("phone", Transport::WebhookToken(token.to_owned()));
+    setup.user(bob)?.call(request).await?;
+    setup.greet(ann, bob).await?;
+    let event = events.next_of("notification_created").await?;
+    let is_readable = event["notification"]["text"] == "hello" && event["payload"].is_null();
+    ensure!(is_readable, "{event}");
     Ok(())
+}
+
+fn without_keys(device: &str, transport: Transport) -> v1::SetPushTargetRequest {
+    v1::SetPushTargetRequest {
+        device_id: device.to_owned(),
+        app_id: APP_ID.to_owned(),
+        transport: Some(transport),
+        unencrypted: true,
+        ..Default::default()
+    }
+}
+
+/// Waits until the last request for a device has this value at a JSON pointer.
+async fn provider_reads(device: &FakeDevice, pointer: &str, expected: &Value) -> Result<()> {
+    eventually(NOTIFIED_LIMIT, async || {
+        let last = device.received().pop().context("no request")?;
+        let body: Value = serde_json::from_slice(&last.body)?;
+        ensure!(body.pointer(pointer) == Some(expected), "{pointer}: {body}");
+        Ok(())
+    })
+    .await
+}
+
+async fn unencrypted(setup: &Setup) -> Result<()> {
+    let (ann, bob) = ("ann.readable", "bob.readable");
+    let private = setup.target(bob, "tablet", Provider::Apns).await?;
+    let iphone = setup.providers.device(Provider::Apns)?;
+    let android = setup.providers.device(Provider::Fcm)?;
+    for (name, device) in [("iphone", &iphone), ("android", &android)] {
+        let request = without_keys(name, device.transport.clone());
+        setup.user(bob)?.call(request).await?;
+    }
+    let sent = setup.greet(ann, bob).await?;
+    notified(&private, &about(Kind::Message, &sent), NOTIFIED_LIMIT).await?;
+    let body = String::from_utf8(private.received()[0].body.to_vec())?;
+    ensure!(!body.contains("hello") && !body.contains(ann), "{body}");
+    let alert = serde_json::json!({"title": ann, "body": "hello"});
+    provider_reads(&android, "/message/notification", &alert).await?;
+    provider_reads(&iphone, "/aps/alert", &alert).await?;
+    provider_reads(&iphone, "/aps/badge", &Value::from(1)).await?;
+    provider_reads(&iphone, "/carillon_json/seq", &Value::from(sent.seq)).await?;
+
+    let mut spoiler = text("the butler");
+    spoiler.styles.push(v1::TextStyle {
+        start: 4,
+        length: 6,
+        style: Some(v1::text_style::Style::Emphasis(
+            v1::Emphasis::Spoiler.into(),
+        )),
+    });
+    let sent = setup.user(ann)?.send(sent.conversation, spoiler).await?;
+    provider_reads(&iphone, "/aps/alert/body", &Value::from("New message")).await?;
+    setup.read(bob, &sent).await?;
+    provider_reads(&iphone, "/aps", &serde_json::json!({"badge": 0})).await
 }
 
 async fn contact_request(setup: &Setup) -> Result<()> {

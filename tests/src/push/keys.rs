@@ -58,6 +58,7 @@ impl DeviceKeys {
             transport: Some(transport),
             public_key: self.public_key.clone(),
             auth_secret: self.auth_secret.clone(),
+            unencrypted: false,
         }
     }
 

@@ -220,7 +220,8 @@ fn apns(state: &State, request: &Request) -> Result<Checked> {
         header(request, "apns-priority"),
     ) {
         ("alert", "" | "5" | "10") => {
-            ensure!(!aps["alert"].is_null(), "the alert is missing: {aps}");
+            let shows = !aps["alert"].is_null() || aps["badge"].is_u64();
+            ensure!(shows, "the alert is missing: {aps}");
             let can_decrypt = body["carillon"].is_null() || aps["mutable-content"] == 1;
             ensure!(can_decrypt, "the app cannot change the alert: {aps}");
         }

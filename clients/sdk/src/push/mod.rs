@@ -84,13 +84,17 @@ impl PushFiles {
                 key
             }
         };
-        let request = v1::SetPushTargetRequest {
+        let mut request = v1::SetPushTargetRequest {
             device_id: self.device.clone(),
             app_id: target.app_id,
             transport: Some(transport),
-            public_key: key.public.clone().into(),
-            auth_secret: key.auth_secret().to_vec().into(),
+            unencrypted: target.unencrypted,
+            ..Default::default()
         };
+        if !request.unencrypted {
+            request.public_key = key.public.clone().into();
+            request.auth_secret = key.auth_secret().to_vec().into();
+        }
         self.write(TARGET_FILE, &request.encode_to_vec())
     }
 
@@ -183,6 +187,9 @@ fn transport(target: &PushTarget) -> Result<Transport> {
         }
         PushTransport::Fcm => fcm(v1::fcm::Address::Fid(address)),
         PushTransport::FcmToken => fcm(v1::fcm::Address::Token(address)),
+        PushTransport::WebPush if target.unencrypted => {
+            return invalid("Web Push is always encrypted; set unencrypted to false".to_owned());
+        }
         PushTransport::WebPush => Transport::WebPushUrl(address),
         PushTransport::Webhook => Transport::WebhookToken(address),
     };

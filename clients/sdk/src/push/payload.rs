@@ -146,6 +146,24 @@ mod tests {
     }
 
     #[test]
+    fn unencrypted_target_has_no_keys() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let files = PushFiles::new(directory.path(), "ann", "phone");
+        let target = |transport| PushTarget {
+            transport,
+            address: "token".to_owned(),
+            app_id: String::new(),
+            unencrypted: true,
+        };
+        assert!(files.set(target(PushTransport::WebPush)).is_err());
+        files.set(target(PushTransport::Webhook)).expect("stored");
+        let request = files.request().expect("read").expect("a request");
+        assert!(
+            request.unencrypted && request.public_key.is_empty() && request.auth_secret.is_empty()
+        );
+    }
+
+    #[test]
     fn only_current_payloads_of_the_user_become_notifications() {
         let directory = tempfile::tempdir().expect("a directory");
         let files = PushFiles::new(directory.path(), "ann", "phone");
@@ -153,6 +171,7 @@ mod tests {
             transport: PushTransport::Webhook,
             address: "token".to_owned(),
             app_id: String::new(),
+            unencrypted: false,
         };
         files.set(target.clone()).expect("stored");
         let stored = fs::read(directory.path().join(KEY_FILE)).expect("read");

@@ -6,9 +6,13 @@ import Foundation
 
 extension PushTarget {
     /// Returns the target for a device token of APNs. A development build needs `sandbox`.
-    public static func apns(deviceToken: Data, appId: String, sandbox: Bool) -> PushTarget {
+    public static func apns(
+        deviceToken: Data, appId: String, sandbox: Bool, unencrypted: Bool = false
+    ) -> PushTarget {
         let address = deviceToken.map { String(format: "%02x", $0) }.joined()
-        return PushTarget(transport: sandbox ? .apnsSandbox : .apns, address: address, appId: appId)
+        return PushTarget(
+            transport: sandbox ? .apnsSandbox : .apns, address: address, appId: appId,
+            unencrypted: unencrypted)
     }
 }
 

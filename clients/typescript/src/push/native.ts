@@ -10,7 +10,7 @@ import { TargetSync, whenOnline } from "./target.ts";
 const TRANSPORTS = ["apns", "fcm", "web_push_url", "webhook_token"] as const;
 
 /** `app_id` and one transport. `web_push_url` is an endpoint of UnifiedPush. */
-export type NativeTarget = Pick<SetPushTargetRequest, "app_id" | (typeof TRANSPORTS)[number]>;
+export type NativeTarget = Pick<SetPushTargetRequest, "app_id" | "unencrypted" | (typeof TRANSPORTS)[number]>;
 
 /**
  * Both functions store the change, and send it when the chat is online. While it is online they fail with the
@@ -57,12 +57,13 @@ export function nativePush(chat: Chat, keys: KeyStorage, { shareKey }: NativePus
   return {
     setPushTarget: target =>
       inTurn(async () => {
-        requireWebCrypto();
         if (TRANSPORTS.filter(name => target[name]).length !== 1) {
           const message = `cannot set the push target: pass one of ${TRANSPORTS.join(", ")}`;
           throw new CarillonError("invalid_argument", message, "INVALID_PUSH_TARGET");
         }
         if (device.ended.signal.aborted) throw closedError();
+        if (target.unencrypted) return sync.set(target);
+        requireWebCrypto();
         const { public_key, auth_secret } = await createKey();
         await sync.set({ ...target, public_key, auth_secret });
       }),

@@ -12,6 +12,8 @@ const REGISTRATION_AGE_MS_MAX = 24 * 3_600_000;
 /** A request without its device. An empty one deletes the target. */
 export type Target = Omit<SetPushTargetRequest, "device_id">;
 
+const isWanted = (target?: Target) => Boolean(target?.public_key || target?.unencrypted);
+
 export const notConfigured = (what: string) =>
   new CarillonError(
     "failed_precondition",
@@ -34,7 +36,7 @@ export class TargetSync {
   /** The wanted target, unless notifications are off. */
   async wanted() {
     const target = await this.#device.read(({ untyped }) => untyped.get<Target>("p"));
-    return target?.public_key ? target : undefined;
+    return isWanted(target) ? target : undefined;
   }
 
   /** Stores a target, and sends it if the chat is online. Throws a rejection; retries all else later. */
@@ -77,7 +79,7 @@ export class TargetSync {
       const sent = JSON.stringify([target, generation]);
       const nowMs = Date.now();
       if (!target || (sent === this.#sent && nowMs - this.#sentAtMs < REGISTRATION_AGE_MS_MAX)) return;
-      const isDeletion = !target.public_key;
+      const isDeletion = !isWanted(target);
       if (device.status.features.includes("push"))
         await device.call("SetPushTarget", { ...target, device_id: device.id });
       else if (!isDeletion) throw notConfigured("section [push]");
@@ -85,7 +87,7 @@ export class TargetSync {
       this.#sentAtMs = nowMs;
       if (!isDeletion) return;
       await device.write(async ({ untyped }) => {
-        if (!(await untyped.get<Target>("p"))?.public_key) untyped.delete(only("p"));
+        if (!isWanted(await untyped.get<Target>("p"))) untyped.delete(only("p"));
       });
     });
   }

@@ -11,7 +11,7 @@ use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
 use carillon_core::merge::MergeId;
 use carillon_core::notifications::CustomContent;
 use carillon_core::offloading::{BlockSize, MessageRangeValue, SegmentId, SegmentLocation};
-use carillon_core::push::{Address, Destination, TokenHash};
+use carillon_core::push::{Address, Destination, TargetKeys, TokenHash};
 use carillon_core::records::{ConversationKind, FiltersRecord};
 use carillon_core::reports::ReportId;
 use carillon_core::settings::{GroupChange, GroupSize, SettingsChange};
@@ -312,8 +312,11 @@ fn any_push_command() -> impl Strategy<Value = Command> {
         destination.prop_map(|(app_id, address, public_key, auth_secret)| Destination {
             app_id,
             address,
-            public_key,
-            auth_secret,
+            keys: Some(TargetKeys {
+                public_key,
+                auth_secret,
+            })
+            .filter(|keys| !keys.public_key.is_empty()),
         });
     let content = (any_text(), any_text(), any_text(), any::<bool>());
     let content = content.prop_map(|(title, text, data, is_urgent)| CustomContent {

@@ -43,8 +43,10 @@ fn destination() -> Destination {
     Destination {
         app_id: text("app"),
         address: Address::WebPush(text("url")),
-        public_key: "key".into(),
-        auth_secret: "secret".into(),
+        keys: Some(TargetKeys {
+            public_key: "key".into(),
+            auth_secret: "secret".into(),
+        }),
     }
 }
 

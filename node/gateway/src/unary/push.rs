@@ -27,12 +27,17 @@ impl Call {
                 let providers = self.gateway.providers()?;
                 providers.validate(&request).map_err(target_failure)?
             }
-            None if request.public_key.is_empty() && request.auth_secret.is_empty() => None,
+            None if request.public_key.is_empty()
+                && request.auth_secret.is_empty()
+                && !request.unencrypted =>
+            {
+                None
+            }
             None => {
                 return Err(target_failure(TargetError::Invalid {
                     field: "transport",
                     problem: "is missing; set apns, fcm, web_push_url or webhook_token, or omit \
-                              public_key and auth_secret to delete the target",
+                              public_key, auth_secret and unencrypted to delete the target",
                 }));
             }
         };

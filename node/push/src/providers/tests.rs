@@ -37,6 +37,7 @@ fn request(transport: Transport) -> v1::SetPushTargetRequest {
         transport: Some(transport),
         public_key: Bytes::copy_from_slice(key.public_key_raw()),
         auth_secret: vec![7_u8; 16].into(),
+        unencrypted: false,
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::*;
 use carillon_core::consent::Who;
@@ -49,8 +48,7 @@ pub fn destination(device: &str, token: &str) -> Destination {
             BROWSER => Address::WebPush(token),
             _ => Address::FcmFid(token),
         },
-        public_key: Bytes::new(),
-        auth_secret: Bytes::new(),
+        keys: None,
     }
 }
 
