@@ -177,6 +177,11 @@ export interface Timeline extends View<TimelineSnapshot> {
   loadNewer(): Promise<void>;
   /** Moves the window to the messages around `seq`, or without it to the newest ones. */
   jumpTo(seq?: number): Promise<void>;
+  /**
+   * Names the message that the user reads after scrolling up. New messages do not push it out of a full
+   * window: `hasNewer` becomes true instead. Call it without `seq` when the user is at the end again.
+   */
+  keep(seq?: number): void;
   /** Sends a text or any content, and moves the window to the end. Resolves with the item's id. */
   send(content: string | contract.Content, options?: SendOptions): Promise<string>;
   /** Replaces a message's content. A string replaces its text and styles, and keeps the rest. */

@@ -8,6 +8,8 @@ export class Tabs {
   readonly #name: string;
   readonly #locks: LockManager | undefined;
   readonly #channel: BroadcastChannel | undefined;
+  /** The signals of one task go together, because each message passes through another process. */
+  readonly #unsent: Signal[] = [];
   #release = () => {};
   #isClosed = false;
   /** Resolves when other tabs can tell that this one is open. */
@@ -19,7 +21,7 @@ export class Tabs {
     const locks = (this.#locks = sharedName ? globalThis.navigator?.locks : undefined);
     if (locks) {
       this.#channel = new BroadcastChannel(this.#name);
-      this.#channel.onmessage = event => onSignal(event.data);
+      this.#channel.onmessage = event => [event.data].flat().forEach(signal => this.#isClosed || onSignal(signal));
     }
     this.ready = new Promise(resolve => {
       if (!locks) return resolve();
@@ -31,7 +33,11 @@ export class Tabs {
   }
 
   post(signal: Signal) {
-    if (!this.#isClosed) this.#channel?.postMessage(signal);
+    if (this.#channel && !this.#isClosed && this.#unsent.push(signal) === 1) queueMicrotask(() => this.#flush());
+  }
+
+  #flush() {
+    if (this.#unsent.length) this.#channel?.postMessage(this.#unsent.splice(0));
   }
 
   /**
@@ -51,6 +57,7 @@ export class Tabs {
   }
 
   close() {
+    this.#flush();
     this.#isClosed = true;
     this.#channel?.close();
     this.#release();

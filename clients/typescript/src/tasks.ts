@@ -25,6 +25,18 @@ export const pause = (ms: number, signal?: AbortSignal) =>
     signal?.addEventListener("abort", end);
   });
 
+/** Returns a function that waits so that it resolves once in `intervalMs`, after a `burst` without a wait. */
+export function pacer(intervalMs: number, burst: number, signal: AbortSignal) {
+  let dueMs = -Infinity;
+  return async () => {
+    // Browsers delay the timers of a hidden tab, which may lead for a visible one.
+    if (globalThis.document?.hidden) return;
+    const nowMs = performance.now();
+    dueMs = Math.max(dueMs, nowMs - burst * intervalMs) + intervalMs;
+    if (dueMs > nowMs) await pause(dueMs - nowMs, signal);
+  };
+}
+
 /** Whether the cluster has rejected a request, so that a retry fails, too. */
 export const isRejection = (error: unknown): error is CarillonError =>
   error instanceof CarillonError && !error.isTransient && error.reason !== "CLOSED";

@@ -1,8 +1,9 @@
 // What only a browser has: IndexedDB, tabs, and pictures. In Chromium, against a real node.
 import type { Browser, BrowserContext, Page } from "playwright-core";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { Connection } from "../src/connection/connection.ts";
 import type { Chat, Timeline } from "../src/index.ts";
-import { launch, servePage } from "./support/browser.ts";
+import { launch, servePage, showRoom } from "./support/browser.ts";
 import { startCluster, type Cluster } from "./support/cluster.ts";
 import { EXERCISED, exerciseStore } from "./support/store-promises.ts";
 
@@ -286,4 +287,38 @@ test("a photo loses its metadata but not its orientation, and gets a small versi
     file: "1000x2000 with the secret",
     unknown: "UNSUPPORTED_PICTURE",
   });
+});
+
+test("the components follow a busy room, and keep the place of a reader who has scrolled up", async () => {
+  const request = { request_id: "1", name: "Live", kind: "CONVERSATION_KIND_ROOM" } as const;
+  const id = (await cluster.as("host")("CreateConversation", request)).conversation!.conversation_id!;
+  const writer = new Connection({ endpoints: [cluster.endpoint], user: "host" });
+  let count = 0;
+  const say = (length: number) =>
+    Promise.all(Array.from({ length }, () => writer.send(id, { text: `[${++count}]` })));
+  const tab = await site.openTab(await browser.newContext());
+  const lowest = () => tab.evaluate(() => room.lowest());
+  await say(60);
+  await showRoom(tab, cluster.endpoint, "fan", id);
+  for (const length of [200, 50]) {
+    await say(length);
+    await expect.poll(lowest, POLL).toBe(count);
+  }
+  await tab.locator(".carillon-scroller").hover();
+  const toNewest = tab.locator(".carillon-jumps button");
+  await expect.poll(() => tab.mouse.wheel(0, -200).then(() => toNewest.count()), POLL).toBe(1);
+  const place = await lowest();
+  for (let round = 0; round < 6; round++) await say(100);
+  writer.close();
+  // Another timeline of this tab tells when the store has all messages.
+  await tab.evaluate(
+    async ({ id, text, ...options }) => {
+      await sdk.until((await sdk.openChat(options)).timeline(id), ({ items }) => items.at(-1)?.text === text);
+    },
+    { endpoints: [cluster.endpoint], user: "fan", id, text: `[${count}]` },
+  );
+  expect(await lowest()).toBeLessThanOrEqual(place);
+  await toNewest.click();
+  await expect.poll(lowest, POLL).toBe(count);
+  await tab.close();
 });

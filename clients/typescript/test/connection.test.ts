@@ -533,6 +533,7 @@ test("late reader gets the latest presence of each user and the number of skippe
   assert.equal(of("presence").length, 200);
   assert.ok(!of("presence").at(-1).online);
   assert.equal(of("timeline_message").length + of("room_messages_skipped")[0].skipped_count, 2_000);
+  assert.equal(of("timeline_message").at(-1).seq, 2_000);
   chat.close();
 });
 

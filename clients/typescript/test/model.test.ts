@@ -15,6 +15,7 @@ import {
 } from "../src/store/history.ts";
 import { enqueue } from "../src/store/outbox.ts";
 import type { Records } from "../src/store/records.ts";
+import { MessageCache } from "../src/store/cache.ts";
 import { around, AT_END, readWindow } from "../src/store/window.ts";
 import { SimulatedConversation } from "./support/conversation.ts";
 import { newStore } from "./support/records.ts";
@@ -32,7 +33,11 @@ async function play(seed: number) {
     Math.floor(((state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0) / 2 ** 32) * count);
   const cluster = new SimulatedConversation();
   const { id } = cluster;
-  const run = newStore();
+  const direct = newStore();
+  const inBatch = <Result>(work: (records: Records) => Promise<Result>) =>
+    direct(records => records.batch(() => work(records)));
+  const run = seed % 2 ? direct : inBatch;
+  const cache = new MessageCache(id);
   /** The inbox, the live messages and the frames each keep their order. Responses do not. */
   const [inbox, live, frames, responses]: [Work[], Work[], Work[], Work[]] = [[], [], [], []];
   const written: string[] = [];
@@ -56,7 +61,11 @@ async function play(seed: number) {
   const look = () =>
     run(async records => {
       const history = await historyOf(records, id);
-      const window = await readWindow(records, history, position, history.lastSeq, ITEMS_MAX);
+      const readWith = (one: MessageCache) =>
+        readWindow(records, history, position, history.lastSeq, ITEMS_MAX, one);
+      await cache.update(records, history);
+      const window = await readWith(cache);
+      assert.deepEqual(window, await readWith(new MessageCache(id)), "the cache differs from the store");
       position = window.position;
       const seqs = window.messages.map(message => message.seq);
       const inRange = cluster.visible.filter(({ seq }) => seqs[0]! <= seq && seq <= seqs.at(-1)!);

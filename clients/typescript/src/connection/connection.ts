@@ -193,6 +193,13 @@ export class Connection {
     return { next: () => this.#next() };
   }
 
+  /** Returns the events that wait, for the reader. They count as processed together with its last one. */
+  takeWaiting(countMax: number) {
+    const events: ConnectionEvent[] = [];
+    for (let event; events.length < countMax && (event = this.#nextEvent());) events.push(event);
+    return events;
+  }
+
   async #next(): Promise<IteratorResult<ConnectionEvent, undefined>> {
     STANDALONE: this.#hasReader = true;
     await this.#commitCursor();
@@ -514,14 +521,22 @@ export class Connection {
     this.#queue({ type: "timeline_head", data }, id);
   }
 
-  /** Orders the messages of a large group. Emits those of a room as they arrive, unless too many are unread. */
+  /** Orders the messages of a large group. Emits those of a room as they arrive, and skips the oldest unread. */
   #onTimelineMessage(data: contract.Message) {
     const { conversation_id = "", seq = 0 } = data;
     const group = this.#groups.get(conversation_id);
-    if (group) group.add(seq, data);
-    else if (this.#events.size < HELD_MAX)
-      this.#queue({ type: "timeline_message", data }, conversation_id, seq);
-    else STANDALONE: this.#onSkipped({ conversation_id });
+    if (group) return group.add(seq, data);
+    this.#queue({ type: "timeline_message", data }, conversation_id, seq);
+    if (this.#events.size > HELD_MAX) this.#skipOldest(conversation_id, seq);
+  }
+
+  #skipOldest(conversation_id: string, newestSeq: number) {
+    for (const [key, { type, data }] of this.#events) {
+      if (type !== "timeline_message" || data.conversation_id !== conversation_id) continue;
+      if (data.seq === newestSeq) return;
+      this.#events.delete(key);
+      return this.#onSkipped({ conversation_id });
+    }
   }
 
   /** Drops the message if too many events are unread: the inbox has it, too. */

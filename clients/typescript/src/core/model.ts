@@ -53,6 +53,11 @@ export interface History {
   hasUnavailable?: boolean;
   /** With another epoch than the device's, the messages must be read again. */
   epoch: number;
+  /** How many ranges of messages were written or deleted, and the last ones. Timelines read only those again. */
+  writes?: number;
+  written?: Span[];
+  /** The store has no message after this one. Unset: not known. */
+  storedSeq?: number;
 }
 
 export type Summary = contract.ConversationSummary & { conversation_id: string };

@@ -16,7 +16,14 @@ export const floorOf = (history: History) => Math.max(history.firstSeq - 1, hist
 export async function historyOf(records: Records, id: string): Promise<History> {
   const empty = { revision: 0, lastRevision: 0, lastSeq: 0, pagedSeq: 0, firstSeq: 1, hiddenThroughSeq: 0 };
   return (
-    (await records.history(id)) ?? { id, spans: [], hiddenSeqs: [], epoch: records.device.epoch, ...empty }
+    (await records.history(id)) ?? {
+      id,
+      spans: [],
+      hiddenSeqs: [],
+      storedSeq: 0,
+      epoch: records.device.epoch,
+      ...empty,
+    }
   );
 }
 
@@ -25,10 +32,17 @@ export async function changeHistory(records: Records, id: string, change: (histo
   const history = await historyOf(records, id);
   const floor = floorOf(history);
   await change(history);
-  if (floorOf(history) > floor) records.deleteMessages(id, 0, floorOf(history));
+  if (floorOf(history) > floor) records.deleteMessages(history, 0, floorOf(history));
   history.spans = spansAfter(history.spans, floorOf(history));
   records.putHistory(history);
 }
+
+/** For a new message, it needs no request to the store. */
+export const storedCopy = (
+  records: Records,
+  { id, storedSeq = END }: History,
+  { seq = 0 }: contract.Message,
+) => (seq > storedSeq ? undefined : records.message(id, seq));
 
 /**
  * Merges messages into the store. A span that lacks a message says that the user cannot see it, so only a
@@ -42,8 +56,8 @@ async function putMessages(
 ) {
   const { id } = history;
   const { user } = records.device;
-  const stored = await Promise.all(messages.map(message => records.message(id, message.seq!)));
-  const outbox = messages.some(message => message.sender_id === user) ? await records.outbox(id) : [];
+  const stored = await Promise.all(messages.map(message => storedCopy(records, history, message)));
+  const outbox = messages.some(message => message.sender_id === user) ? await records.outboxHead(id) : [];
   for (const [index, received] of (messages as StoredMessage[]).entries()) {
     const { seq } = received;
     const sent = outbox.find(entry => entry.kind === "send" && entry.id === received.client_message_id);
@@ -55,12 +69,15 @@ async function putMessages(
       history.hasUnavailable = true;
     }
     if (isGone(received)) {
-      records.deleteMessages(id, seq, seq);
+      records.deleteMessages(history, seq, seq);
       history.hiddenSeqs = [...history.hiddenSeqs, seq].slice(-HIDDEN_SEQS_MAX);
     }
     if (!isListed(received) || seq <= floorOf(history) || history.hiddenSeqs.includes(seq)) continue;
     if (!stored[index] && source !== "page" && spanAt(history.spans, seq)) continue;
-    records.putMessage(id, { ...merge(stored[index], received), ...(isSent && { outboxPlace: sent.place }) });
+    records.putMessage(history, {
+      ...merge(stored[index], received),
+      ...(isSent && { outboxPlace: sent.place }),
+    });
   }
 }
 
@@ -140,7 +157,7 @@ export async function storePage(
     const isRange = afterRevision === undefined && !request.seqs;
     if (page.reset || (isRange && epoch > history.epoch)) {
       // Messages after the page's end have arrived while it was on its way.
-      records.deleteMessages(history.id, 0, last_seq);
+      records.deleteMessages(history, 0, last_seq);
       Object.assign(history, { spans: spansAfter(history.spans, last_seq), revision, epoch });
       if (page.reset) history.lastRevision = revision;
     }
@@ -161,7 +178,7 @@ export async function storePage(
     const [from, to] = coverage(request, page);
     const listed = new Set(messages.map(message => message.seq));
     for (const { seq } of await records.messages(history.id, from, to)) {
-      if (!listed.has(seq)) records.deleteMessages(history.id, seq, seq);
+      if (!listed.has(seq)) records.deleteMessages(history, seq, seq);
     }
     // A page that was long on its way lacks the changes that were stored meanwhile.
     history.revision = history.spans.length ? Math.min(history.revision, revision) : revision;
@@ -177,7 +194,7 @@ export async function prune(records: Records, id: string) {
   const dropped = (await records.messages(id, 0, END, KEPT_MESSAGES + 1, true))[KEPT_MESSAGES];
   if (!dropped) return;
   await changeHistory(records, id, history => {
-    records.deleteMessages(id, 0, dropped.seq);
+    records.deleteMessages(history, 0, dropped.seq);
     history.spans = spansAfter(history.spans, dropped.seq);
   });
 }

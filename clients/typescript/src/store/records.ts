@@ -14,12 +14,15 @@
 import type { Profile } from "../contract.ts";
 import type { DeviceRecord, History, OutboxEntry, StoredMessage, Summary } from "../core/model.ts";
 import { unreadOf } from "../core/rows.ts";
+import { buffered, type BufferedTransaction } from "./buffered.ts";
 import type { KeyRange, Transaction } from "./store.ts";
 
 /** A number beyond every `seq` and time. */
 export const END = Number.MAX_SAFE_INTEGER;
 /** The limit of a scan whose range has a limit of its own. */
 const UNLIMITED = 2 ** 31 - 1;
+/** The length of `History.written`. A timeline that has missed more reads its whole window. */
+const WRITTEN_RANGES_MAX = 32;
 
 export const digits = (number: number) => String(number).padStart(16, "0");
 export const only = (key: string): KeyRange => [key, key];
@@ -42,6 +45,8 @@ export interface Changes {
   outboxes: Set<string>;
   profiles: Set<string>;
   all?: boolean;
+  /** That count of the device, if a timeline has changed. */
+  storedSincePrune?: number;
 }
 
 export const noChanges = (): Changes => ({
@@ -57,7 +62,9 @@ export class Records {
   /** Changes of it are stored at the end of a transaction that writes. */
   readonly device: DeviceRecord;
   /** For the keys that other entry points own. */
-  readonly untyped: Transaction;
+  untyped: Transaction & Partial<BufferedTransaction>;
+  /** The conversations whose last written range is of this transaction, and so may still grow. */
+  readonly #writing = new Set<string>();
 
   private constructor(transaction: Transaction, device: DeviceRecord) {
     this.untyped = transaction;
@@ -77,6 +84,16 @@ export class Records {
     return [result, records.changes];
   }
 
+  /** Runs many changes with few requests to the store. See `buffered`. */
+  async batch<Result>(work: () => Promise<Result>) {
+    const direct = this.untyped;
+    const buffer = (this.untyped = buffered(direct));
+    const result = await work();
+    buffer.flush();
+    this.untyped = direct;
+    return result;
+  }
+
   async row(id: string) {
     const key = await this.untyped.get<string>(`c ${id}`);
     return key ? this.untyped.get<Summary>(key) : undefined;
@@ -94,6 +111,7 @@ export class Records {
     if (!stored || rowKey(stored) !== key) {
       if (stored) this.untyped.delete(only(rowKey(stored)));
       this.untyped.put(`c ${row.conversation_id}`, key);
+      this.untyped.noteAbsent?.(key);
     }
     this.untyped.put(key, row);
     this.device.unreadTotal += unreadOf(row) - unreadOf(stored);
@@ -111,6 +129,7 @@ export class Records {
   putHistory(history: History) {
     this.untyped.put(`t ${history.id}`, history);
     this.changes.timelines.add(history.id);
+    this.changes.storedSincePrune = this.device.storedSincePrune;
   }
 
   message(id: string, seq: number) {
@@ -118,23 +137,50 @@ export class Records {
   }
 
   /** The first messages from `from` through `to`, or with `newestFirst` the last ones. */
-  messages(id: string, from: number, to: number, limit = UNLIMITED, newestFirst = false) {
-    return this.untyped.scan<StoredMessage>([messageKey(id, from), messageKey(id, to)], limit, newestFirst);
+  async messages(id: string, from: number, to: number, limit = UNLIMITED, newestFirst = false) {
+    const scan = async (first: number, last: number, count: number, reverse?: boolean) =>
+      first > last || !count
+        ? []
+        : this.untyped.scan<StoredMessage>([messageKey(id, first), messageKey(id, last)], count, reverse);
+    if (!newestFirst) return scan(from, to, limit);
+    // Backwards, IndexedDB needs a request for each value. Most positions have a message, so few remain for it.
+    const last = (await scan(Math.max(from, to - limit + 1), to, limit)).reverse();
+    return last.concat(await scan(from, to - limit, limit - last.length, true));
   }
 
-  putMessage(id: string, message: StoredMessage) {
-    this.untyped.put(messageKey(id, message.seq), message);
+  /** Like `deleteMessages`, it changes the history, which the caller must put. */
+  putMessage(history: History, message: StoredMessage) {
+    this.untyped.put(messageKey(history.id, message.seq), message);
     this.device.storedSincePrune++;
+    history.storedSeq = Math.max(history.storedSeq ?? END, message.seq);
+    this.#noteWritten(history, message.seq, message.seq);
   }
 
-  deleteMessages(id: string, from: number, to: number) {
-    this.untyped.delete([messageKey(id, from), messageKey(id, to)]);
+  deleteMessages(history: History, from: number, to: number) {
+    this.untyped.delete([messageKey(history.id, from), messageKey(history.id, to)]);
+    this.#noteWritten(history, from, to);
+  }
+
+  #noteWritten(history: History, from: number, to: number) {
+    const { id, writes = 0, written = [] } = history;
+    if (this.#writing.has(id) && written.at(-1)?.[1] === from - 1) from = written.pop()![0];
+    else history.writes = writes + 1;
+    history.written = [...written, [from, to] as const].slice(-WRITTEN_RANGES_MAX);
+    this.#writing.add(id);
   }
 
   /** The outbox of one conversation in its order, or those of all conversations. */
-  async outbox(id?: string) {
+  async outbox(id?: string, limit = UNLIMITED) {
     if (!this.device.outboxCount) return [];
-    return this.untyped.scan<OutboxEntry>(under(id ? `o ${id}` : "o"), UNLIMITED);
+    return this.untyped.scan<OutboxEntry>(under(id ? `o ${id}` : "o"), limit);
+  }
+
+  /** The start of a conversation's outbox. It has the message that is in flight or next, if there is one. */
+  async outboxHead(id: string) {
+    for (let limit = 2; ; limit *= 4) {
+      const head = await this.outbox(id, limit);
+      if (head.length < limit || head.some(entry => entry.kind === "send" && !entry.rejection)) return head;
+    }
   }
 
   outboxEntry(entry: OutboxEntry) {

@@ -2,11 +2,14 @@
 import type { ListMessagesRequest } from "../contract.ts";
 import type { History, StoredMessage } from "../core/model.ts";
 import { addSpan, spanAt, type Span } from "../core/spans.ts";
+import type { MessageCache } from "./cache.ts";
 import { floorOf } from "./history.ts";
 import { END, type Records } from "./records.ts";
 
 /** The items of a new window, and those by which it grows. */
 export const PAGE_ITEMS = 50;
+/** A device that is further behind a room or a large group stores only this many entries, and shows them. */
+export const NEWEST_ENTRIES = 120;
 /** The spans in which a new window looks for the newest message. */
 const SEARCHED_SPANS_MAX = 20;
 
@@ -59,6 +62,7 @@ export async function readWindow(
   position: Position,
   lastSeq: number,
   itemsMax: number,
+  cache: MessageCache,
 ): Promise<Window> {
   const { id } = history;
   const pageItems = Math.min(PAGE_ITEMS, itemsMax);
@@ -69,7 +73,8 @@ export async function readWindow(
   let messages: StoredMessage[] = [];
 
   if (!isAtEnd && !span) {
-    if (history.pagedSeq && to > lastSeq) return readWindow(records, history, AT_END, lastSeq, itemsMax);
+    if (history.pagedSeq && to > lastSeq)
+      return readWindow(records, history, AT_END, lastSeq, itemsMax, cache);
     const missing = { around_seq: to };
     const restarted = from > to ? position : around(to, itemsMax);
     return { position: restarted, messages, beyondGap: [], hasOlder: false, hasNewer: false, missing };
@@ -77,15 +82,18 @@ export async function readWindow(
   if (span) {
     from = Math.max(from, span[0]);
     if (isAtEnd) to = span[1];
-    messages = await records.messages(id, from, to, itemsMax + 1);
+    messages = await cache.last(records, from, to, itemsMax + 1);
   }
-  // A window at the end moves over a gap if it has nothing to show, or if filling the gap would replace it.
-  const isLeftBehind = span && lastSeq - span[1] > itemsMax && spans.at(-1)![1] >= lastSeq;
+  // A window at the end moves over a gap if it has nothing to show, if filling the gap would replace it, or if
+  // the device has skipped the gap to keep up.
+  const newest = spans.at(-1)!;
+  const hasSkipped = span !== newest && newest[1] - newest[0] + 1 >= NEWEST_ENTRIES;
+  const isLeftBehind = span && (hasSkipped || (lastSeq - span[1] > itemsMax && newest[1] >= lastSeq));
   if (!span || (isAtEnd && (!messages.length || isLeftBehind))) {
-    span = isLeftBehind ? spans.at(-1)! : await newestSpan(records, id, spans);
+    span = isLeftBehind ? newest : await newestSpan(records, id, spans);
     [from, to, messages] = [span[1] + 1, span[1], []];
   } else if (messages.length > itemsMax) {
-    messages = (await records.messages(id, from, to, itemsMax, true)).reverse();
+    messages = messages.slice(1);
     from = messages[0]!.seq;
   }
 
@@ -118,10 +126,11 @@ export async function readWindow(
 
   const gap = isAtEnd ? lastSeq - to : 0;
   let missing: ListMessagesRequest | undefined;
-  if (gap > 0) missing = gap > itemsMax || !messages.length ? {} : { after_seq: to, page_size: gap };
+  // The page must reach the messages that come meanwhile, or a busy room would have the next gap at once.
+  if (gap > 0) missing = gap > itemsMax || !messages.length ? {} : { after_seq: to, page_size: itemsMax };
   else if (lacksOlder) missing = { before_seq: from };
   else if (!isAtEnd && newer) missing = { after_seq: to };
-  const later = gap > 0 ? await records.messages(id, to + 1, END, itemsMax, true) : [];
+  const later = gap > 0 ? await records.messages(id, to + 1, lastSeq, itemsMax, true) : [];
   return {
     position: { from, to, isAtEnd, older, newer: isAtEnd ? 0 : newer },
     messages,

@@ -10,13 +10,15 @@ import {
   KEPT_MESSAGES,
   prune,
   sizeOf,
+  storedCopy,
   storeDelivery,
   storeLiveMessage,
   storeUpdate,
 } from "../store/history.ts";
 import { dropPositions } from "../store/outbox.ts";
 import { noChanges, type Records } from "../store/records.ts";
-import { isRejection, pause, serial } from "../tasks.ts";
+import { NEWEST_ENTRIES } from "../store/window.ts";
+import { isRejection, pacer, pause, serial } from "../tasks.ts";
 import {
   applyInboxEntry,
   applyTimelineMessage,
@@ -29,6 +31,11 @@ import {
 import { Sender } from "./sender.ts";
 import { Watches } from "./watches.ts";
 
+/** The events of one transaction: all that a connection holds of rooms and of the inbox. */
+const BATCH_EVENTS_MAX = 2_048;
+/** After a burst of batches without a delay, events gather for this time. That leaves time for the user's keys. */
+const BATCH_INTERVAL_MS = 100;
+const BATCH_BURST = 10;
 /** The shortest time between two reads of the list that entries cause. */
 const LIST_INTERVAL_MS = 250;
 /** The delay of the first rows' names after a start, so that they do not delay what is on the screen. */
@@ -44,6 +51,15 @@ const CLOCK_NOISE_MS = 3_000;
 
 /** The store's cursor or token belongs to another cluster, or to one that was restored from a backup. */
 const isOtherCluster = (error: unknown) => isRejection(error) && error.reason === "CURSOR_BEYOND_HEAD";
+
+/** What an event changes in the store. It returns whether the list must be read. */
+type Work = (records: Records) => Promise<boolean | void>;
+
+const entryOf = ({ type, data }: ConnectionEvent) =>
+  type === "message" || type === "state" || type === "contact" || type === "unknown" ? data : undefined;
+
+const messageOf = (event: ConnectionEvent) =>
+  event.type === "timeline_message" || event.type === "live_message" ? event.data : entryOf(event)?.message;
 
 export class Leader {
   readonly #context: Context;
@@ -149,24 +165,31 @@ export class Leader {
     };
     this.#signal.addEventListener("abort", stop);
     this.#watches.send(connection, true);
+    const pace = pacer(BATCH_INTERVAL_MS, BATCH_BURST, this.#signal);
     try {
-      for await (const event of connection) {
-        if (this.#signal.aborted) break;
-        if (event.type === "history_changed" || (event.type === "connected" && !historyGeneration)) {
-          // The first page of the list may have given the store a generation that the stream does not know.
-          const generation = event.data.history_generation;
-          const isKept =
-            event.type === "connected" &&
-            (await context.write(async records => records.acceptsGeneration(generation)));
-          if (!isKept) {
-            stop();
-            this.#setStatus("connecting");
-            // The next stream starts like that of a new device.
-            return await this.#clearCache(generation);
+      for await (const first of connection) {
+        const events = [first, ...connection.takeWaiting(BATCH_EVENTS_MAX - 1)];
+        for (const event of events) {
+          if (this.#signal.aborted) return;
+          if (event.type === "history_changed" || (event.type === "connected" && !historyGeneration)) {
+            // The first page of the list may have given the store a generation that the stream does not know.
+            const generation = event.data.history_generation;
+            const isKept =
+              event.type === "connected" &&
+              (await context.write(async records => records.acceptsGeneration(generation)));
+            if (!isKept) {
+              stop();
+              this.#setStatus("connecting");
+              // The next stream starts like that of a new device.
+              return await this.#clearCache(generation);
+            }
           }
+          this.#beforeStoring(event);
         }
-        await this.#onEvent(event);
-        context.post({ type: "event", event });
+        const hasStored = await this.#store(events);
+        if (this.#signal.aborted) return;
+        for (const event of events) this.#afterStoring(event);
+        if (hasStored) await pace();
       }
     } finally {
       stop();
@@ -188,7 +211,8 @@ export class Leader {
   #onSignal(signal: Signal) {
     if (signal.type === "frame") this.#connection?.sendFrame(signal.frame);
     else if (signal.type === "ping") this.#context.post({ type: "status", status: this.#status });
-    else if (signal.type === "changed" && signal.changes.timelines.size) this.#prune();
+    else if (signal.type === "changed" && signal.changes.storedSincePrune)
+      this.#prune(signal.changes.storedSincePrune);
     else if (signal.type === "watch" && !this.#signal.aborted) {
       const send = () => this.#connection && this.#watches.send(this.#connection);
       if (this.#watches.set(signal)) {
@@ -208,74 +232,111 @@ export class Leader {
     }
   }
 
-  async #onEvent({ type, data }: ConnectionEvent) {
-    const context = this.#context;
-    /** `work` returns whether the list must be read. */
-    const write = async (work: (records: Records) => Promise<boolean | void>) => {
-      if (await this.#inTurn(async () => !this.#signal.aborted && context.write(work))) this.#readList();
-    };
+  #beforeStoring({ type, data }: ConnectionEvent) {
     if (type === "connected") {
       // With the session's id each stream changes the status, so the views check what they have missed.
       const { endpoint, features, session_id: sessionId } = data;
       this.#setStatus("online", undefined, { endpoint, features, sessionId });
-      // The list comes first: it is current after one call, however long the catch-up takes.
-      await write(async ({ device, changes }) => {
-        device.cursor ??= data.inbox_cursor;
-        if (Math.abs(data.clock_offset_ms - (device.clockOffsetMs ?? 0)) > CLOCK_NOISE_MS) {
-          device.clockOffsetMs = data.clock_offset_ms;
-          changes.all = true;
-        }
-        return true;
-      });
     } else if (type === "disconnected") {
       // That call may wait for the broken network for long.
       this.#firstPage = undefined;
       this.#setStatus("offline", data);
-    } else if (type === "message" || type === "state" || type === "contact" || type === "unknown") {
-      await write(records => this.#storeInboxEntry(records, data));
-      if (data.message?.sender_id !== context.user) this.#readSender(data.message);
-      const { conversation_id: id = "", system } = data.message ?? {};
-      const mayHaveJoined = this.#notFound.includes(id) || (system?.members_added && this.#watches.has(id));
-      if (mayHaveJoined) this.#watches.send(this.#connection!, true);
-    } else if (type === "live_message") {
-      await write(records => storeLiveMessage(records, data));
-    } else if (type === "inbox_expired") {
-      await write(async ({ device, changes }) => {
-        device.cursor = data.through;
-        device.epoch++;
-        changes.all = true;
-        return data.through > (device.listHead ?? 0);
-      });
-    } else if (type === "timeline_message") {
-      await write(async records => {
-        if (await this.#keepsMessages(records, data.conversation_id!)) await storeDelivery(records, data);
-        return applyTimelineMessage(records, data);
-      });
-      if (this.#watches.has(data.conversation_id!)) this.#readLargeSender(data);
-    } else if (type === "timeline_head") {
-      const { conversation_id: id = "", last_seq = 0 } = data;
-      await write(async records => {
-        if (await this.#keepsMessages(records, id)) {
-          await changeHistory(
-            records,
-            id,
-            history => (history.lastSeq = Math.max(history.lastSeq, last_seq)),
-          );
-        }
-        const row = await records.row(id);
-        return row && last_seq > (row.state?.last_seq ?? 0);
-      });
-    } else if (type === "messages_updated") {
-      await write(records => storeUpdate(records, data));
     } else if (type === "watch_ack") {
       this.#notFound = data.not_found_ids ?? [];
       for (const id of this.#presences.keys()) if (!this.#watches.hasUser(id)) this.#presences.delete(id);
     } else if (type === "presence") {
       this.#presences.set(data.user_id!, data);
-      context.post({ type: "presence", presence: data });
+      this.#context.post({ type: "presence", presence: data });
     } else if (type === "error") {
-      context.report(new Error(`the cluster rejects a frame of the stream: ${data.message}`));
+      this.#context.report(new Error(`the cluster rejects a frame of the stream: ${data.message}`));
     }
+  }
+
+  /** Stores events in one transaction. Returns whether they needed one. */
+  async #store(events: ConnectionEvent[]) {
+    const messages = events.flatMap(event => messageOf(event) ?? []);
+    const newestSeqs = new Map(
+      messages.filter(one => one.content).map(one => [one.conversation_id, one.seq!]),
+    );
+    const works = events.flatMap(event => this.#workOf(event, newestSeqs) ?? []);
+    if (!works.length) return false;
+    let isListStale = false;
+    const storeAll = (records: Records) =>
+      records.batch(async () => {
+        // The store answers these reads together. Otherwise each message would wait for its own.
+        const readCopy = async (one: contract.Message) =>
+          storedCopy(records, await historyOf(records, one.conversation_id!), one);
+        const readRow = ({ conversation_id = "", sender_id = "" }: contract.Message) =>
+          Promise.all([records.row(conversation_id), records.profile(sender_id)]);
+        const inInbox = events.flatMap(event => entryOf(event)?.message ?? []);
+        await Promise.all([...messages.map(readCopy), ...inInbox.map(readRow)]);
+        for (const work of works) if (await work(records)) isListStale = true;
+      });
+    await this.#inTurn(async () => this.#signal.aborted || this.#context.write(storeAll));
+    if (isListStale) this.#readList();
+    return true;
+  }
+
+  /** `newestSeqs` has the batch's last message with a content, for each conversation. */
+  #workOf(event: ConnectionEvent, newestSeqs: Map<string | undefined, number>): Work | undefined {
+    const { type, data } = event;
+    const entry = entryOf(event);
+    if (entry) return records => this.#storeInboxEntry(records, entry);
+    switch (type) {
+      case "connected":
+        // The list comes first: it is current after one call, however long the catch-up takes.
+        return async ({ device, changes }) => {
+          device.cursor ??= data.inbox_cursor;
+          if (Math.abs(data.clock_offset_ms - (device.clockOffsetMs ?? 0)) > CLOCK_NOISE_MS) {
+            device.clockOffsetMs = data.clock_offset_ms;
+            changes.all = true;
+          }
+          return true;
+        };
+      case "live_message":
+        return records => storeLiveMessage(records, data);
+      case "inbox_expired":
+        return async ({ device, changes }) => {
+          device.cursor = data.through;
+          device.epoch++;
+          changes.all = true;
+          return data.through > (device.listHead ?? 0);
+        };
+      case "timeline_message":
+        return async records => {
+          const { conversation_id: id = "", seq = 0, content, sender_id } = data;
+          const later = (newestSeqs.get(id) ?? 0) - seq;
+          // It would leave the screen at once. A page brings it if the user scrolls up.
+          const isSkipped = later >= NEWEST_ENTRIES && content && sender_id !== this.#context.user;
+          if (!isSkipped && (await this.#keepsMessages(records, id))) await storeDelivery(records, data);
+          return applyTimelineMessage(records, data, later > 0);
+        };
+      case "timeline_head":
+        return async records => {
+          const { conversation_id: id = "", last_seq = 0 } = data;
+          if (await this.#keepsMessages(records, id))
+            await changeHistory(
+              records,
+              id,
+              history => (history.lastSeq = Math.max(history.lastSeq, last_seq)),
+            );
+          const row = await records.row(id);
+          return row && last_seq > (row.state?.last_seq ?? 0);
+        };
+      case "messages_updated":
+        return records => storeUpdate(records, data);
+    }
+  }
+
+  #afterStoring(event: ConnectionEvent) {
+    const message = messageOf(event);
+    const { conversation_id: id = "", sender_id, system } = message ?? {};
+    if (entryOf(event)) {
+      if (sender_id !== this.#context.user) this.#readSender(message);
+      const mayHaveJoined = this.#notFound.includes(id) || (system?.members_added && this.#watches.has(id));
+      if (mayHaveJoined) this.#watches.send(this.#connection!, true);
+    } else if (event.type === "timeline_message" && this.#watches.has(id)) this.#readLargeSender(message);
+    this.#context.post({ type: "event", event });
   }
 
   /** Of a large group that the user has never opened, the store keeps only the row. */
@@ -333,13 +394,11 @@ export class Leader {
   }
 
   /** If the store has too many messages, prunes the largest conversations that are not open. */
-  async #prune() {
-    if (this.#isPruning) return;
-    this.#isPruning = true;
+  async #prune(written: number) {
     const { read, write, limits, report } = this.#context;
+    if (this.#isPruning || written < limits.storeMessagesMax * PRUNE_FRACTION) return;
+    this.#isPruning = true;
     try {
-      const written = await read(async records => records.device.storedSincePrune);
-      if (written < limits.storeMessagesMax * PRUNE_FRACTION) return;
       await write(async records => void (records.device.storedSincePrune = 0));
       const sizes: [id: string, size: number][] = [];
       for (

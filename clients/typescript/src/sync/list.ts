@@ -10,6 +10,8 @@ import { pause } from "../tasks.ts";
 /** A small first page fills the screen soon. Each page costs the cluster a scan, so the others are large. */
 const FIRST_PAGE_ROWS = 50;
 const PAGE_ROWS = 500;
+/** In a busy room, only the newest senders are still on the screen when their profiles are read. */
+const SENDERS_MAX = 500;
 const ALL_ROWS = { filter: "CONVERSATION_FILTER_ALL" } as const;
 
 async function storeRows(records: Records, page: contract.ListConversationsResponse) {
@@ -100,7 +102,8 @@ export function senderReader(context: Context, signal: AbortSignal, intervalMs: 
   let isReading = false;
   return async ({ sender_id, conversation_id, content }: contract.Message = {}) => {
     if (!content || !sender_id) return;
-    senders.add(sender_id);
+    senders.delete(sender_id);
+    if (senders.add(sender_id).size > SENDERS_MAX) senders.delete(senders.values().next().value!);
     ids.add(conversation_id!);
     if (isReading) return;
     for (isReading = true; ids.size && !signal.aborted; await pause(intervalMs, signal)) {
@@ -125,9 +128,14 @@ export function senderReader(context: Context, signal: AbortSignal, intervalMs: 
 }
 
 /** Stores an update. Returns whether the list must be read. */
-async function storeRow(records: Records, stored: Summary, { summary, isStale }: RowUpdate) {
+async function storeRow(
+  records: Records,
+  stored: Summary,
+  { summary, isStale }: RowUpdate,
+  isOutdated = false,
+) {
   const sender = summary.last_message?.sender_id;
-  if (sender && sender !== summary.last_sender?.user_id) {
+  if (!isOutdated && sender && sender !== summary.last_sender?.user_id) {
     const profile =
       summary.other_user?.user_id === sender ? summary.other_user : await records.profile(sender);
     summary = { ...summary, last_sender: profile ?? { user_id: sender } };
@@ -145,11 +153,12 @@ export async function applyInboxEntry(records: Records, entry: contract.InboxEnt
   return !row || storeRow(records, row, afterInboxEntry(row, entry, records.device.user));
 }
 
-/** Applies a message that is in no inbox to its row. Returns whether the list must be read. */
-export async function applyTimelineMessage(records: Records, message: contract.Message) {
+/** Like `applyInboxEntry`, for a message in no inbox. `isOutdated`: a later one replaces its preview at once. */
+export async function applyTimelineMessage(records: Records, message: contract.Message, isOutdated: boolean) {
   const row = await records.row(message.conversation_id!);
   // Rooms and broadcasts need not have a row.
   return Boolean(
-    row && (await storeRow(records, row, afterTimelineMessage(row, message, records.device.user))),
+    row &&
+    (await storeRow(records, row, afterTimelineMessage(row, message, records.device.user), isOutdated)),
   );
 }

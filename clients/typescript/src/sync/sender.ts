@@ -109,7 +109,8 @@ export class Sender {
       try {
         // One transaction changes both, so the entries' positions belong to this generation.
         const [outbox, generation] = await context.read(
-          async records => [await records.outbox(queue.slice(1)), records.device.historyGeneration] as const,
+          async records =>
+            [await records.outboxHead(queue.slice(1)), records.device.historyGeneration] as const,
         );
         const entries = outbox.filter(entry => !entry.rejection);
         const entry = entries.find(({ kind }) => !ofMessages || (kind !== "read" && kind !== "draft"));

@@ -6,6 +6,7 @@ import { type Change, type OutboxEntry, type Send, type StoredMessage } from "..
 import { toRow, withOutbox } from "../core/rows.ts";
 import { CarillonError } from "../errors.ts";
 import { randomId } from "../ids.ts";
+import { MessageCache, readMissing } from "../store/cache.ts";
 import { historyOf } from "../store/history.ts";
 import { discard, enqueue, retry } from "../store/outbox.ts";
 import type { Records } from "../store/records.ts";
@@ -18,6 +19,8 @@ import { LiveView, reuse, reuseFields } from "./view.ts";
 /** A function that loads resolves after this many pages, also if the window still lacks some. */
 const AWAITED_PAGES_MAX = 10;
 const REPLIED_SEQS_MAX = 500;
+/** A timeline asks again for the profiles of its senders after it has seen this many others. */
+const ASKED_USERS_MAX = 5_000;
 const SENT: Delivery = { state: "sent" };
 
 const EMPTY: TimelineSnapshot = {
@@ -36,6 +39,11 @@ const EMPTY: TimelineSnapshot = {
 export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline {
   readonly id: string;
   readonly #pages: PageLoader;
+  readonly #cache: MessageCache;
+  /** The stored profiles of the last snapshot, and the users whose profiles have changed since. Unset: all. */
+  #profiles = new Map<string, contract.Profile | undefined>();
+  #changedUsers: string[] | undefined;
+  #keptSeq: number | undefined;
   #members: MemberActivity;
   #partials: Partials;
   /** The history generation of the last snapshot. */
@@ -50,7 +58,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
   #needsReceipts = true;
   /** The last news of the message in flight. */
   #inFlight: { id: string; delivery: Delivery } | undefined;
-  /** The senders and the replied messages that were asked for, as far as the window has them. */
+  /** The senders and the replied messages that were asked for. */
   #askedUsers = new Set<string>();
   #askedSeqs = new Set<number>();
 
@@ -58,6 +66,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     super(context, EMPTY);
     this.id = id;
     this.#pages = new PageLoader(context, id);
+    this.#cache = new MessageCache(id);
     this.#members = new MemberActivity(context, id);
     this.#partials = new Partials(context);
     this.#position = this.#positionAt(aroundSeq);
@@ -66,6 +75,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
   loadOlder = () => this.#move(position => ({ ...position, older: this.#pageItems, newer: 0 }));
   loadNewer = () => this.#move(position => ({ ...position, older: 0, newer: this.#pageItems }));
   jumpTo = (seq?: number) => this.#move(() => this.#positionAt(seq));
+  keep = (seq?: number) => void (this.#keptSeq = seq);
 
   send = async (content: string | contract.Content, { replyTo, expiry }: SendOptions = {}) => {
     const id = randomId();
@@ -73,6 +83,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     if (replyTo) content = { ...content, reply_to_seq: replyTo };
     await this.#change({ kind: "send", id, content, expiry, writtenAtMs: Date.now() });
     this.#members.onSend();
+    this.keep();
     this.#moves = [position => (position.isAtEnd ? position : AT_END)];
     if (this.isOpen) this.refresh();
     return id;
@@ -160,6 +171,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
   #onBreak() {
     this.#pages.onBreak();
     this.#needsReceipts = true;
+    this.#changedUsers = undefined;
     this.#askedUsers.clear();
     this.#askedSeqs.clear();
   }
@@ -168,7 +180,11 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     const { id } = this;
     if (signal.type === "changed") {
       const { all, rows, timelines, outboxes, profiles } = signal.changes;
-      if (all) this.#pages.onBreak();
+      if (all) {
+        this.#pages.onBreak();
+        this.#changedUsers = undefined;
+      }
+      this.#changedUsers?.push(...profiles);
       return all || rows.has(id) || timelines.has(id) || outboxes.has(id) || profiles.size > 0;
     }
     if (signal.type === "statusChanged") this.#onBreak();
@@ -183,6 +199,9 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
   /** Reads all that a snapshot shows in one transaction, so that no message is both sent and unsent. */
   async #read(records: Records, position: Position) {
     const { id } = this;
+    if (!this.#changedUsers || !this.isOpen) this.#profiles.clear();
+    for (const user of this.#changedUsers ?? []) this.#profiles.delete(user);
+    this.#changedUsers = [];
     const [history, summary, outbox] = await Promise.all([
       historyOf(records, id),
       records.row(id),
@@ -191,23 +210,28 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     const { last_seq = 0, hidden_through_seq = 0 } = summary?.state ?? {};
     history.hiddenThroughSeq = Math.max(history.hiddenThroughSeq, hidden_through_seq);
     const lastSeq = Math.max(history.lastSeq, last_seq);
-    const window = await readWindow(records, history, position, lastSeq, this.context.limits.windowItemsMax);
+    await this.#cache.update(records, history);
+    const readAt = (at: Position) =>
+      readWindow(records, history, at, lastSeq, this.context.limits.windowItemsMax, this.#cache);
+    let window = await readAt(position);
+    const keptSeq = this.#keptSeq ?? -1;
+    if (position.isAtEnd && position.from <= keptSeq && keptSeq < window.position.from)
+      window = await readAt({ ...position, isAtEnd: false });
     const sends = window.position.isAtEnd ? outbox.filter(entry => entry.kind === "send") : [];
     const shown = [...window.messages, ...window.beyondGap];
 
     const bySeq = new Map<number, StoredMessage | undefined>(shown.map(message => [message.seq, message]));
     const repliedSeqs = new Set([...shown, ...sends].flatMap(({ content }) => content?.reply_to_seq ?? []));
     const outside = [...repliedSeqs].filter(seq => !bySeq.has(seq) && seq > history.hiddenThroughSeq);
-    await Promise.all(outside.map(async seq => bySeq.set(seq, await records.message(id, seq))));
+    for (const [seq, message] of await this.#cache.pick(records, outside)) bySeq.set(seq, message);
 
     const senders = new Set([
       records.device.user,
       ...this.#partials.senders,
       ...[...bySeq.values()].flatMap(message => message?.sender_id ?? []),
     ]);
-    const profiles = new Map(
-      await Promise.all([...senders].map(async user => [user, await records.profile(user)] as const)),
-    );
+    const profiles = await readMissing(this.#profiles, [...senders], user => records.profile(user));
+    this.#profiles = profiles;
     const missingSeqs = outside.filter(seq => !bySeq.get(seq));
     return {
       epoch: records.device.epoch,
@@ -275,7 +299,8 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     if (this.isOpen && isOnline && !request) {
       // A stored profile may be outdated: the cluster announces no changes of profiles.
       for (const sender of profiles.keys()) if (!this.#askedUsers.has(sender)) context.fetchProfile(sender);
-      this.#askedUsers = new Set(profiles.keys());
+      if (this.#askedUsers.size > ASKED_USERS_MAX) this.#askedUsers.clear();
+      for (const sender of profiles.keys()) this.#askedUsers.add(sender);
       if (this.#needsReceipts && isListed && !summary?.state?.large) {
         this.#needsReceipts = false;
         this.#members.readReceipts().then(() => this.refresh());

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { fileURLToPath } from "node:url";
-import { chromium, type BrowserContext } from "playwright-core";
+import { chromium, type BrowserContext, type Page } from "playwright-core";
 import type { View } from "../../src/api.ts";
 
 declare global {
@@ -56,4 +56,22 @@ export async function servePage() {
     },
     stop: () => server.close().closeAllConnections(),
   };
+}
+
+/** Shows a conversation with the components, and gives the page the global `room`. */
+export async function showRoom(tab: Page, endpoint: string, user: string, id: string) {
+  const { outputFiles } = await build({
+    entryPoints: ["room-page.tsx", "../../src/react/styles.css"].map(path =>
+      fileURLToPath(new URL(path, import.meta.url)),
+    ),
+    bundle: true,
+    define: { "process.env.NODE_ENV": '"production"' },
+    dropLabels: ["STANDALONE"],
+    outdir: "unused",
+    write: false,
+  });
+  for (const { path, text: content } of outputFiles)
+    await (path.endsWith(".css") ? tab.addStyleTag({ content }) : tab.addScriptTag({ content }));
+  await tab.evaluate(args => room.show(...args), [endpoint, user, id] as const);
+  await tab.locator("article").last().waitFor();
 }

@@ -122,6 +122,9 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
     if (following.current) virtualizer.scrollToEnd();
   }, [lastId, virtualizer]);
 
+  // In a busy room, new messages would push what the user reads out of the window within a second.
+  useEffect(() => timeline.keep(following.current || !settled ? undefined : items[startIndex]?.seq));
+
   // Messages that came while the user was away have scrolled by unseen, so the timeline returns to the first.
   const { isWatching, isOnline } = useAttention(scroller);
   const wasAway = useRef(true);
