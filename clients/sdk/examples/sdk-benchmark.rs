@@ -12,6 +12,11 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 const RUNS: usize = 9;
 const SENDS_IN_FLIGHT: usize = 64;
 const IMPORTED_PER_CALL: u64 = 500;
+const ROOM_MESSAGES_PER_S: u32 = 500;
+const ROOM_SECONDS: u32 = 30;
+const ROOM_WRITERS: u32 = 100;
+/// Fewer than the burst of a device's rate limit.
+const OWN_MESSAGES: u32 = 140;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
@@ -32,7 +37,62 @@ async fn main() -> Result {
     let directory = tempfile::tempdir()?;
     let options = Options::new([&endpoint], &user, directory.path());
     measure_list(&api, &options, conversations).await?;
-    measure_timeline(&options, messages).await
+    measure_timeline(&options, messages).await?;
+    measure_room(&api, &options).await
+}
+
+/// Measures how far a timeline is behind a busy room, and then how fast its user sends.
+async fn measure_room(api: &Api, options: &Options) -> Result {
+    let request = proto::CreateConversationRequest {
+        request_id: "room".to_owned(),
+        name: "Live".to_owned(),
+        kind: proto::ConversationKind::Room.into(),
+        ..Default::default()
+    };
+    let room = api.call(request).await?.conversation.ok_or("no room")?;
+    let id = room.conversation_id;
+    let chat = Chat::open(options.clone()).await?;
+    let timeline = chat.timeline(id.as_str()).await?;
+    let mut updates = timeline.updates();
+    while updates.next().await.is_some() && timeline.items().is_empty() {}
+
+    let started = Instant::now();
+    let send = async |number: u32| {
+        let due = started + Duration::from_secs(1) * number / ROOM_MESSAGES_PER_S;
+        tokio::time::sleep_until(due.into()).await;
+        let writer = api.as_user(&format!("fan-{}", number % ROOM_WRITERS))?;
+        writer
+            .send(&id, text(started.elapsed().as_millis().to_string()))
+            .await
+    };
+    let numbers = stream::iter(0..ROOM_MESSAGES_PER_S * ROOM_SECONDS);
+    let sends = numbers.map(&send).buffer_unordered(SENDS_IN_FLIGHT);
+    let mut sends = std::pin::pin!(sends);
+    let (mut count, mut behind) = (0_u32, Duration::ZERO);
+    while sends.try_next().await?.is_some() {
+        count += 1;
+        let shown_ms = timeline
+            .items()
+            .iter()
+            .rev()
+            .find_map(|item| item.text.parse::<u64>().ok());
+        behind = behind.max(started.elapsed() - Duration::from_millis(shown_ms.unwrap_or(0)));
+        if count.is_multiple_of(ROOM_MESSAGES_PER_S * 5) {
+            let (time, memory) = (started.elapsed(), resident_memory());
+            println!("room, {count} messages in {time:.1?}: at most {behind:.0?} behind, {memory}");
+            behind = Duration::ZERO;
+        }
+    }
+
+    let sending = Instant::now();
+    for number in 0..OWN_MESSAGES {
+        timeline.send(format!("Line {number}")).await?;
+    }
+    while timeline.items().iter().any(|item| item.seq.is_none()) && updates.next().await.is_some() {
+    }
+    println!("sent {OWN_MESSAGES} messages in {:.1?}", sending.elapsed());
+    chat.close().await;
+    Ok(())
 }
 
 async fn measure_list(api: &Api, options: &Options, conversations: u64) -> Result {

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant, SystemTime};
 
-use carillon_client::ChatRequest;
+use carillon_client::{ChatRequest, Event};
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
 
@@ -26,6 +26,8 @@ use crate::updates::{Reader, Snapshot, Updates};
 
 /// Jobs of one transaction.
 const JOBS_PER_TURN_MAX: usize = 256;
+/// Minimum time between two transactions for the messages of rooms and large groups: one frame.
+const GATHERING_INTERVAL: Duration = Duration::from_millis(16);
 /// How long a sign-out waits for the cluster to delete the push target.
 const SIGN_OUT_WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -39,6 +41,26 @@ enum Job {
     Input(Input, Option<OwnedSemaphorePermit>),
     CloseView(ViewId),
     Close,
+}
+
+impl Job {
+    fn is_timeline_message(&self) -> bool {
+        matches!(self, Self::Input(Input::Event(_, event), _) if matches!(**event, Event::TimelineMessage(_)))
+    }
+}
+
+/// Returns the jobs of one turn. While all are timeline messages, it waits for more until `until`.
+fn gather(first: Option<Job>, queue: &mpsc::Receiver<Job>, until: Instant) -> Vec<Job> {
+    let mut jobs = Vec::from_iter(first);
+    while jobs.len() < JOBS_PER_TURN_MAX
+        && jobs.last().is_some_and(Job::is_timeline_message)
+        && let Ok(job) = queue.recv_timeout(until.saturating_duration_since(Instant::now()))
+    {
+        jobs.push(job);
+    }
+    let room = JOBS_PER_TURN_MAX - jobs.len();
+    jobs.extend(queue.try_iter().take(room));
+    jobs
 }
 
 /// The handle of the thread. The thread ends when the last clone is dropped.
@@ -404,6 +426,7 @@ impl Thread {
 
     /// Waits for jobs, or for the engine's next timer.
     fn next_jobs(&self) -> Vec<Job> {
+        let until = Instant::now() + GATHERING_INTERVAL;
         let first = match self.engine.wake_at_ms() {
             Some(at_ms) => {
                 let wait = Duration::from_millis(at_ms).saturating_sub(self.started_at.elapsed());
@@ -411,11 +434,7 @@ impl Thread {
             }
             None => self.jobs.recv().ok(),
         };
-        first
-            .into_iter()
-            .chain(self.jobs.try_iter())
-            .take(JOBS_PER_TURN_MAX)
-            .collect()
+        gather(first, &self.jobs, until)
     }
 
     /// Runs one transaction. After an error the engine differs from the store, and must close.
@@ -462,5 +481,29 @@ impl Thread {
                 Err(error)
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn message() -> Job {
+        let event = Event::TimelineMessage(Default::default());
+        Job::Input(Input::Event(1, Box::new(event)), None)
+    }
+
+    #[test]
+    fn timeline_messages_share_a_turn_until_another_job_comes() {
+        let (sender, queue) = mpsc::sync_channel(0);
+        let writer = std::thread::spawn(move || {
+            for job in std::iter::repeat_with(message).take(99).chain([Job::Close]) {
+                assert!(sender.send(job).is_ok());
+            }
+            sender
+        });
+        let until = Instant::now() + Duration::from_secs(600);
+        assert_eq!(gather(Some(message()), &queue, until).len(), 101);
+        assert!(writer.join().is_ok());
     }
 }

@@ -181,6 +181,7 @@ impl Engine {
                 }
                 (self.account.clock_offset_ms, self.clock.offset_ms) =
                     (clock_offset_ms, clock_offset_ms);
+                self.forget_items(|_| true);
                 self.touch_all();
                 self.link = Link::Connected(session);
                 self.link_retry = Retry::default();

@@ -149,7 +149,7 @@ impl Engine {
             Stored::Hidden | Stored::Absent => {}
         }
         self.pruning.messages_left = self.pruning.messages_left.saturating_sub(1);
-        self.store.save_message(&message, item_id.as_deref())
+        self.save_message(&message, item_id.as_deref())
     }
 
     /// Cancels a page in flight, which may still have a message that is hidden now.

@@ -178,6 +178,7 @@ impl Engine {
             .map(|(at, entry)| (at, Pending::new(entry)))
             .collect();
         self.incoming = IncomingQueue::load(&self.store)?;
+        self.forget_items(|_| true);
         self.touch_all();
         Ok(())
     }

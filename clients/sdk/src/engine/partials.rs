@@ -144,6 +144,11 @@ impl Partials {
         all.last_mut()
     }
 
+    /// Returns the id of the partial item that a message has replaced.
+    pub(super) fn replaced_id(&self, seq: u64) -> Option<&String> {
+        self.finished.get(&seq)
+    }
+
     /// Interrupts the items without recent pieces. Returns whether there were any.
     pub(super) fn interrupt(&mut self, clock: &Clock) -> bool {
         let mut has_changed = false;
@@ -177,7 +182,9 @@ impl Partials {
             self.finished.pop_first();
         }
         for item in items {
-            if let Some(id) = item.seq.and_then(|seq| self.finished.get(&seq)) {
+            if let Some(id) = item.seq.and_then(|seq| self.replaced_id(seq))
+                && *id != item.id
+            {
                 Arc::make_mut(item).id.clone_from(id);
             }
         }

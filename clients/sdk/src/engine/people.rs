@@ -247,6 +247,8 @@ impl Engine {
         if known.map_or(0, |(known, _)| known.changed_at_ms) != profile.changed_at_ms {
             self.touch_all();
         }
+        let user = render::user(&profile);
+        self.forget_items(|item| item.sender.id == user.id && item.sender != user);
         self.store.save_profile(&profile, self.clock.now.unix_ms)?;
         self.people.wanted_profiles.remove(&profile.user_id);
         self.touch_timelines();

@@ -20,11 +20,14 @@ impl<'a> Expiry<'a> {
         }
     }
 
+    pub(super) fn has_expired(&self, message: &v1::Message) -> bool {
+        message.content().is_some()
+            && (1..=self.clock.cluster_ms()).contains(&message.expires_at_ms)
+    }
+
     /// Removes the content of a message that has expired.
     pub(super) fn apply(&mut self, message: &mut v1::Message) {
-        if message.content().is_some()
-            && (1..=self.clock.cluster_ms()).contains(&message.expires_at_ms)
-        {
+        if self.has_expired(message) {
             message.annotations = None;
             message.body = Some(Body::Deletion(v1::Deletion {
                 reason: v1::deletion::Reason::Expired.into(),

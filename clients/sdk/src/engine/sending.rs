@@ -226,7 +226,7 @@ impl Engine {
                     } else if message.revision() == revision {
                         change::set_own(action, &mut message);
                     }
-                    self.store.save_message(&message, None)?;
+                    self.save_message(&message, None)?;
                 }
                 if let Some(mut row) = self.store.row(id)?
                     && let Some(last) = &mut row.summary.last_message

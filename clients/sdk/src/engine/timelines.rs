@@ -13,12 +13,16 @@ use super::window::{History, Page, Scroll, Window};
 use super::{Engine, PAGE_SIZE, Purpose, ViewId, change, ids};
 use crate::error::{Error, Result};
 use crate::model::{ChatEvent, Delivery, Status, TimelineItem, TimelineState, User};
-use crate::store::{Action, Span};
+use crate::store::{Action, Order, Span};
 use crate::updates::{Publisher, Reader};
+
+/// The items of the last refresh that depend only on their stored message and its sender, by `seq`.
+type Rendered = BTreeMap<u64, Arc<TimelineItem>>;
 
 pub(super) struct TimelineView {
     publisher: Publisher<TimelineItem, TimelineState>,
     pub(super) window: Window,
+    rendered: Rendered,
     /// The page that the window waits for.
     pub(super) needed: Option<Page>,
     /// The calls that wait until the window has moved.
@@ -126,6 +130,7 @@ impl Engine {
             TimelineView {
                 publisher,
                 window,
+                rendered: Rendered::new(),
                 needed,
                 waiting,
                 events: None,
@@ -176,6 +181,29 @@ impl Engine {
     pub(super) fn touch(&mut self, id: &str) {
         if let Some(open) = self.conversations.get_mut(id) {
             open.is_dirty = true;
+        }
+    }
+
+    /// Stores a message, and makes the timelines read it again.
+    pub(super) fn save_message(
+        &mut self,
+        message: &v1::Message,
+        item_id: Option<&str>,
+    ) -> Result<()> {
+        if let Some(open) = self.conversations.get_mut(&message.conversation_id) {
+            for view in open.views.values_mut() {
+                view.rendered.remove(&message.seq);
+            }
+        }
+        self.store.save_message(message, item_id)
+    }
+
+    /// Makes the next refresh of each timeline read the matching items again.
+    pub(super) fn forget_items(&mut self, matches: impl Fn(&TimelineItem) -> bool) {
+        for open in self.conversations.values_mut() {
+            for view in open.views.values_mut() {
+                view.rendered.retain(|_, item| !matches(item));
+            }
         }
     }
 
@@ -278,7 +306,7 @@ impl Engine {
         let mut expiry = Expiry::new(&self.clock);
         for view in open.views.values_mut() {
             view.needed = view.window.settle(&history)?;
-            let items = self.items(id, &view.window, &mut expiry, users)?;
+            let items = self.items(id, view, &mut expiry, users)?;
             let user_of = |user: &str| self.user_of(user, users);
             let items =
                 self.with_partials(id, (&mut view.partials, &view.window), items, user_of)?;
@@ -306,25 +334,46 @@ impl Engine {
     fn items(
         &self,
         id: &str,
-        window: &Window,
+        view: &mut TimelineView,
         expiry: &mut Expiry<'_>,
         users: &mut Users,
     ) -> Result<Vec<Arc<TimelineItem>>> {
+        let window = &view.window;
         let range = window.range.unwrap_or(Span::new(1, 0));
-        let mut stored = self.store.messages(id, range)?;
+        let items_max = self.limits.window_items_max as usize;
+        let mut seqs = self.store.seqs(id, range, Order::OldestFirst, items_max)?;
         if window.follows {
             // A sent message beyond a gap stays among the unsent ones until the gap is filled.
             let limit = self.limits.outbox_entries_max as usize;
-            stored.extend(self.store.own_messages_after(id, range.to, limit)?);
+            seqs.extend(self.store.own_seqs_after(id, range.to, limit)?);
         }
         let outbox: Vec<_> = self.entries_of(id).collect();
-        let mut items = Vec::with_capacity(stored.len());
-        let mut item_ids = HashSet::new();
-        for (item_id, mut message) in stored {
+        let targets =
+            (outbox.iter()).filter_map(|(_, pending)| change::target(&pending.entry.action));
+        let targets: Vec<u64> = targets.collect();
+        let is_plain = |seq: u64| range.contains(seq) && !targets.contains(&seq);
+        view.rendered.retain(|seq, _| is_plain(*seq));
+        let mut items = Vec::with_capacity(seqs.len());
+        let mut item_ids: HashSet<String> = HashSet::new();
+        for seq in seqs {
+            let replaced_id = view.partials.replaced_id(seq);
+            if let Some(item) = view.rendered.get(&seq)
+                && replaced_id.is_none_or(|id| *id == item.id)
+                && !expiry.has_expired(&item.message)
+                && (item.id.starts_with('#') || item_ids.insert(item.id.clone()))
+            {
+                expiry.note(&item.message);
+                items.push(Arc::clone(item));
+                continue;
+            }
+            let Some((item_id, mut message)) = self.store.message_with_item_id(id, seq)? else {
+                continue;
+            };
             for (_, pending) in &outbox {
                 change::apply_to_message(&pending.entry, &self.user, &mut message);
             }
             expiry.apply(&mut message);
+            let item_id = replaced_id.cloned().or(item_id);
             // A retry after `RETRY_TOO_OLD` can store a second message with the same id.
             let item_id = item_id.filter(|item_id| item_ids.insert(item_id.clone()));
             let item_id = item_id.unwrap_or_else(|| format!("#{}", message.seq));
@@ -334,9 +383,11 @@ impl Engine {
                 Delivery::Sending
             };
             let sender = self.user_of(&message.sender_id, users)?;
-            items.push(Arc::new(render::item(
-                item_id, message, sender, &self.user, delivery,
-            )));
+            let item = Arc::new(render::item(item_id, message, sender, &self.user, delivery));
+            if is_plain(seq) {
+                view.rendered.insert(seq, Arc::clone(&item));
+            }
+            items.push(item);
         }
         for (position, pending) in outbox.into_iter().filter(|_| window.follows) {
             let Action::Send(outgoing) = &pending.entry.action else {

@@ -186,27 +186,21 @@ impl Store {
         self.all(select, values, |row| row.get(0))
     }
 
-    /// Returns the messages of a range with their item ids, oldest first.
-    pub(crate) fn messages(
-        &self,
-        id: &str,
-        range: Span,
-    ) -> Result<Vec<(Option<String>, v1::Message)>> {
-        let select = "SELECT item_id, body FROM message WHERE conversation = ?
-            AND seq BETWEEN ? AND ? AND body NOT NULL ORDER BY seq";
-        self.all(select, params![id, range.from, range.to], with_item_id)
-    }
-
-    /// Like [`Store::messages`], for the first messages after `seq` that this device has written.
-    pub(crate) fn own_messages_after(
+    pub(crate) fn message_with_item_id(
         &self,
         id: &str,
         seq: u64,
-        limit: usize,
-    ) -> Result<Vec<(Option<String>, v1::Message)>> {
-        let select = "SELECT item_id, body FROM message WHERE conversation = ? AND seq > ?
+    ) -> Result<Option<(Option<String>, v1::Message)>> {
+        let select = "SELECT item_id, body FROM message WHERE conversation = ? AND seq = ?
+            AND body NOT NULL";
+        self.first(select, params![id, seq], with_item_id)
+    }
+
+    /// Returns the positions of the first messages after `seq` that this device has written.
+    pub(crate) fn own_seqs_after(&self, id: &str, seq: u64, limit: usize) -> Result<Vec<u64>> {
+        let select = "SELECT seq FROM message WHERE conversation = ? AND seq > ?
             AND item_id NOT NULL ORDER BY seq LIMIT ?";
-        self.all(select, params![id, seq, limit], with_item_id)
+        self.all(select, params![id, seq, limit], |row| row.get(0))
     }
 
     /// Returns the next conversation that has messages, in the order of ids.

@@ -175,3 +175,35 @@ fn placeholder_replaces_only_a_changed_message_until_the_repair() {
     run.settle();
     assert_eq!(run.shown(), ["one"]);
 }
+
+#[test]
+fn timeline_reads_only_the_items_that_have_changed() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut run = Run::with_one_message(directory.path());
+    let opened = run
+        .device()
+        .turn(|engine| engine.open_timeline(9, TEAM.to_owned(), None));
+    let timeline = opened.expect("opened");
+    run.settle();
+    run.device().wait(REFRESH_INTERVAL_MS);
+    let before = timeline.borrow().values[0].clone();
+    run.say("two");
+    run.receive(INBOX);
+    assert_eq!(timeline.borrow().values.len(), 2);
+    assert!(std::sync::Arc::ptr_eq(
+        &before,
+        &timeline.borrow().values[0]
+    ));
+
+    let profile = v1::Profile {
+        user_id: "bob".to_owned(),
+        name: "Robert".to_owned(),
+        changed_at_ms: 5,
+        ..Default::default()
+    };
+    run.device()
+        .turn(|engine| engine.save_profile(profile))
+        .expect("saved");
+    run.device().wait(REFRESH_INTERVAL_MS);
+    assert_eq!(timeline.borrow().values[0].sender.name, "Robert");
+}
