@@ -11,7 +11,7 @@ const LINE_BYTES_MAX: usize = carillon_proto::limits::CONTENT_BYTES_MAX;
 
 /// Returns the lines of stdin, or for each why it cannot be read. The channel ends with the input.
 pub fn read() -> anyhow::Result<mpsc::Receiver<Result<String, String>>> {
-    let (sender, lines) = mpsc::channel(1);
+    let (sender, lines) = mpsc::channel(super::UNSENT_MAX);
     thread::Builder::new()
         .name("input".to_owned())
         .spawn(move || {

@@ -24,6 +24,9 @@ use view::View;
 
 /// Number of unsent messages at which the chat stops reading its input.
 const UNSENT_MAX: usize = 20;
+/// Time between two looks at the timeline while several messages are unsent. Each one compares the
+/// whole window, and stores a read position.
+const BUSY_PRINT_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval of the check for slow messages.
 const SLOW_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum time to wait for messages from the cluster.
@@ -72,8 +75,17 @@ impl PlainChat<'_> {
 
     async fn follow(&mut self) -> anyhow::Result<()> {
         let mut lines = lines::read()?;
+        // The lines that were taken since the last print.
+        let mut unprinted = 0;
         loop {
-            self.print_changes().await?;
+            let is_full = self.transcript.unsent_count() + unprinted >= UNSENT_MAX;
+            if unprinted == 0 || lines.is_empty() || is_full {
+                if self.transcript.unsent_count() + unprinted > 1 {
+                    sleep(BUSY_PRINT_INTERVAL).await;
+                }
+                self.print_changes().await?;
+                unprinted = 0;
+            }
             if let Connection::Ended { .. } = self.transcript.snapshot.connection {
                 return Ok(());
             }
@@ -88,7 +100,12 @@ impl PlainChat<'_> {
                 Some(Err(reason)) => Line::Wrong(reason),
                 None => Line::Quit,
             };
-            if !matches!(line, Line::Say(_) | Line::Blank) {
+            if matches!(line, Line::Say(_) | Line::Blank) {
+                unprinted += 1;
+            } else {
+                if std::mem::take(&mut unprinted) > 0 {
+                    self.print_changes().await?;
+                }
                 // The command may close the timeline, which reports what the cluster rejects.
                 wait_for_outbox(&self.views.chat, STORE_LIMIT).await;
                 self.print_changes().await?;
