@@ -251,3 +251,42 @@ async fn feed_has_small_channels_and_no_chats() -> Result<()> {
     assert_eq!(cast.feed(&bob, 1, false).await?, ["after", "before"]);
     Ok(())
 }
+
+#[tokio::test]
+async fn feed_page_leaves_out_the_messages_that_the_client_has() -> Result<()> {
+    let cast = Cast::new().await?;
+    let ann = cast.id("ann");
+    let request = |known: &[u8]| {
+        let request = v1::ListFeedRequest {
+            known_digests: known.to_vec().into(),
+            ..Default::default()
+        };
+        rpc::as_user(&ann, request)
+    };
+    let mut seqs = Vec::new();
+    for word in ["a", "b", "c", "d", "e"] {
+        seqs.push(cast.publish(&ann, word).await?);
+    }
+    let first = cast.client(2).list_feed(request(&[])).await?.into_inner();
+    assert_eq!((first.messages.len(), first.digests.len()), (5, 30));
+
+    cast.delete(&ann, &posts(&ann), seqs[1]).await?;
+    cast.edit(&ann, &posts(&ann), seqs[2], "edited").await?;
+    let added = cast.publish(&ann, "f").await?;
+    let next = cast
+        .client(1)
+        .list_feed(request(&first.digests[..]))
+        .await?
+        .into_inner();
+    let sent: Vec<_> = next.messages.iter().map(|message| message.seq).collect();
+    assert_eq!(sent, [added, seqs[2]]);
+    let runs = (next.known_runs.iter()).map(|run| (run.page_index, run.known_index, run.count));
+    assert_eq!(runs.collect::<Vec<_>>(), [(1, 0, 2), (4, 4, 1)]);
+
+    let too_many = cast.client(2).list_feed(request(&[0; 3_006])).await;
+    assert_eq!(
+        too_many.expect_err("over the limit").code(),
+        Code::InvalidArgument
+    );
+    Ok(())
+}

@@ -16,6 +16,7 @@ impl Cast {
                 page_size,
                 page_token,
                 with_inbox,
+                ..Default::default()
             };
             let page = self.chat(3)?.list_feed(rpc::as_user(user, request)).await?;
             let page = page.into_inner();

@@ -1,6 +1,7 @@
 // The work of a chat follows what changes. These tests count it; benchmark/room.ts measures the time.
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { Connection } from "../src/connection/connection.ts";
+import { openFeed } from "../src/feed.ts";
 import { randomId } from "../src/ids.ts";
 import { openChat, type ChatOptions, type Store } from "../src/index.ts";
 import { memoryStore } from "../src/memory.ts";
@@ -124,4 +125,27 @@ test("a long outbox is sent once and in order, without reading it for each messa
   };
   await expect.poll(stored, { ...POLL, interval: 500 }).toEqual(texts);
   expect(work.readBytes / texts.length).toBeLessThan(50_000);
+});
+
+test("an open feed transfers only the posts that have changed", async () => {
+  const { chat } = await open();
+  const conversation_id = `posts:${chat.user}`;
+  for (const count of [1, 99]) await say(chat.user, conversation_id, count, "x".repeat(1_000));
+  const feed = openFeed(chat);
+  await until(feed, ({ items }) => items.length === 50);
+  await feed.loadOlder();
+  const { fetch } = globalThis;
+  const sizes: number[] = [];
+  vi.spyOn(globalThis, "fetch").mockImplementation(async (url, request) => {
+    const response = await fetch(url, request);
+    sizes.push(String(request?.body).length + (await response.clone().text()).length);
+    return response;
+  });
+  await chat.call("EditMessage", { conversation_id, seq: 40, content: { text: "edited" } });
+  await chat.call("DeleteMessage", { conversation_id, seq: 70 });
+  await feed.post("new");
+  expect(Math.max(...sizes)).toBeLessThan(5_000);
+  const { messages = [] } = await chat.call("ListFeed", { page_size: 100 });
+  const shown = feed.getSnapshot().items.map(item => [item.seq, item.text]);
+  expect(shown).toEqual(messages.map(message => [message.seq, message.content!.text]));
 });

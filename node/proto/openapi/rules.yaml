@@ -157,6 +157,7 @@ messages:
   GetMediaUrlsRequest: &media {urls: required media_url items=MEDIA_MAX}
 
   # Feeds
+  ListFeedRequest: {known_digests: max=KNOWN_DIGESTS_BYTES_MAX}
   FollowRequest: {user_id: required user_id}
   UnfollowRequest: {user_id: required user_id}
   AddFollowersRequest: {user_ids: required user_id items=MEMBERS_CHANGED_MAX}

@@ -42,6 +42,10 @@ pub const PAGE_ENTRIES_DEFAULT: u32 = 50;
 pub const SYNC_ENTRIES_DEFAULT: u32 = 100;
 /// Maximum size of a page, in bytes. A single larger message still makes a page.
 pub const PAGE_BYTES_MAX: u32 = 1 << 20;
+/// Size of the digest of a message in a feed, in bytes.
+pub const FEED_DIGEST_BYTES: usize = 6;
+/// Maximum size of `ListFeedRequest.known_digests`, in bytes: the digests of a full page.
+pub const KNOWN_DIGESTS_BYTES_MAX: usize = 3_000;
 
 /// Maximum number of members that one call adds, removes or creates a group with.
 pub const MEMBERS_CHANGED_MAX: usize = 500;

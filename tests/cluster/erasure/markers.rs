@@ -54,6 +54,7 @@ const UNMARKED: &[&str] = &[
     ".user_ids",
     // They select something, and are not stored.
     ".changed_after",
+    ".known_digests",
     ".query",
     ".zone",
     ".AttributeFilter.equals",

@@ -1,11 +1,13 @@
 //! The views of the user's feed. They are not stored.
 //!
-//! The cluster tells only that the feed has changed, so each read replaces the whole window. A view
-//! has one read in flight, and a change during a read causes one more.
+//! The cluster tells only that the feed has changed, so each read replaces the whole window. It names
+//! the messages that the view has, and gets only the others. A view has one read in flight, and a
+//! change during a read causes one more.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use carillon_proto::limits::{FEED_DIGEST_BYTES, PAGE_ENTRIES_MAX};
 use carillon_proto::v1;
 use tokio::sync::oneshot;
 
@@ -37,12 +39,39 @@ struct Position {
     size: usize,
 }
 
+#[derive(Debug)]
+struct Post {
+    message: v1::Message,
+    /// Empty if the cluster has no digests.
+    digest: Vec<u8>,
+}
+
+/// Returns all messages of a page. `known` are those that its request has named.
+fn complete(page: v1::ListFeedResponse, known: &[Arc<Post>]) -> Vec<Arc<Post>> {
+    let mut digests = page.digests.chunks(FEED_DIGEST_BYTES);
+    let mut received = page.messages.into_iter().map(|message| {
+        let digest = digests.next().unwrap_or_default().to_vec();
+        Arc::new(Post { message, digest })
+    });
+    let mut posts: Vec<Arc<Post>> = Vec::new();
+    for run in &page.known_runs {
+        let before = (run.page_index as usize).saturating_sub(posts.len());
+        posts.extend(received.by_ref().take(before));
+        let from_first = known.iter().skip(run.known_index as usize);
+        posts.extend(from_first.take(run.count as usize).cloned());
+    }
+    posts.extend(received);
+    posts
+}
+
 /// A read in flight.
 #[derive(Debug)]
 pub(super) struct FeedRead {
     view: ViewId,
     position: Position,
-    messages: Vec<v1::Message>,
+    /// The messages whose digests its requests have.
+    known: Vec<Arc<Post>>,
+    messages: Vec<Arc<Post>>,
     pages: usize,
 }
 
@@ -50,7 +79,7 @@ pub(super) struct FeedView {
     publisher: Publisher<TimelineItem, FeedState>,
     position: Position,
     /// The result of the last read.
-    messages: Vec<v1::Message>,
+    messages: Vec<Arc<Post>>,
     has_older: bool,
     has_newer: bool,
     /// Whether that read was at another position, or there was none.
@@ -159,7 +188,7 @@ impl Engine {
     /// Makes the feeds with messages of a conversation read again.
     pub(super) fn feed_source_changed(&mut self, id: &str) {
         for feed in self.feeds.values_mut() {
-            feed.is_stale |= (feed.messages.iter()).any(|message| message.conversation_id == id);
+            feed.is_stale |= (feed.messages.iter()).any(|post| post.message.conversation_id == id);
         }
     }
 
@@ -194,7 +223,9 @@ impl Engine {
             && feed.retry.is_due(&self.clock)
         {
             feed.is_stale = false;
+            let known = feed.messages.iter().filter(|post| !post.digest.is_empty());
             let read = FeedRead {
+                known: known.take(PAGE_ENTRIES_MAX as usize).cloned().collect(),
                 view,
                 position: feed.position.clone(),
                 messages: Vec::new(),
@@ -212,6 +243,12 @@ impl Engine {
         let request = v1::ListFeedRequest {
             page_token,
             page_size: page_size as u32,
+            known_digests: read
+                .known
+                .iter()
+                .flat_map(|post| &post.digest)
+                .copied()
+                .collect(),
             ..Default::default()
         };
         self.request(Purpose::Feed(read), Request::Feed(request));
@@ -233,12 +270,13 @@ impl Engine {
                 return;
             }
         };
-        let (position, token) = (&mut read.position, page.next_page_token);
+        let (position, token) = (&mut read.position, page.next_page_token.clone());
+        let posts = complete(page, &read.known);
         if position.skipped > 0 && !token.is_empty() {
-            position.skipped = position.skipped.saturating_sub(page.messages.len());
+            position.skipped = position.skipped.saturating_sub(posts.len());
             position.start.clone_from(&token);
         } else {
-            read.messages.extend(page.messages);
+            read.messages.extend(posts);
         }
         read.pages += 1;
         if !token.is_empty() && read.messages.len() < position.size && read.pages < PAGES_MAX {
@@ -276,18 +314,17 @@ impl Engine {
 
     fn feed_items(&self, feed: &mut FeedView, users: &mut Users) -> Result<Vec<Arc<TimelineItem>>> {
         let mut expiry = Expiry::new(&self.clock);
-        feed.messages.retain_mut(|message| {
-            expiry.apply(message);
-            message.content().is_some()
-        });
-        feed.expires_at_ms = expiry.next_ms();
+        feed.messages
+            .retain(|post| post.message.content().is_some() && !expiry.has_expired(&post.message));
         let mut items = Vec::with_capacity(feed.messages.len());
-        for message in &feed.messages {
+        for message in feed.messages.iter().map(|post| &post.message) {
+            expiry.note(message);
             let id = feed_item_id(&message.conversation_id, message.seq);
             let sender = self.user_of(&message.sender_id, users)?;
             let item = render::item(id, message.clone(), sender, &self.user, Delivery::Sent);
             items.push(Arc::new(item));
         }
+        feed.expires_at_ms = expiry.next_ms();
         Ok(items)
     }
 }

@@ -1,5 +1,5 @@
 import type { Context, Signal } from "../context.ts";
-import type { Content, Expiry, Message } from "../contract.ts";
+import type { Content, Expiry, ListFeedResponse, Message } from "../contract.ts";
 import { atTime, toItem } from "../core/messages.ts";
 import { retryMs, type CarillonError } from "../errors.ts";
 import type { Feed, FeedSnapshot } from "../feed.ts";
@@ -10,6 +10,10 @@ import { LiveView, reuse, reuseFields } from "./view.ts";
 
 /** The calls of one read. Only pages that are empty, or cut by their bytes, need more than two. */
 const PAGES_MAX = 50;
+const DIGEST_CHARACTERS = 8;
+const KNOWN_DIGESTS_MAX = 500;
+
+type Post = Message & { digest: string };
 
 /** The window has `size` items. They follow the first `skipped` ones from the page token `start`. */
 interface Position {
@@ -20,12 +24,23 @@ interface Position {
 
 const idOf = ({ conversation_id, seq }: Message) => `${conversation_id}#${seq}`;
 
-/** The cluster tells only that the feed has changed, so each read replaces the whole window. */
+/** All messages of a page. `known` are those that its request has named. */
+function complete({ messages = [], digests = "", known_runs = [] }: ListFeedResponse, known: Post[]) {
+  const posts = messages.map((message, index) => ({
+    ...message,
+    digest: digests.slice(index * DIGEST_CHARACTERS, (index + 1) * DIGEST_CHARACTERS),
+  }));
+  for (const { page_index = 0, known_index = 0, count = 0 } of known_runs)
+    posts.splice(page_index, 0, ...known.slice(known_index, known_index + count));
+  return posts;
+}
+
+/** The cluster tells only that the feed has changed. A read names the window's messages, and gets the others. */
 export class FeedView extends LiveView<FeedSnapshot> implements Feed {
   readonly #inTurn = serial();
   #position = this.#newest();
   /** The result of the last read, with the position at which it was. */
-  #shown: { position?: Position; messages: Message[]; hasOlder: boolean } = { messages: [], hasOlder: false };
+  #shown: { position?: Position; messages: Post[]; hasOlder: boolean } = { messages: [], hasOlder: false };
   /** The history generation of `#shown` and `#position`. */
   #generation: string | undefined;
   /** The read that has not begun yet. */
@@ -134,13 +149,15 @@ export class FeedView extends LiveView<FeedSnapshot> implements Feed {
   }
 
   async #readWindow({ start, skipped, size }: Position) {
-    const messages: Message[] = [];
+    const known = this.#shown.messages.filter(post => post.digest).slice(0, KNOWN_DIGESTS_MAX);
+    const known_digests = known.map(post => post.digest).join("") || undefined;
+    const messages: Post[] = [];
     let page_token = start;
     for (let pages = 0; pages < PAGES_MAX && messages.length < size; pages++) {
       const page_size = skipped || size - messages.length;
-      const page = await this.context.call("ListFeed", { page_token, page_size });
-      const { messages: found = [], next_page_token = "" } = page;
-      page_token = next_page_token;
+      const page = await this.context.call("ListFeed", { page_token, page_size, known_digests });
+      const found = complete(page, known);
+      page_token = page.next_page_token ?? "";
       if (skipped && page_token) [start, skipped] = [page_token, skipped - found.length];
       else messages.push(...found);
       if (!page_token) break;

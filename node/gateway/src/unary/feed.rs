@@ -6,13 +6,18 @@
 //! message is either in the inbox or not, and the page token has a position for each. So no message is
 //! repeated or left out.
 
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hasher as _};
+
 use carillon_api::error::Failure;
 use carillon_api::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT};
 use carillon_api::pages::page_entries;
 use carillon_core::{ConversationId, MessageId, Page};
+use carillon_proto::limits::{FEED_DIGEST_BYTES, KNOWN_DIGESTS_BYTES_MAX};
 use carillon_proto::v1;
 use carillon_routing::query::{self, FeedMessage, InboxRef, MessageRef};
 use carillon_routing::resolve::ResolvedMessages;
+use prost::Message as _;
 
 use crate::unary::Call;
 use crate::unary::page_token::{FEED, FeedPosition};
@@ -46,6 +51,15 @@ impl Call {
         self,
         request: v1::ListFeedRequest,
     ) -> Result<v1::ListFeedResponse, Failure> {
+        let known = &request.known_digests[..];
+        if known.len() > KNOWN_DIGESTS_BYTES_MAX {
+            let (max, actual) = (KNOWN_DIGESTS_BYTES_MAX as u64, known.len() as u64);
+            return Err(Failure::argument_limit(
+                "known_digests_bytes_max",
+                max,
+                actual,
+            ));
+        }
         let limit = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT);
         let before = FEED.parse(&request.page_token)?.unwrap_or(FeedPosition {
             message_id: 0,
@@ -58,7 +72,7 @@ impl Call {
         let (messages, next) = page(before, groups, inbox, limit as usize);
         Ok(v1::ListFeedResponse {
             next_page_token: FEED.after(next.as_ref()),
-            messages: messages.into_iter().map(|entry| entry.message).collect(),
+            ..without_known(messages, known)
         })
     }
 
@@ -185,6 +199,39 @@ impl Call {
         }
         Ok(inbox)
     }
+}
+
+/// Returns a page without the messages whose digests the client has. If another release computes other
+/// digests, the client only gets its messages again.
+fn without_known(messages: Vec<FeedMessage>, known: &[u8]) -> v1::ListFeedResponse {
+    let known: HashMap<&[u8], u32> = known.chunks(FEED_DIGEST_BYTES).zip(0..).collect();
+    let mut page = v1::ListFeedResponse::default();
+    let mut digests: Vec<u8> = Vec::new();
+    for (entry, page_index) in messages.into_iter().zip(0_u32..) {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(&entry.message.encode_to_vec());
+        let hash = hasher.finish().to_le_bytes();
+        let digest = &hash[..FEED_DIGEST_BYTES];
+        let Some(&known_index) = known.get(digest) else {
+            digests.extend_from_slice(digest);
+            page.messages.push(entry.message);
+            continue;
+        };
+        if let Some(run) = page.known_runs.last_mut()
+            && run.page_index + run.count == page_index
+            && run.known_index + run.count == known_index
+        {
+            run.count += 1;
+        } else {
+            page.known_runs.push(v1::KnownRun {
+                page_index,
+                known_index,
+                count: 1,
+            });
+        }
+    }
+    page.digests = digests.into();
+    page
 }
 
 /// Merges the newest messages of both sources. Returns the position of the next page, or `None` at

@@ -248,11 +248,31 @@ impl Cluster {
             body: Some(Body::Content(v1::Content::plain("post"))),
             ..Default::default()
         };
-        let messages: Vec<_> = seqs.map(post).collect();
+        let (mut messages, mut digests, mut known_runs) =
+            (Vec::new(), Vec::<u8>::new(), Vec::new());
+        for (seq, page_index) in seqs.zip(0_u32..) {
+            let digest = seq.to_le_bytes()[..6].to_vec();
+            if let Some(index) = request
+                .known_digests
+                .chunks(6)
+                .position(|known| known == digest)
+            {
+                known_runs.push(v1::KnownRun {
+                    page_index,
+                    known_index: index as u32,
+                    count: 1,
+                });
+            } else {
+                messages.push(post(seq));
+                digests.extend(digest);
+            }
+        }
         let next = older.next().map(|seq| (seq + 1).to_string());
         v1::ListFeedResponse {
             messages,
             next_page_token: next.unwrap_or_default(),
+            digests: digests.into(),
+            known_runs,
         }
     }
 

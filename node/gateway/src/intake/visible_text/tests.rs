@@ -16,6 +16,7 @@ const REFERENCES: &[&str] = &[
     "device_id",
     "history_generation",
     "invite_code",
+    "known_digests",
     "member_id",
     "member_ids",
     "mentioned_user_ids",
