@@ -30,6 +30,7 @@ mod moderation;
 mod node_failures;
 mod notifications;
 mod overload;
+mod partials;
 mod partitions;
 mod placement;
 mod power;
