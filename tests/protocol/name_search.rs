@@ -236,6 +236,8 @@ async fn members_are_found_by_name_in_small_and_large_groups() -> Result<()> {
     let api = api(&cast, &owner)?;
     assert_eq!(members(&api, &group, "@jo").await?, ["John Jones", "José"]);
     assert_eq!(members(&api, &group, &jose).await?, ["José"]);
+    // The owner has no name, so the start of the id matches.
+    assert_eq!(members(&api, &group, "@o").await?, [""]);
 
     let others = (0..500).map(|number| cast.id(&format!("m{number}")));
     let request = v1::AddMembersRequest {
@@ -250,6 +252,7 @@ async fn members_are_found_by_name_in_small_and_large_groups() -> Result<()> {
         Ok(())
     })
     .await?;
+    assert_eq!(members(&api, &group, "@m499").await?, [""]);
     call(&server, &jose, "Pepe", "").await?;
     assert_eq!(members(&api, &group, "pe").await?, ["Pepe"]);
     assert_eq!(members(&api, &group, &jose).await?, ["Pepe"]);

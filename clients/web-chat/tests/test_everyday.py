@@ -233,3 +233,12 @@ def test_owner_hands_the_group_over_and_the_next_deletes_it(site, alice, bob, vi
     first.shows(".carillon-identity div > bdi, .header h1", *["Former group"] * 2)
     first.shows("dialog .carillon-setting")
     third.sees(".carillon-system", "Bob deleted the group")
+
+
+def test_member_without_a_name_is_suggested_beyond_the_first_page(alice, visit):
+    group = alice.create_group("Crowd")
+    alice.call("AddMembers", conversation_id=group, member_ids=[*(f"m{at}" for at in range(119)), "zoe"])
+    page = visit(f"{alice.url}#none")
+    page.click(".carillon-row", "Crowd")
+    page.type(".carillon-input", "@zo")
+    page.sees(".carillon-suggestions", "zoe")

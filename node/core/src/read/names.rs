@@ -57,7 +57,8 @@ impl Searcher<'_> {
             && contact(view, other, self.user).block_mode.is_none()
     }
 
-    /// The record of a member whom the query finds, by name or because the id is `exact`.
+    /// The record of a member whom the query finds, by name or because the id is `exact`. The id
+    /// stands for an empty name, as it does on the screen.
     pub fn member(
         &self,
         view: &impl ReadView,
@@ -66,7 +67,9 @@ impl Searcher<'_> {
         exact: Option<&UserId>,
     ) -> Option<UserRecord> {
         let record = user(view, member);
-        let is_match = exact == Some(member) || query.matches(&user_terms(&record));
+        let is_match = exact == Some(member)
+            || query.matches(&user_terms(&record))
+            || (record.name.as_str().is_empty() && query.is_in([member.as_str()]));
         (is_match && self.may_find(view, member, &record)).then_some(record)
     }
 

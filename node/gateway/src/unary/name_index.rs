@@ -83,18 +83,50 @@ impl Call {
         if after.is_none() && (!is_indexed || NameQuery::new(&search.query).is_empty()) {
             return self.read_members(request, &search, limit).await;
         }
-        let (profiles, next) = self.find_users(&search, after, limit).await?;
-        // The users' shards learn of a departure a little later.
+        let (mut profiles, next) = self.find_users(&search, after, limit).await?;
+        if next.is_none() {
+            profiles.extend(self.nameless_members(&group, &search).await?);
+        }
+        // The query may be the id of a stranger, and the users' shards learn of a departure late.
         let ids = Vec::from_iter(
             profiles
                 .iter()
                 .flat_map(|profile| UserId::copied(&profile.user_id)),
         );
-        let members = self.members_by_id(&group, ids).await?.members;
+        let mut members = self.members_by_id(&group, ids).await?.members;
+        members.truncate(limit);
         Ok(v1::ListMembersResponse {
             next_page_token: MEMBERS_BY_NAME.after(next.as_ref()),
             ..with_profiles(members, profiles)
         })
+    }
+
+    /// Returns the first members without a name whose id starts with the query. The name index
+    /// lacks them, but a group's members are in the order of their ids.
+    async fn nameless_members(
+        &self,
+        group: &ConversationId,
+        search: &NameSearch,
+    ) -> Result<Vec<v1::Profile>, Failure> {
+        let Some(start) = &search.exact else {
+            return Ok(Vec::new());
+        };
+        let request = v1::ListMembersRequest {
+            conversation_id: group.as_str().to_owned(),
+            page_size: RESULTS_DEFAULT,
+            page_token: query::ClientRead::<v1::ListMembersRequest>::TOKEN.after(Some(start)),
+            query: String::new(),
+        };
+        let page = self.read(request).await?;
+        let ids = Vec::from_iter(
+            page.members
+                .iter()
+                .filter(|member| member.user_id.starts_with(start.as_str()))
+                .flat_map(|member| UserId::copied(&member.user_id)),
+        );
+        let mut profiles = self.named_users(search, &ids).await?;
+        profiles.retain(|profile| profile.name.is_empty());
+        Ok(profiles)
     }
 
     /// Searches one page of a conversation's members. That is all of a small group, and costs less
