@@ -7,6 +7,7 @@ const PNG_CHUNKS = /^(IHDR|PLTE|IDAT|IEND|tRNS|gAMA|cHRM|sRGB|iCCP|cICP|sBIT|acT
 const WEBP_CHUNKS = /^(VP8[ LX]|ALPH|ANIM|ANMF|ICCP)$/;
 /** The flags of a WebP picture that announce EXIF and XMP. */
 const WEBP_METADATA_FLAGS = 0x0c;
+const WEBP_ANIMATION_FLAG = 0x02;
 /** The segments of applications that a JPEG picture needs for its colours: APP0, APP2 and APP14. */
 const JPEG_SEGMENTS: Record<number, string> = { 0xe0: "JFIF", 0xe2: "ICC_PROFILE", 0xee: "Adobe" };
 /** The boxes with which an MP4 or QuickTime file starts, and those with user data, tags and XMP. */
@@ -129,6 +130,16 @@ export function withoutMetadata(bytes: Bytes): { bytes: Bytes; type: string } | 
     // A part reaches beyond the end of the file.
     if (!(error instanceof RangeError)) throw error;
   }
+}
+
+/** Whether a result of `withoutMetadata` may have several frames. */
+export function mayMove({ bytes, type }: { bytes: Bytes; type: string }): boolean {
+  if (type === "image/webp")
+    return textAt(bytes, 12, 4) === "VP8X" && Boolean(bytes[20]! & WEBP_ANIMATION_FLAG);
+  if (type !== "image/png") return type === "image/gif";
+  for (let at = 8; at + 8 <= bytes.length; at += 12 + viewOf(bytes).getUint32(at))
+    if (textAt(bytes, at + 4, 4) === "acTL") return true;
+  return false;
 }
 
 /**

@@ -1,6 +1,6 @@
 // Prepares pictures and videos for a message. Only browsers can decode them.
 import { CarillonError } from "../errors.ts";
-import { withoutMetadata } from "./metadata.ts";
+import { mayMove, withoutMetadata } from "./metadata.ts";
 
 /** The longer side of a thumbnail. Messages carry it, so it is small. */
 const THUMBNAIL_PIXELS = 96;
@@ -50,8 +50,8 @@ export async function preparePicture(file: FileData) {
   try {
     const { width, height } = bitmap;
     const type = encodingOf((clean ?? file).type);
-    // The small version of a GIF picture would not move.
-    const isLarge = Math.max(width, height) > PREVIEW_PIXELS && clean?.type !== "image/gif";
+    // The small version of an animation would not move.
+    const isLarge = Math.max(width, height) > PREVIEW_PIXELS && !(clean && mayMove(clean));
     const [full, thumbnail, preview] = await Promise.all([
       clean ?? encode(bitmap, Infinity, type, FULL_QUALITY),
       encode(bitmap, THUMBNAIL_PIXELS, "image/jpeg", THUMBNAIL_QUALITY),
