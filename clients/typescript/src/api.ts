@@ -139,6 +139,8 @@ export interface ConversationListSnapshot {
   readonly rows: readonly ConversationRow[];
   /** The unread messages of all conversations, also outside of the window. */
   readonly unreadTotal: number;
+  /** The number for a title or an icon. It leaves out muted conversations, and counts a mark as unread. */
+  readonly badge: number;
   readonly hasMore: boolean;
   /** True until the store is read, and on a new device until the first rows arrive. */
   readonly loading: boolean;
@@ -156,6 +158,9 @@ export interface ConversationRow {
   readonly unread: number;
   readonly mentions: number;
   readonly pinned: boolean;
+  /** The user has turned its notifications off, or limited them to mentions. */
+  readonly muted: boolean;
+  readonly markedUnread: boolean;
   readonly draft: string;
   readonly activeAtMs: number;
   readonly summary: contract.ConversationSummary;
@@ -257,6 +262,10 @@ export interface TimelineItem {
   readonly system: contract.SystemMessage | undefined;
   /** Why a deleted item is deleted, for example with the reason `MODERATOR`. */
   readonly deletion: contract.Deletion | undefined;
+  /** When the message disappears. Unset if it stays, or if its time starts when another user reads it. */
+  readonly expiresAtMs: number | undefined;
+  /** In the latter case: how long it stays after that. */
+  readonly expiresAfterReadSeconds: number | undefined;
   readonly edited: boolean;
   readonly pinned: boolean;
   readonly reactions: readonly Reaction[];

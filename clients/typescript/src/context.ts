@@ -42,6 +42,8 @@ export type Signal =
   | { type: "ping" }
   /** What the store does not tell about a message in flight: its upload's progress, or that it waits. */
   | { type: "delivery"; conversation: string; id: string; delivery: Delivery }
+  /** The store has a rejected edit as a draft. */
+  | { type: "editRejected" }
   /** Only within a tab: `Context.status` has changed. */
   | { type: "statusChanged" };
 

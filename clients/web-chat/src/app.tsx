@@ -43,15 +43,15 @@ export function App({ chat }: { chat: Chat }) {
   );
 }
 
-/** Shows the unread total in the tab's title. On a wide screen, opens the first conversation at the start. */
+/** Shows the badge in the tab's title. On a wide screen, opens the first conversation at the start. */
 function ListEffects() {
   const chat = useChat();
-  const { rows, unreadTotal } = useConversations(chat);
+  const { rows, badge } = useConversations(chat);
   const started = useRef(false);
   useEffect(() => {
-    document.title = `${unreadTotal ? `(${unreadTotal}) ` : ""}${chat.user} · Carillon`;
+    document.title = `${badge ? `(${badge}) ` : ""}${chat.user} · Carillon`;
     return () => void (document.title = "Carillon");
-  }, [chat, unreadTotal]);
+  }, [chat, badge]);
   useEffect(() => {
     if (!rows[0] || started.current) return;
     started.current = true;

@@ -13,6 +13,7 @@ import {
   otherUser,
   PinsDialog,
   useChat,
+  useDistinctName,
 } from "@carillon/client/react/components";
 import { useState } from "react";
 import { ICONS } from "./icons.ts";
@@ -39,7 +40,7 @@ export function Header({
   const known = other?.name || row?.title || otherId || group?.name || id;
   // The cluster does not tell a former member the group's name.
   const isOutside = usePermissions(chat, id).sendDenied === "not_member";
-  const title = row && isOutside && known === id ? texts.formerGroup : known;
+  const title = useDistinctName(otherId, row && isOutside && known === id ? texts.formerGroup : known);
 
   function subtitle() {
     if (status.state !== "online") return describeStatus(status, texts);
@@ -59,7 +60,12 @@ export function Header({
         label={texts.back}
         onClick={() => navigate({})}
       />
-      <Avatar name={title} picture={other?.avatar_url ?? row?.picture} online={presence?.online} />
+      <Avatar
+        name={title}
+        userId={otherId}
+        picture={other?.avatar_url ?? row?.picture}
+        online={presence?.online}
+      />
       <div className="title">
         <h1 className="carillon-ellipsis" dir="auto">
           {title}

@@ -48,7 +48,7 @@ export function Sidebar({ selectedId }: { selectedId: string | undefined }) {
             title={texts.settings}
             onClick={() => setDialog("settings")}
           >
-            <Avatar name={name} picture={profile?.avatar_url} />
+            <Avatar name={name} userId={chat.user} picture={profile?.avatar_url} />
           </button>
         )}
         <h1 className="carillon-ellipsis">{archived ? texts.archive : name}</h1>

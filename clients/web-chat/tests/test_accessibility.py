@@ -77,7 +77,9 @@ def test_keyboard_opens_conversation_reacts_and_replies(alice, bob, group, visit
         if page.run(focused) != "Messages":
             page.press("Tab", modifiers=SHIFT)
     page.wait_for(focused, "Messages")
-    page.press("ArrowUp", "Tab", "Enter")
+    page.press("ArrowUp", "Tab")
+    page.wait_for(focused, "Bob")
+    page.press("Tab", "Enter")
     page.wait_for(focused, "Search emoji")
     page.write("bellhop")
     page.shows("[role=gridcell][data-active]", "🛎️")

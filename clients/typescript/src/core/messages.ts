@@ -92,6 +92,8 @@ export function toItem(
     content,
     system,
     deletion: message.deletion,
+    expiresAtMs: content && message.expires_at_ms,
+    expiresAfterReadSeconds: content && message.expires_after_read_s,
     edited: Boolean(content && message.edited_at_ms),
     pinned: message.annotations?.pinned ?? false,
     reactions: (message.annotations?.reactions ?? []).map(({ reaction = "", count = 0, own = false }) => ({

@@ -3,6 +3,9 @@ import type { Rejection, StateUpdate } from "../api.ts";
 import type * as contract from "../contract.ts";
 import type { Span } from "./spans.ts";
 
+/** The badge is the sum of the steps whose time has come. So the end of a mute needs no scan of the rows. */
+export type BadgeSteps = Readonly<Record<number, number>>;
+
 /** The device as a whole. */
 export interface DeviceRecord {
   user: string;
@@ -19,6 +22,7 @@ export interface DeviceRecord {
   listHead?: number;
   /** The sum over all rows. */
   unreadTotal: number;
+  badgeSteps?: BadgeSteps;
   /** Grows when the device misses inbox entries. Only those tell which messages the user has hidden. */
   epoch: number;
   outboxCount: number;

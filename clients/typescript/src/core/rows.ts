@@ -2,7 +2,7 @@
 import type { ConversationRow, StateUpdate } from "../api.ts";
 import type * as contract from "../contract.ts";
 import { atTime, changedBy, isGone } from "./messages.ts";
-import type { OutboxEntry, Summary } from "./model.ts";
+import type { BadgeSteps, OutboxEntry, Summary } from "./model.ts";
 import { previewText } from "./preview.ts";
 
 /** A row after an entry. With `isStale`, the entry does not tell all: ask the cluster for the row. */
@@ -12,6 +12,40 @@ export interface RowUpdate {
 }
 
 export const unreadOf = (summary?: Summary) => (summary?.state?.hidden ? 0 : (summary?.state?.unread ?? 0));
+
+/** The level that the user has chosen for a conversation, unless the choice has ended. */
+function chosenLevel({ state }: Summary, nowMs: number) {
+  const { level, until_ms } = state?.notifications ?? {};
+  return level === "NOTIFICATION_LEVEL_UNSPECIFIED" || (until_ms && until_ms <= nowMs) ? undefined : level;
+}
+
+/** What a row adds to the badge, by the rule of `ListConversationsResponse.badge`. */
+function badgeOf(summary: Summary, nowMs: number) {
+  const { hidden, archived, large, marked_unread, unread = 0, mentions = 0 } = summary.state ?? {};
+  const level = chosenLevel(summary, nowMs);
+  if (hidden || level === "NOTIFICATION_LEVEL_NONE") return 0;
+  const countsAll = level
+    ? level === "NOTIFICATION_LEVEL_ALL"
+    : !large || summary.kind === "CONVERSATION_KIND_CHANNEL";
+  return countsAll && !archived ? Math.max(unread, marked_unread ? 1 : 0) : mentions;
+}
+
+/** The steps after `row` has replaced `stored`. */
+export function withBadgeOf(before: BadgeSteps | undefined, row: Summary, stored?: Summary): BadgeSteps {
+  const steps = { ...before };
+  function add(summary: Summary, sign: number) {
+    const untilMs = summary.state?.notifications?.until_ms ?? 0;
+    steps[0] = (steps[0] ?? 0) + sign * badgeOf(summary, 0);
+    steps[untilMs] = (steps[untilMs] ?? 0) + sign * (badgeOf(summary, untilMs) - badgeOf(summary, 0));
+    if (!steps[untilMs]) delete steps[untilMs];
+  }
+  add(row, 1);
+  if (stored) add(stored, -1);
+  return steps;
+}
+
+export const badgeAt = (steps: BadgeSteps, nowMs: number) =>
+  Object.entries(steps).reduce((sum, [atMs, step]) => (Number(atMs) <= nowMs ? sum + step : sum), 0);
 
 /** Applies all of a message but its effect on the counts. */
 function withMessage(summary: Summary, message: contract.Message): RowUpdate {
@@ -121,6 +155,8 @@ export function toRow(summary: Summary, nowMs: number): ConversationRow {
     unread: state.unread ?? 0,
     mentions: state.mentions ?? 0,
     pinned: state.pinned ?? false,
+    muted: (chosenLevel(summary, nowMs) ?? "NOTIFICATION_LEVEL_ALL") !== "NOTIFICATION_LEVEL_ALL",
+    markedUnread: state.marked_unread ?? false,
     draft: state.draft?.text ?? "",
     activeAtMs: summary.active_at_ms ?? 0,
     summary,

@@ -2,6 +2,7 @@
 import type { Content } from "../contract.ts";
 import type { Change } from "../core/model.ts";
 import { CarillonError } from "../errors.ts";
+import { clearEditDrafts } from "./edit-drafts.ts";
 import type { Records } from "./records.ts";
 
 /** Views show a content before the cluster has checked it, and also after a rejection. */
@@ -80,6 +81,7 @@ export async function discard(records: Records, conversation: string, id: string
  * read positions are dropped, and replies become ordinary messages.
  */
 export async function dropPositions(records: Records) {
+  clearEditDrafts(records);
   for (const entry of await records.outbox()) {
     records.deleteOutboxEntry(entry, true);
     // In its new place, no late response from the old history finds the entry.

@@ -8,13 +8,14 @@
 //     o CONVERSATION PLACE        an outbox entry
 //     f ID.NUMBER                 a file of an outbox entry
 //     u USER                      a profile
+//     e                           see edit-drafts.ts
 //     g CONVERSATION              see ../messenger/permissions-view.ts
 //     i, j, k                     see ../bot/incoming.ts
 //     p                           see ../push/target.ts
 import type { Profile } from "../contract.ts";
 import type { DeviceRecord, History, OutboxEntry, StoredMessage, Summary } from "../core/model.ts";
-import { unreadOf } from "../core/rows.ts";
 import { buffered, type BufferedTransaction } from "./buffered.ts";
+import { unreadOf, withBadgeOf } from "../core/rows.ts";
 import type { KeyRange, Transaction } from "./store.ts";
 
 /** A number beyond every `seq` and time. */
@@ -115,6 +116,7 @@ export class Records {
     }
     this.untyped.put(key, row);
     this.device.unreadTotal += unreadOf(row) - unreadOf(stored);
+    this.device.badgeSteps = withBadgeOf(this.device.badgeSteps, row, stored);
     this.changes.rows.add(row.conversation_id);
   }
 
@@ -242,6 +244,7 @@ export class Records {
     const { device } = this;
     device.cursor = device.changeToken = device.isListComplete = device.listHead = undefined;
     device.unreadTotal = 0;
+    device.badgeSteps = undefined;
     device.epoch++;
     this.changes.all = true;
   }

@@ -9,6 +9,7 @@ import { OUTBOX_SCHEME, type OutboxEntry, type OutboxFile, type Send } from "../
 import { withRead, withUpdate } from "../core/rows.ts";
 import { CarillonError, retryMs } from "../errors.ts";
 import { transfer } from "../files.ts";
+import { setEditDraft } from "../store/edit-drafts.ts";
 import { storePage, storeSent } from "../store/history.ts";
 import type { Records } from "../store/records.ts";
 import { isRejection, pause } from "../tasks.ts";
@@ -168,6 +169,18 @@ export class Sender {
       await this.#ifQueued(entry, records =>
         records.putOutboxEntry({ ...entry, rejection: { reason, message, metadata } }),
       );
+    } else if (entry.kind === "edit") {
+      const { conversation, seq, content } = entry;
+      const draft = {
+        conversation,
+        seq,
+        content,
+        text: content.text ?? "",
+        rejection: { reason, message, metadata },
+      };
+      if (!(await this.#finish(entry, records => setEditDraft(records, conversation, seq, draft)))) return;
+      this.#context.post({ type: "editRejected" });
+      this.#context.report(error);
     } else if ((await this.#finish(entry)) && !(isUnlisted && entry.kind !== "state"))
       this.#context.report(error);
   }

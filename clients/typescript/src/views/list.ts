@@ -1,7 +1,7 @@
 import type { ConversationList, ConversationListSnapshot, ConversationRow } from "../api.ts";
 import type { Context, Signal } from "../context.ts";
 import type { Summary } from "../core/model.ts";
-import { toRow, unreadOf, withOutbox } from "../core/rows.ts";
+import { badgeAt, toRow, unreadOf, withBadgeOf, withOutbox } from "../core/rows.ts";
 import { partOf, rowKey, type ListPart, type Records } from "../store/records.ts";
 import { LiveView, reuse, reuseFields } from "./view.ts";
 
@@ -26,7 +26,7 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
   #changed: Set<string> | undefined;
 
   constructor(context: Context, part: ListPart) {
-    super(context, { rows: [], unreadTotal: 0, hasMore: false, loading: true });
+    super(context, { rows: [], unreadTotal: 0, badge: 0, hasMore: false, loading: true });
     this.#part = part;
   }
 
@@ -83,25 +83,30 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
     // Unsent changes can move a row into the window, or out of it.
     const pendingIds = new Set(pending.map(summary => summary.conversation_id));
     const entries = this.#entries.filter(entry => !pendingIds.has(entry.summary.conversation_id));
-    let { unreadTotal } = device;
+    let { unreadTotal, badgeSteps = {} } = device;
     for (const stored of pending) {
       const summary = withOutbox(stored, outbox);
       unreadTotal += unreadOf(summary) - unreadOf(stored);
+      badgeSteps = withBadgeOf(badgeSteps, summary, stored);
       if (partOf(summary) === this.#part) entries.push(toEntry(summary));
     }
     const shown = entries.sort(byKey).slice(0, size);
     const { clockOffsetMs = 0 } = device;
     const nowMs = Date.now() + clockOffsetMs;
     const expiries = shown.map(entry => entry.summary.last_message?.expires_at_ms);
+    const muteEnds = shown.map(entry => entry.summary.state?.notifications?.until_ms);
     this.refreshAt(
-      expiries.map(ms => ms && ms - clockOffsetMs),
+      [...expiries, ...muteEnds, ...Object.keys(badgeSteps).map(Number)].map(ms => ms && ms - clockOffsetMs),
       nowMs - clockOffsetMs,
     );
-    const next = shown.map((entry, index) => (!expiries[index] && entry.row) || toRow(entry.summary, nowMs));
+    const next = shown.map(
+      (entry, index) => (!expiries[index] && !muteEnds[index] && entry.row) || toRow(entry.summary, nowMs),
+    );
     const rows = reuse(previous.rows, next);
     shown.forEach((entry, index) => (entry.row = rows[index]));
     const loading =
       device.listHead === undefined && !["offline", "suspended"].includes(this.context.status.state);
-    return reuseFields(previous, { rows, unreadTotal, hasMore: entries.length > size, loading });
+    const badge = Math.max(0, badgeAt(badgeSteps, nowMs));
+    return reuseFields(previous, { rows, unreadTotal, badge, hasMore: entries.length > size, loading });
   }
 }

@@ -51,7 +51,7 @@ export function commands(print: (line: string) => void, storeIn: (directory: str
     show(chat.status, ({ state, error }) => ({ view: "status", state, reason: error?.reason ?? "" }));
     show((list = chat.conversations()), ({ rows, unreadTotal, hasMore }) => ({
       view: "list",
-      rows: rows.map(({ picture, activeAtMs, summary, ...row }) => row),
+      rows: rows.map(({ picture, muted, markedUnread, activeAtMs, summary, ...row }) => row),
       unread_total: unreadTotal,
       has_more: hasMore,
     }));

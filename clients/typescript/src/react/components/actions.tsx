@@ -5,8 +5,9 @@ import { hideMessages, pinMessage, unpinMessage, type Permissions } from "../../
 import { useEnvironment } from "./context.tsx";
 import { EmojiButton } from "./emoji.tsx";
 import { IconButton, ICONS } from "./icons.tsx";
+import { useDistinctName } from "./names.ts";
 import { Dialog, MenuButton, type MenuItem } from "./overlays.tsx";
-import { ForwardDialog, MessageInfoDialog, ReportDialog } from "./screens.tsx";
+import { ForwardDialog, MessageInfoDialog, ProfileDialog, ReportDialog } from "./screens.tsx";
 import { Summary } from "./text.tsx";
 
 /** A command is unset if the user may not use it on this message. The timeline shows its errors. */
@@ -20,8 +21,9 @@ export interface MessageCommands {
   copy?(): void;
   pin?(): void;
   unpin?(): void;
-  /** These four open a dialog. `showInfo` tells who has reacted, and who has read. */
+  /** These five open a dialog. `showInfo` tells who has reacted, and who has read. */
   forward?(): void;
+  showSender?(): void;
   showInfo?(): void;
   startReport?(): void;
   delete?(): void;
@@ -34,7 +36,7 @@ export interface MessageCommands {
 
 /** `item` is the message as the user saw it: its sender may delete it while the dialog is open. */
 export interface MessageDialog {
-  kind: "forward" | "info" | "report" | "delete";
+  kind: "forward" | "info" | "sender" | "report" | "delete";
   item: TimelineItem;
 }
 
@@ -78,6 +80,7 @@ export function commandsOf(item: TimelineItem, source: CommandSource): MessageCo
     pin: when(may.pin && !pinned, () => attempt(pinMessage(chat, id, seq))),
     unpin: when(may.pin && pinned, () => attempt(unpinMessage(chat, id, seq))),
     forward: when(may.forward, open("forward")),
+    showSender: when(item.sender, open("sender")),
     showInfo: when(may.listReaders || (may.listReactions && item.reactions.length), open("info")),
     startReport: when(may.report, open("report")),
     delete: when(may.delete || may.hide, open("delete")),
@@ -134,6 +137,8 @@ export function MessageDialogView({ kind, item, source }: MessageDialog & { sour
   const { texts } = useEnvironment();
   const { chat, id } = source;
   const onClose = () => source.openDialog(undefined);
+  const name = useDistinctName(item.sender, item.senderName);
+  if (kind === "sender") return <ProfileDialog userId={item.sender} onClose={onClose} />;
   if (kind === "forward") return <ForwardDialog items={[item]} onClose={onClose} />;
   if (kind === "info") return <MessageInfoDialog conversationId={id} item={item} onClose={onClose} />;
   if (kind === "report") {
@@ -158,10 +163,8 @@ export function MessageDialogView({ kind, item, source }: MessageDialog & { sour
   return (
     <Dialog title={texts.deleteQuestion} onClose={onClose}>
       <p className="carillon-reply">
-        <bdi className="carillon-sender carillon-ellipsis">{item.senderName}</bdi>
-        <bdi className="carillon-ellipsis">
-          <Summary content={item.content} />
-        </bdi>
+        <bdi className="carillon-sender carillon-ellipsis">{name}</bdi>
+        <bdi className="carillon-ellipsis"><Summary content={item.content} /></bdi>
       </p>
       <div className="carillon-buttons">
         {may.hide && choice(texts.deleteForMe, () => hideMessages(chat, id, [item.seq!]))}

@@ -13,10 +13,14 @@ export function Dialog({ title, onClose, className = "", children }: DialogProps
   const titleId = useId();
   const [origin, setOrigin] = useState<HTMLElement | null>(null);
   const layer = useLayer(origin, onClose);
+  const [hasInput, setHasInput] = useState(false);
   const dialog = layer && (
     <Ariakit.Dialog
       open
       portalElement={layer}
+      // A click beside the dialog must not discard a form.
+      onInput={event => (event.target as Element).closest("form") && setHasInput(true)}
+      hideOnInteractOutside={!hasInput}
       onClose={() => onClose()}
       // React would pass the event on to a `<dialog>` of the app.
       render={<dialog open onClose={event => event.stopPropagation()} />}

@@ -2,10 +2,11 @@ import { createContext, useContext, useState, type ReactNode } from "react";
 import type { TimelineItem } from "../../api.ts";
 import type { Attachment, Content, ForwardedMessage, Media } from "../../contract.ts";
 import { previewOf } from "../../messenger/index.ts";
-import { useMediaUrl, useNames } from "../views.ts";
+import { useMediaUrl } from "../views.ts";
 import { useEnvironment } from "./context.tsx";
 import { Icon, ICONS } from "./icons.tsx";
 import { safeLink, shorten } from "./markup.ts";
+import { useUserNames } from "./names.ts";
 import { deferred } from "./overlays.tsx";
 import { boxOf, PictureGrid, thumbnailOf, type Picture } from "./pictures.tsx";
 import { Player } from "./player.tsx";
@@ -101,7 +102,7 @@ function ForwardedView(
   const [expanded, setExpanded] = useState(false);
   const shown = expanded ? messages : messages.slice(0, FORWARDED_SHOWN_MAX);
   const senderIds = shown.map(message => message.sender_id ?? "");
-  const names = useNames(chat, senderIds.filter(Boolean));
+  const names = useUserNames(chat, senderIds.filter(Boolean));
   return (
     <div className="carillon-forwarded">
       <small>

@@ -3,8 +3,10 @@ import { useEnvironment } from "./context.tsx";
 import { usePictureUrl } from "./hooks.ts";
 
 export interface AvatarProps {
-  /** The name of the user or group. It gives the initials and their colour. */
+  /** The name of the user or group. It gives the initials. */
   name: string;
+  /** A user's id. It gives the colour, so that namesakes differ. Default: the name gives it. */
+  userId?: string;
   /** The picture's address, such as `row.picture`. */
   picture?: string;
   /** Shows a green dot. */
@@ -18,11 +20,14 @@ export function Avatar(props: AvatarProps) {
 }
 
 /** A circle. It shows uploads, and pictures from the provider's `mediaHosts`. */
-export function DefaultAvatar({ name, picture, online }: AvatarProps) {
+export function DefaultAvatar({ name, userId, picture, online }: AvatarProps) {
   const { url } = usePictureUrl(picture);
   const [failedUrl, setFailedUrl] = useState<string>();
   const initials = (name.match(/(?<!\S)[\p{L}\p{N}]/gu) ?? []).slice(0, 2).join("").toUpperCase();
-  const hue = [...name].reduce((sum, character) => (sum * 47 + character.codePointAt(0)!) % 360, 0);
+  const hue = [...(userId ?? name)].reduce(
+    (sum, character) => (sum * 47 + character.codePointAt(0)!) % 360,
+    0,
+  );
   return (
     <span
       className="carillon-avatar"

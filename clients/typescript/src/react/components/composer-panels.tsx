@@ -1,11 +1,14 @@
 // What the composer shows above its field, or in its place.
 import { useEffect, useState } from "react";
 import type { Permissions } from "../../messenger/index.ts";
+import { useTimeline, type LiveTimeline } from "../views.ts";
 import { Avatar } from "./avatar.tsx";
 import { useEnvironment } from "./context.tsx";
 import { Icon, IconButton, ICONS } from "./icons.tsx";
 import type { Suggestion } from "./input.ts";
+import { useDistinctName, useDistinctNames } from "./names.ts";
 import { InvitationBar } from "./screens.tsx";
+import { Summary } from "./text.tsx";
 
 /** Tells why the user may not write. */
 export function Denial({ id, sendDenied = "not_member", mutedUntilMs }: Permissions & { id: string }) {
@@ -23,6 +26,42 @@ export function Denial({ id, sendDenied = "not_member", mutedUntilMs }: Permissi
       <Icon path={ICONS.lock} />
       <span>{reasons[sendDenied]}</span>
     </p>
+  );
+}
+
+interface TargetQuoteProps {
+  timeline: LiveTimeline;
+  seq: number;
+  isEdit: boolean;
+}
+
+/** The message that the user replies to or edits, as it is now. It may be outside of the timeline's window. */
+export function TargetQuote(props: TargetQuoteProps) {
+  const { loading, items } = props.timeline;
+  return loading || items.some(({ seq }) => seq === props.seq) ? (
+    <Quote {...props} />
+  ) : (
+    <FarQuote {...props} />
+  );
+}
+
+function FarQuote(props: TargetQuoteProps) {
+  const timeline = useTimeline(useEnvironment().chat, props.timeline.id, { around: props.seq });
+  return <Quote {...props} timeline={timeline} />;
+}
+
+function Quote({ timeline, seq, isEdit }: TargetQuoteProps) {
+  const { texts } = useEnvironment();
+  const item = timeline.items.find(item => item.seq === seq);
+  const name = useDistinctName(item?.sender, item?.senderName ?? "…");
+  const absent = item ? texts.deleted : texts.earlierMessage;
+  return (
+    <>
+      <span className="carillon-sender carillon-ellipsis">
+        {isEdit ? texts.editing : texts.replyingTo(name)}
+      </span>
+      <bdi className="carillon-ellipsis">{item?.content ? <Summary content={item.content} /> : absent}</bdi>
+    </>
   );
 }
 
@@ -84,6 +123,7 @@ interface SuggestionListProps {
 /** The users to mention. The focus stays in the composer's field. */
 export function SuggestionList({ id, users, active, onPick }: SuggestionListProps) {
   const { texts } = useEnvironment();
+  const names = useDistinctNames(users);
   return (
     <div className="carillon-suggestions" id={id} role="listbox" aria-label={texts.members}>
       {users.map((user, index) => (
@@ -95,8 +135,8 @@ export function SuggestionList({ id, users, active, onPick }: SuggestionListProp
           onMouseDown={event => event.preventDefault()}
           onClick={() => onPick(user)}
         >
-          <Avatar name={user.name} picture={user.picture} />
-          <bdi className="carillon-ellipsis">{user.name}</bdi>
+          <Avatar name={user.name} userId={user.id} picture={user.picture} />
+          <bdi>{names[index]}</bdi>
         </div>
       ))}
     </div>

@@ -2,11 +2,13 @@ import { useEffect, useId, useImperativeHandle, useLayoutEffect, useRef, useStat
 import type { KeyboardEvent, Ref } from "react";
 import type { TimelineItem } from "../../api.ts";
 import { FILES_MAX, scheduleMessage, sendFiles, type Permissions } from "../../messenger/index.ts";
+import type { EditDraft } from "../../store/edit-drafts.ts";
 import { useAllows, usePermissions } from "../index.ts";
 import { useStatus, type LiveTimeline } from "../views.ts";
 import { DefaultComposerButtons } from "./composer-buttons.tsx";
-import { Denial, FileList, SuggestionList } from "./composer-panels.tsx";
+import { Denial, FileList, SuggestionList, TargetQuote } from "./composer-panels.tsx";
 import { useEnvironment } from "./context.tsx";
+import { useEdit } from "./editing.ts";
 import { isTouchScreen, useEscape, useKept, useLibrary } from "./hooks.ts";
 import { IconButton, ICONS } from "./icons.tsx";
 import {
@@ -20,9 +22,9 @@ import {
   type Suggestion,
 } from "./input.ts";
 import { applyEdit } from "./markup.ts";
+import { useDistinctNames } from "./names.ts";
 import { ScheduledDialog, ScheduleDialog } from "./screens.tsx";
 import { isTooEarly, useSlowMode } from "./slow-mode.ts";
-import { Summary } from "./text.tsx";
 
 /** The key code of keys that an input method handles. Safari ends the composition before its Enter. */
 const INPUT_METHOD_KEY_CODE = 229;
@@ -90,13 +92,13 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
   const [dialog, setDialog] = useState<"schedule" | "scheduled">();
   const [files = [], setFiles] = useKept<File[]>(`files ${id}`);
   const [asFiles, setAsFiles] = useState(false);
-  const [draft, setDraft] = useDraft(timeline, setError);
-  const [revised, setRevised] = useKept<{ target: ComposerTarget; text: string }>(`edit ${id}`);
-  const editing = target?.action === "edit" ? target : undefined;
-  const text = editing ? (revised?.target === editing ? revised.text : editing.item.text) : draft;
+  const [{ text: draft, replyTo }, setDraft] = useDraft(timeline, setError);
+  const [isWriting, setWriting] = useState(false);
+  const { editing, revise, endEdit } = useEdit(id, target, isWriting);
+  const text = editing?.text ?? draft;
+  const targetSeq = editing?.seq ?? replyTo;
+  const failure = error ?? editing?.rejection;
   useLibrary(MARKDOWN, hasMarks(text));
-  // Its sender may have edited or deleted the target since the user chose it.
-  const quoted = target && (timeline.items.find(({ seq }) => seq === target.item.seq) ?? target.item);
 
   const [caret, setCaret] = useState(0);
   const [active, setActive] = useState(0);
@@ -104,6 +106,7 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
   const [picked = [], setPicked] = useKept<Suggestion[]>(`mentions ${id}`);
   const beforeCaret = text === dismissedText ? "" : text.slice(0, caret);
   const { start, suggestions } = useSuggestions(timeline, beforeCaret, permissions.listMembers);
+  const names = useDistinctNames(suggestions);
   const suggestion = suggestions[active] ?? suggestions[0];
 
   const allows = useAllows(chat);
@@ -113,7 +116,7 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
     (text.length > TEXT_LENGTH_MAX && texts.textTooLong(text.length - TEXT_LENGTH_MAX)) ||
     (!editing && files.length > FILES_MAX && texts.tooManyFiles(FILES_MAX)) ||
     (!editing && slowSeconds > 0 && texts.slowMode(formats.countdown(slowSeconds)));
-  const hasAttachments = editing ? editing.item.content?.attachments?.length : files.length;
+  const hasAttachments = editing ? editing.content.attachments?.length : files.length;
   const canSend = Boolean(text.trim() || hasAttachments) && !obstacle;
   const canSchedule = canSend && !editing && !files.length && allows("ScheduleMessage");
   /** The id of the item of the last text from this field. */
@@ -124,10 +127,10 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
     const item = timeline.items.findLast(({ id }) => id === lastSentId);
     if (!item || !isTooEarly(item)) return;
     setLastSentId(undefined);
-    if (draft || item.content?.reply_to_seq) return;
-    setDraft(item.text);
+    if (draft || replyTo) return;
+    setDraft({ text: item.text, replyTo: item.content?.reply_to_seq });
     timeline.discard(item.id).catch(setError);
-  }, [timeline, lastSentId, draft, setDraft]);
+  }, [timeline, lastSentId, draft, replyTo]);
 
   function addFiles(added: Iterable<File>) {
     if (canAttach) setFiles([...files, ...added]);
@@ -143,12 +146,27 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
     if (autoFocus && !isTyping && !isTouchScreen()) field.current!.focus({ preventScroll: true });
   }, [autoFocus]);
 
+  // The draft has the reply, so that it outlives the page.
+  const wasReply = useRef(false);
+  useLayoutEffect(() => {
+    const isReply = target?.action === "reply";
+    if (isReply || (wasReply.current && !target)) setDraft({ replyTo: target?.item.seq });
+    wasReply.current = isReply;
+    setWriting(false);
+  }, [target]);
+
   useEffect(() => {
     if (!target) return;
     const element = field.current!;
     element.focus();
     element.setSelectionRange(element.value.length, element.value.length);
   }, [target]);
+
+  function cancelTarget() {
+    if (editing) endEdit();
+    else setDraft({ replyTo: undefined });
+    onTargetEnd?.();
+  }
 
   useLayoutEffect(() => {
     const element = field.current!;
@@ -161,8 +179,9 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
   function change(value: string, position: number) {
     setCaret(position);
     setActive(0);
-    if (editing) return setRevised({ target: editing, text: value });
-    setDraft(value);
+    if (editing) return revise(value);
+    setDraft({ text: value });
+    setWriting(value !== "");
     timeline.setTyping(value !== "");
   }
 
@@ -178,7 +197,8 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
 
   function mention(user: Suggestion) {
     setPicked([user, ...picked.filter(({ id }) => id !== user.id)]);
-    replace(start, caret, `@${user.name} `);
+    const isDistinct = names[suggestions.indexOf(user)] === user.name;
+    replace(start, caret, `@${isDistinct ? user.name : user.id} `);
   }
 
   const prepareText = () => prepare(chat, id, text.trim() && text, [...picked, ...sendersOf(timeline)]);
@@ -187,11 +207,12 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
     change("", 0);
     setFiles(undefined);
     setAsFiles(false);
-    onTargetEnd?.();
+    cancelTarget();
   }
 
-  async function saveEdit({ seq, content: before = {} }: TimelineItem) {
-    if (text !== before.text) await timeline.edit(seq!, applyEdit(before, await prepareText()));
+  async function saveEdit({ seq, content, rejection }: EditDraft) {
+    const edited = (rejection || text !== content.text) && applyEdit(content, await prepareText());
+    await endEdit(edited ? () => timeline.edit(seq, edited) : undefined);
     onTargetEnd?.();
   }
 
@@ -200,12 +221,11 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
     clear();
     try {
       const [content] = await Promise.all([prepareText(), previous]);
-      const replyTo = target?.item.seq;
       if (files.length) await sendFiles(chat, id, files, { content, replyTo, asFiles });
       else setLastSentId(await timeline.send(content, { replyTo }));
     } catch (error) {
-      if (field.current) setDraft(typed => text + (typed ?? ""));
-      else await timeline.setDraft(text);
+      if (field.current) setDraft({ text: text + field.current.value, replyTo });
+      else await timeline.setDraft(text, { replyTo });
       if (files.length) setFiles(files);
       throw error;
     }
@@ -216,23 +236,24 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
     if (!canSend) return;
     setError(undefined);
     field.current?.focus();
-    lastSubmit.current = (editing ? saveEdit(editing.item) : send(lastSubmit.current)).catch(setError);
+    lastSubmit.current = (editing ? saveEdit(editing) : send(lastSubmit.current)).catch(setError);
   }
 
   async function schedule(atMs: number) {
-    await scheduleMessage(chat, id, { ...(await prepareText()), reply_to_seq: target?.item.seq }, atMs);
+    await scheduleMessage(chat, id, { ...(await prepareText()), reply_to_seq: replyTo }, atMs);
     clear();
   }
 
   useEscape(focused => {
-    if (focused === field.current) return suggestion ? () => setDismissedText(text) : target && onTargetEnd;
+    if (focused !== field.current) return;
+    return suggestion ? () => setDismissedText(text) : targetSeq ? cancelTarget : undefined;
   });
 
   function onKeyDown(event: KeyboardEvent) {
     if (event.nativeEvent.isComposing || event.keyCode === INPUT_METHOD_KEY_CODE) return;
     const { key, shiftKey, ctrlKey, metaKey, altKey } = event;
     const step = { ArrowDown: 1, ArrowUp: suggestions.length - 1 }[key];
-    const editsLast = key === "ArrowUp" && !text && !target && !altKey && !timeline.hasNewer;
+    const editsLast = key === "ArrowUp" && !text && !targetSeq && !altKey && !timeline.hasNewer;
     const last = editsLast && timeline.items.findLast(({ own, kind }) => own && kind === "content");
     if (suggestion && step !== undefined) setActive((active + step) % suggestions.length);
     else if (suggestion && !shiftKey && (key === "Enter" || key === "Tab")) mention(suggestion);
@@ -244,9 +265,9 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
 
   return (
     <>
-      {error && (
+      {failure && (
         <p className="carillon-error" role="alert">
-          {texts.error(error)}
+          {texts.error(failure)}
         </p>
       )}
       {obstacle && (
@@ -254,17 +275,12 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
           {obstacle}
         </p>
       )}
-      {target && (
+      {targetSeq && (
         <div className="carillon-composer-line">
           <div className="carillon-reply" id={`${listId}-target`}>
-            <span className="carillon-sender carillon-ellipsis">
-              {editing ? texts.editing : texts.replyingTo(target.item.senderName)}
-            </span>
-            <bdi className="carillon-ellipsis">
-              {quoted?.content ? <Summary content={quoted.content} /> : texts.deleted}
-            </bdi>
+            <TargetQuote timeline={timeline} seq={targetSeq} isEdit={Boolean(editing)} />
           </div>
-          <IconButton path={ICONS.close} label={texts.cancel} onClick={onTargetEnd} />
+          <IconButton path={ICONS.close} label={texts.cancel} onClick={cancelTarget} />
         </div>
       )}
       {!editing && files.length > 0 && (
@@ -298,7 +314,7 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
           value={text}
           placeholder={texts.message}
           aria-label={texts.message}
-          aria-describedby={target && `${listId}-target`}
+          aria-describedby={targetSeq ? `${listId}-target` : undefined}
           aria-autocomplete="list"
           aria-controls={suggestion && listId}
           aria-activedescendant={suggestion && `${listId}-${suggestions.indexOf(suggestion)}`}

@@ -4,7 +4,7 @@ import { useAllows } from "../messenger.ts";
 import { useStatus, useTimeline, type LiveTimeline } from "../views.ts";
 import { Composer, type ComposerHandle, type ComposerTarget } from "./composer.tsx";
 import { useEnvironment } from "./context.tsx";
-import { useKept } from "./hooks.ts";
+import { SupportRating } from "./screens.tsx";
 import { TimelineView, type TimelineHandle } from "./timeline.tsx";
 
 export interface ConversationViewProps {
@@ -29,7 +29,7 @@ function OpenConversation({ id, around, renderHeader, autoFocus, className = "" 
   const timeline = useTimeline(chat, id, { around });
   const messages = useRef<TimelineHandle>(null);
   const composer = useRef<ComposerHandle>(null);
-  const [target, setTarget] = useKept<ComposerTarget>(`target ${timeline.id}`);
+  const [target, setTarget] = useState<ComposerTarget>();
   const allows = useAllows(chat);
   const hasMedia = useStatus(chat).features.includes("media") && allows("CreateUpload");
   const scrollTo = useCallback((seq?: number) => void messages.current?.scrollTo(seq), []);
@@ -56,6 +56,7 @@ function OpenConversation({ id, around, renderHeader, autoFocus, className = "" 
     >
       {renderHeader?.(timeline, scrollTo)}
       <TimelineView ref={messages} timeline={timeline} around={around} onReply={onReply} onEdit={onEdit} />
+      {id.startsWith("support:") && <SupportRating id={id} />}
       <Composer
         ref={composer}
         timeline={timeline}

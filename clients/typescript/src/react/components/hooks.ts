@@ -1,29 +1,35 @@
 // Small hooks that several components share.
-import { useCallback, useEffect, useState } from "react";
+import { useCallback, useEffect, useMemo, useState } from "react";
 import type { Chat } from "../../api.ts";
 import { useMediaUrl } from "../views.ts";
 import { useChat, useEnvironment } from "./context.tsx";
 
-/** Beyond this many values of a chat, `useKept` forgets the oldest. */
+/** Beyond this many values of a chat, `useMemory` forgets the oldest. */
 const KEPT_VALUES_MAX = 1_000;
 const kept = new WeakMap<Chat, Map<string, unknown>>();
 
+/** Reads and writes a value that outlives its component until the page closes. A write renders nothing. */
+export function useMemory<Value>(key: string) {
+  const chat = useChat();
+  return useMemo(() => {
+    const values = kept.get(chat) ?? new Map<string, unknown>();
+    kept.set(chat, values);
+    return {
+      get: () => values.get(key) as Value | undefined,
+      set(value: Value | undefined) {
+        values.delete(key);
+        if (value !== undefined) values.set(key, value);
+        if (values.size > KEPT_VALUES_MAX) values.delete(values.keys().next().value!);
+      },
+    };
+  }, [chat, key]);
+}
+
 /** A state that outlives its component until the page closes. `key` must not change. */
 export function useKept<Value>(key: string): [Value | undefined, (value: Value | undefined) => void] {
-  const chat = useChat();
-  const [value, setValue] = useState(() => kept.get(chat)?.get(key) as Value | undefined);
-  const keep = useCallback(
-    (value: Value | undefined) => {
-      const values = kept.get(chat) ?? new Map<string, unknown>();
-      kept.set(chat, values);
-      values.delete(key);
-      if (value !== undefined) values.set(key, value);
-      if (values.size > KEPT_VALUES_MAX) values.delete(values.keys().next().value!);
-      setValue(value);
-    },
-    [chat, key],
-  );
-  return [value, keep];
+  const memory = useMemory<Value>(key);
+  const [value, setValue] = useState(memory.get);
+  return [value, useCallback(value => (memory.set(value), setValue(value)), [memory])];
 }
 
 /** Code that loads when it is needed, and without which the components still work. */

@@ -27,6 +27,8 @@ export const ICONS = {
   picture: "M4 5h16v14H4zM4 16l5-5 4 4 2-2 5 5M15.5 9v.01",
   download: "M12 4v11M7 11l5 5 5-5M5 20h14",
   place: "M12 21q7-7 7-11a7 7 0 0 0-14 0q0 4 7 11M12 10v.01",
+  muted: "M4 4l16 16M7 8v5l-2 4h12M10 4.5a5 5 0 0 1 7 4.5v3M10.5 20h3",
+  timer: "M7 4h10v3L7 17v3h10v-3L7 7z",
   lock: "M6 11h12v9H6zM8.5 11V8a3.5 3.5 0 0 1 7 0v3",
 };
 

@@ -15,6 +15,7 @@ export { safeLink, withoutMarks } from "./markup.ts";
 export { thumbnailOf } from "./pictures.tsx";
 export { MarkdownText, TextView } from "./text.tsx";
 export { PushBanner, type PushBannerProps } from "./push.tsx";
+export { useDistinctName } from "./names.ts";
 export { otherUser } from "./direct.ts";
 export * from "./screens.tsx";
 export { deferred, Dialog, Menu, MenuButton, Popover } from "./overlays.tsx";

@@ -29,33 +29,41 @@ export const isCopiedText = (data: DataTransfer) =>
     data.types.includes("text/html") &&
     !/<img/i.test(data.getData("text/html")));
 
-/** The text in the field. It follows the stored draft, also of another device, unless the user types here. */
+interface Typed {
+  text: string;
+  replyTo?: number;
+}
+
+const isSame = (one: Typed, other: Typed | undefined) =>
+  one.text === other?.text && one.replyTo === other.replyTo;
+
+/** The message in the field. It follows the stored draft, also of another device, unless the user types here. */
 export function useDraft({ draft, setDraft }: LiveTimeline, onError: (error: Error) => void) {
-  const stored = draft?.text ?? "";
-  const [typed, setTyped] = useState<string>();
-  const unsaved = useRef<string>(undefined);
-  const saved = useRef<string>(undefined);
+  const stored: Typed = { text: draft?.text ?? "", replyTo: draft?.reply_to_seq };
+  const [typed, setTyped] = useState<Typed>();
+  const unsaved = useRef<Typed>(undefined);
+  const saved = useRef<Typed>(undefined);
   const save = useCallback(() => {
-    const text = unsaved.current;
+    const next = unsaved.current;
     unsaved.current = undefined;
-    if (text === undefined) return;
-    saved.current = text;
-    setDraft(text).catch(onError);
+    if (!next) return;
+    saved.current = next;
+    setDraft(next.text, next).catch(onError);
   }, [setDraft, onError]);
 
   useEffect(() => {
     // `stored` may not show the last save yet.
-    unsaved.current = typed === stored && typed === (saved.current ?? typed) ? undefined : typed;
+    unsaved.current = isSame(stored, typed) && isSame(stored, saved.current ?? typed) ? undefined : typed;
     // Only typing starts a save. Else two devices would overwrite each other's draft without end.
-    const timer = setTimeout(save, typed ? DRAFT_DELAY_MS : 0);
+    const timer = setTimeout(save, typed?.text ? DRAFT_DELAY_MS : 0);
     return () => clearTimeout(timer);
   }, [typed, save]);
   // The user has gone on in another tab or on another device, and may have sent the text there.
   useEffect(() => {
-    if (document.hasFocus() || unsaved.current !== undefined || stored === saved.current) return;
+    if (document.hasFocus() || unsaved.current || isSame(stored, saved.current)) return;
     saved.current = undefined;
     setTyped(undefined);
-  }, [stored]);
+  }, [stored.text, stored.replyTo]);
   useEffect(() => {
     const controller = new AbortController();
     for (const type of ["beforeunload", "visibilitychange"]) {
@@ -63,7 +71,8 @@ export function useDraft({ draft, setDraft }: LiveTimeline, onError: (error: Err
     }
     return () => (controller.abort(), save());
   }, [save]);
-  return [typed ?? stored, setTyped] as const;
+  const update = (change: Partial<Typed>) => setTyped((now = stored) => ({ ...now, ...change }));
+  return [typed ?? stored, update] as const;
 }
 
 export interface Suggestion extends Mentionable {

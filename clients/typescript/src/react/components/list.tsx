@@ -1,10 +1,20 @@
-import { useVirtualizer } from "@tanstack/react-virtual";
-import { memo, useCallback, useEffect, useId, useRef, useState, type KeyboardEvent } from "react";
+import { useVirtualizer, type Virtualizer } from "@tanstack/react-virtual";
+import {
+  memo,
+  useCallback,
+  useEffect,
+  useId,
+  useLayoutEffect,
+  useRef,
+  useState,
+  type KeyboardEvent,
+} from "react";
 import type { ConversationRow } from "../../api.ts";
 import { useConversations, useStatus } from "../views.ts";
 import { Avatar } from "./avatar.tsx";
 import { useEnvironment } from "./context.tsx";
 import { Icon, ICONS, Sign } from "./icons.tsx";
+import { useDistinctName } from "./names.ts";
 import { Boundary, EmptyState } from "./parts.tsx";
 import { deletionText, useSystemText } from "./system.ts";
 import { useSummary } from "./text.tsx";
@@ -48,6 +58,7 @@ export function ConversationListView({
   });
 
   const visible = virtualizer.getVirtualItems();
+  const pointerY = useSteadyRows(virtualizer, rows);
   const nearEnd = hasMore && (virtualizer.range?.endIndex ?? 0) >= rows.length - PRELOAD_ROWS;
   useEffect(() => void (nearEnd && loadMore(LOAD_ROWS)), [nearEnd, rows.length, loadMore]);
 
@@ -94,6 +105,8 @@ export function ConversationListView({
           visible.some(({ index }) => index === activeIndex) ? activeElementId : undefined
         }
         onKeyDown={onKeyDown}
+        onPointerMove={event => (pointerY.current = event.clientY)}
+        onPointerLeave={() => (pointerY.current = 0)}
       >
         <div style={{ position: "relative", height: virtualizer.getTotalSize() }}>
           {visible.map(({ key, index, start }) => (
@@ -120,6 +133,33 @@ export function ConversationListView({
   );
 }
 
+/** Keeps the rows of a scrolled list in place while others move to the top, above all the one under the pointer. */
+function useSteadyRows(virtualizer: Virtualizer<HTMLDivElement, Element>, rows: readonly ConversationRow[]) {
+  const visible = virtualizer.getVirtualItems();
+  const pointerY = useRef(0);
+  const shown = useRef({ rows, visible });
+  useLayoutEffect(() => {
+    const before = shown.current;
+    shown.current = { rows, visible };
+    const element = virtualizer.scrollElement;
+    if (before.rows === rows || !element?.scrollTop) return;
+    const offset = element.scrollTop + Math.max(0, pointerY.current - element.getBoundingClientRect().top);
+    const anchors = [...before.visible.filter(({ end }) => end > offset), ...before.visible];
+    for (const { index, start } of anchors) {
+      const { id, activeAtMs, pinned } = before.rows[index]!;
+      const now = rows.findIndex(
+        row => row.id === id && row.activeAtMs === activeAtMs && row.pinned === pinned,
+      );
+      if (now < 0) continue;
+      if (now === index) return;
+      element.scrollTop += virtualizer.measurementsCache[now]!.start - start;
+      // The browser's own event may come after the next change of the rows.
+      return queueMicrotask(() => element.dispatchEvent(new Event("scroll")));
+    }
+  });
+  return pointerY;
+}
+
 export interface ConversationRowProps {
   row: ConversationRow;
   selected: boolean;
@@ -138,17 +178,24 @@ const Row = memo(function Row(props: ConversationRowProps) {
 export function DefaultConversationRow({ row }: ConversationRowProps) {
   const { texts, formats } = useEnvironment();
   const preview = usePreview(row);
+  const userId = row.summary.name ? undefined : row.summary.other_user?.user_id;
+  const title = useDistinctName(userId, row.title);
   return (
     <>
-      <Avatar name={row.title} picture={row.picture} />
+      <Avatar name={row.title} userId={userId} picture={row.picture} />
       <span className="carillon-row-lines">
         <span className="carillon-row-line">
-          <bdi className="carillon-row-title carillon-ellipsis">{row.title}</bdi>
+          <bdi className="carillon-row-title carillon-ellipsis">{title}</bdi>
           {row.activeAtMs > 0 && <time dir="auto">{formats.recent(row.activeAtMs)}</time>}
         </span>
         <span className="carillon-row-line">
           {row.draft && <bdi className="carillon-row-draft">{texts.draft}</bdi>}
           <bdi className="carillon-row-preview carillon-ellipsis">{row.draft || preview}</bdi>
+          {row.muted && (
+            <Sign label={texts.mutedSign} className="carillon-delivery">
+              <Icon path={ICONS.muted} />
+            </Sign>
+          )}
           {row.pinned && (
             <Sign label={texts.pinned} className="carillon-delivery">
               <Icon path={ICONS.pin} />
@@ -159,8 +206,9 @@ export function DefaultConversationRow({ row }: ConversationRowProps) {
               @
             </Sign>
           )}
+          {row.markedUnread && !row.unread && <Sign label={texts.markedUnread} className="carillon-badge" />}
           {row.unread > 0 && (
-            <Sign label={texts.unreadCount(row.unread)} className="carillon-badge">
+            <Sign label={texts.unreadCount(row.unread)} className="carillon-badge" data-muted={row.muted}>
               {row.unread > BADGE_COUNT_MAX ? `${BADGE_COUNT_MAX}+` : row.unread}
             </Sign>
           )}
@@ -173,9 +221,10 @@ export function DefaultConversationRow({ row }: ConversationRowProps) {
 function usePreview({ summary: { last_message: message, last_sender, kind } }: ConversationRow): string {
   const { chat, texts } = useEnvironment();
   const senderId = message?.sender_id ?? "";
+  const name = useDistinctName(senderId, last_sender?.name || senderId);
   const systemText = useSystemText(message?.system, senderId);
   const text = useSummary(message?.content);
   if (!message?.content) return message?.deletion ? deletionText(message.deletion, texts) : systemText;
   if (senderId === chat.user) return `${texts.you}: ${text}`;
-  return kind === "CONVERSATION_KIND_DIRECT" ? text : `${last_sender?.name || senderId}: ${text}`;
+  return kind === "CONVERSATION_KIND_DIRECT" ? text : `${name}: ${text}`;
 }

@@ -10,6 +10,7 @@ import { ContentView, ViewerHost } from "./attachments.tsx";
 import { Avatar } from "./avatar.tsx";
 import { useEnvironment } from "./context.tsx";
 import { Icon, ICONS, Sign } from "./icons.tsx";
+import { useDistinctName } from "./names.ts";
 import { Boundary } from "./parts.tsx";
 import { deletionText, useSystemText } from "./system.ts";
 import { LinkButton, Summary } from "./text.tsx";
@@ -67,8 +68,8 @@ export function DefaultMessage({ children, ...props }: MessageProps & { children
       data-highlighted={highlighted}
     >
       {withSender && !own && (
-        <span className="carillon-message-avatar">
-          {first && <Avatar name={item.senderName} picture={item.senderPicture} />}
+        <span className="carillon-message-avatar" onClick={first ? commands.showSender : undefined}>
+          {first && <Avatar name={item.senderName} userId={item.sender} picture={item.senderPicture} />}
         </span>
       )}
       <div className="carillon-message-body">
@@ -112,14 +113,17 @@ export function MessageContent({ item }: { item: TimelineItem }) {
 export function BubbleContent({ item, commands, first, withSender, readCount }: MessageProps) {
   const { texts, formats } = useEnvironment();
   const { content, own } = item;
+  const name = useDistinctName(item.sender, item.senderName);
   return (
     <>
       <div className="carillon-bubble-content">
-        <bdi
-          className={withSender && !own && first ? "carillon-sender carillon-ellipsis" : "carillon-hidden"}
-        >
-          {own ? texts.you : item.senderName}
-        </bdi>
+        {withSender && !own && first ? (
+          <button type="button" className="carillon-sender" dir="auto" onClick={commands.showSender}>
+            {name}
+          </button>
+        ) : (
+          <bdi className="carillon-hidden">{own ? texts.you : name}</bdi>
+        )}
         {content?.reply_to_seq ? <Quotation item={item} commands={commands} /> : null}
         <MessageContent item={item} />
       </div>
@@ -129,8 +133,11 @@ export function BubbleContent({ item, commands, first, withSender, readCount }: 
             <Icon path={ICONS.pin} />
           </Sign>
         )}
+        <ExpirySign item={item} />
         {item.edited && content && <span>{texts.edited}</span>}
-        <time dir="auto">{formats.time(item.sentAtMs)}</time>
+        <time dir="auto" title={formats.moment(item.sentAtMs)}>
+          {formats.time(item.sentAtMs)}
+        </time>
         {own && content && !item.partial && <DeliverySign item={item} readCount={readCount} />}
       </span>
     </>
@@ -139,14 +146,28 @@ export function BubbleContent({ item, commands, first, withSender, readCount }: 
 
 function Quotation({ item: { content, repliedTo }, commands }: MessageActionsProps) {
   const { texts } = useEnvironment();
+  const name = useDistinctName(repliedTo?.sender, repliedTo?.senderName ?? "");
   const absent = repliedTo?.kind === "deleted" ? texts.deleted : texts.earlierMessage;
   return (
     <button type="button" className="carillon-reply" onClick={() => commands.jumpTo(content!.reply_to_seq!)}>
-      <bdi className="carillon-sender carillon-ellipsis">{repliedTo?.senderName}</bdi>
+      <bdi className="carillon-sender carillon-ellipsis">{name}</bdi>
       <bdi className="carillon-ellipsis">
         {repliedTo?.content ? <Summary content={repliedTo.content} /> : absent}
       </bdi>
     </button>
+  );
+}
+
+function ExpirySign({ item: { expiresAtMs, expiresAfterReadSeconds: seconds } }: { item: TimelineItem }) {
+  const { texts, formats } = useEnvironment();
+  if (!expiresAtMs && !seconds) return null;
+  const label = expiresAtMs
+    ? texts.disappearsAt(formats.moment(expiresAtMs))
+    : texts.disappearsAfterRead(formats.duration(seconds!));
+  return (
+    <Sign className="carillon-delivery" label={label}>
+      <Icon path={ICONS.timer} />
+    </Sign>
   );
 }
 

@@ -48,3 +48,7 @@ export const SettingsDialog = screen("SettingsDialog");
 export const DeviceList = screen("DeviceList");
 /** The conversations and messages that match a query. Each message names its conversation. */
 export const SearchResults = screen("SearchResults");
+/** Who a user is: the name, the id and the status. */
+export const ProfileDialog = screen("ProfileDialog");
+/** Lets the customer rate a support conversation. It is empty until the conversation is closed. */
+export const SupportRating = screen("SupportRating");

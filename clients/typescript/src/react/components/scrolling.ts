@@ -2,6 +2,7 @@
 import { defaultRangeExtractor, useVirtualizer, type Range } from "@tanstack/react-virtual";
 import { useCallback, useEffect, useLayoutEffect, useRef, useState } from "react";
 import type { LiveTimeline } from "../views.ts";
+import { useMemory } from "./hooks.ts";
 import { useAttention, useFirstUnread } from "./reading.ts";
 
 const ITEM_HEIGHT_PX = 48;
@@ -11,10 +12,14 @@ const PADDING_PX = 24;
 const END_DISTANCE_PX_MAX = 40;
 /** The next page loads when the screen is this near to an end of the window. */
 const PRELOAD_ITEMS = 10;
+/** Space for the date that floats above the messages. */
+const DATE_HEIGHT_PX = 32;
 const OVERSCAN_ITEMS = 6;
 
 /** Where to scroll to. Each request is a new object. */
-type Target = { place: "unread" | "end" } | { place: "message"; seq: number };
+type Target = { place: "unread" | "end" } | { place: "message"; seq: number } | Left;
+/** Where the user has left a conversation: the first message on the screen, and its distance from the top. */
+type Left = { place: "left"; seq: number; topPx: number };
 
 /** `keptId` is an item that stays rendered when it leaves the screen. */
 export function useScrolling(timeline: LiveTimeline, around: number | undefined, keptId: string | undefined) {
@@ -23,8 +28,9 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
   const keptIndex = items.findIndex(({ id }) => id === keptId);
   const scroller = useRef<HTMLDivElement>(null);
   const hadNewer = useRef(false);
+  const left = useMemory<Left>(`place ${timeline.id}`);
   const [target, setTarget] = useState<Target | undefined>(
-    around ? { place: "message", seq: around } : { place: "unread" },
+    around ? { place: "message", seq: around } : (left.get() ?? { place: "unread" }),
   );
   const [moving, setMoving] = useState(false);
   const [highlightedSeq, setHighlightedSeq] = useState(around);
@@ -43,6 +49,7 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
     ),
     paddingStart: PADDING_PX / 2,
     paddingEnd: PADDING_PX,
+    scrollPaddingStart: target?.place === "left" ? target.topPx : DATE_HEIGHT_PX,
     anchorTo: "end",
     // A page of newer messages is appended, too, and the reader must not skip it.
     followOnAppend: !hasNewer && !hadNewer.current,
@@ -54,9 +61,10 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
     item.start < (scrollOffset ?? 0);
   useEffect(() => void (hadNewer.current = hasNewer));
 
-  // The window opens at the end, which may be far from the first unread message. One try is enough.
+  // The window opens at the end, which may be far from the target. One try is enough.
   const [loadedFor, setLoadedFor] = useState<Target>();
-  const seqToLoad = target?.place === "unread" && target !== loadedFor && !loading ? unloadedSeq : undefined;
+  const farSeq = target?.place === "left" ? target.seq : target?.place === "unread" ? unloadedSeq : undefined;
+  const seqToLoad = target !== loadedFor && !loading ? farSeq : undefined;
   useEffect(
     () => void (seqToLoad && jumpTo(seqToLoad).then(() => setLoadedFor(target))),
     [seqToLoad, target, jumpTo],
@@ -67,9 +75,10 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
     // New items repeat the scroll, which ends the previous one.
     let replaced = false;
     const onSettled = () => replaced || setTarget(now => (now === target ? undefined : now));
-    if (target.place === "message") {
+    if ("seq" in target) {
+      const align = target.place === "left" ? "start" : "center";
       const index = items.findIndex(({ seq = 0 }) => seq >= target.seq);
-      virtualizer.scrollToIndex(index < 0 ? items.length - 1 : index, { align: "center", onSettled });
+      virtualizer.scrollToIndex(index < 0 ? items.length - 1 : index, { align, onSettled });
     } else if (target.place === "unread" && firstUnread >= 0) {
       virtualizer.scrollToIndex(firstUnread, { align: "start", onSettled });
     } else if (target.place === "unread" && unloadedSeq) virtualizer.scrollToIndex(0, { onSettled });
@@ -125,6 +134,23 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
   // In a busy room, new messages would push what the user reads out of the window within a second.
   useEffect(() => timeline.keep(following.current || !settled ? undefined : items[startIndex]?.seq));
 
+  useEffect(() => {
+    if (!settled) return;
+    const element = scroller.current!;
+    function remember() {
+      const { scrollTop, scrollHeight, clientHeight } = element;
+      if (!clientHeight) return;
+      const top = virtualizer.getVirtualItemForOffset(scrollTop);
+      const seq = top && items[top.index]?.seq;
+      const isAtEnd =
+        following.current || (!hasNewer && scrollHeight - scrollTop - clientHeight <= END_DISTANCE_PX_MAX);
+      left.set(seq && !isAtEnd ? { place: "left", seq, topPx: top.start - scrollTop } : undefined);
+    }
+    remember();
+    element.addEventListener("scroll", remember);
+    return () => element.removeEventListener("scroll", remember);
+  }, [settled, items, hasNewer, left, virtualizer]);
+
   // Messages that came while the user was away have scrolled by unseen, so the timeline returns to the first.
   const { isWatching, isOnline } = useAttention(scroller);
   const wasAway = useRef(true);
@@ -167,6 +193,7 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
     scrollTo,
     firstUnread,
     highlightedSeq,
+    topItem: virtualizer.scrollOffset ? items[startIndex] : undefined,
     seenSeq: lastSeen?.seq,
     showsEnd: atEnd || !settled,
   };

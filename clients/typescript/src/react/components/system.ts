@@ -1,7 +1,7 @@
 // System messages and lists of users in words.
 import type { Deletion, SystemMessage } from "../../contract.ts";
-import { useNames } from "../views.ts";
 import { useEnvironment } from "./context.tsx";
+import { useUserNames } from "./names.ts";
 import type { Texts } from "./texts.ts";
 
 /** A list of users names this many, and counts the others. */
@@ -10,7 +10,7 @@ const NAMES_MAX = 4;
 /** Returns "Alice, Bob and 3 others". */
 export function useNameList(userIds: readonly string[]): string {
   const { chat, texts, formats } = useEnvironment();
-  const names = useNames(chat, userIds.slice(0, NAMES_MAX));
+  const names = useUserNames(chat, userIds.slice(0, NAMES_MAX));
   return formats.list(
     userIds.length > NAMES_MAX ? [...names, texts.others(userIds.length - NAMES_MAX)] : names,
   );

@@ -149,7 +149,12 @@ function wrap(span: Span, children: ReactNode): ReactNode {
       </span>
     );
   if (span.emphasis === "EMPHASIS_QUOTE") return <span className="carillon-quote">{children}</span>;
-  if (span.user_id) return <bdi className="carillon-mention">{children}</bdi>;
+  if (span.user_id)
+    return (
+      <bdi className="carillon-mention" title={`@${span.user_id}`}>
+        {children}
+      </bdi>
+    );
   if (span.code_language !== undefined)
     return (
       <code className="carillon-code-block" dir="ltr">

@@ -1,6 +1,6 @@
-import { useImperativeHandle, useMemo, useState, type KeyboardEvent, type Ref } from "react";
+import { memo, useEffect, useImperativeHandle, useMemo, useState, type KeyboardEvent, type Ref } from "react";
 import type { TimelineItem } from "../../api.ts";
-import { usePermissions } from "../index.ts";
+import { useMembers, usePermissions } from "../index.ts";
 import { useStatus, type LiveTimeline } from "../views.ts";
 import { MessageDialogView, type CommandSource, type MessageDialog } from "./actions.tsx";
 import { ViewerHost } from "./attachments.tsx";
@@ -8,6 +8,7 @@ import { useEnvironment } from "./context.tsx";
 import { daysBetween } from "./formats.ts";
 import { IconButton, ICONS } from "./icons.tsx";
 import { Item } from "./message.tsx";
+import { useDistinctName, useDistinctNames, useUserNames } from "./names.ts";
 import { EmptyState } from "./parts.tsx";
 import { PlayerDock } from "./player.tsx";
 import { useMarkRead } from "./reading.ts";
@@ -61,7 +62,7 @@ function OpenTimeline({ timeline, around, onReply, onEdit, ref }: TimelineViewPr
   /** The message that had the focus last. It stays rendered, because its menu may be open. */
   const [currentId, setCurrentId] = useState<string>();
   const scrolling = useScrolling(timeline, around, currentId);
-  const { scroller, virtualizer, scrollTo, firstUnread } = scrolling;
+  const { scroller, virtualizer, scrollTo, firstUnread, topItem } = scrolling;
   useMarkRead(timeline, scrolling.seenSeq, setChangeError);
   useImperativeHandle(ref, () => ({ scrollTo }), [scrollTo]);
   const typingNames = useNameList(typing);
@@ -120,6 +121,11 @@ function OpenTimeline({ timeline, around, onReply, onEdit, ref }: TimelineViewPr
           {texts.error(error)}
         </p>
       )}
+      {topItem && daysBetween(topItem.sentAtMs, Date.now()) > 0 && (
+        <div className="carillon-top-day">
+          <span>{formats.day(topItem.sentAtMs)}</span>
+        </div>
+      )}
       {/* Scrolling adds elements, too, so the log is silent and `Announcement` speaks for it. */}
       <div
         ref={scroller}
@@ -165,6 +171,9 @@ function OpenTimeline({ timeline, around, onReply, onEdit, ref }: TimelineViewPr
           </span>
         )}
       </div>
+      <KnownNames
+        groupId={permissions.listMembers && row?.summary.kind === "CONVERSATION_KIND_GROUP" ? id : undefined}
+      />
       <Announcement timeline={timeline} />
       {dialog && <MessageDialogView {...dialog} source={source} />}
     </>
@@ -187,16 +196,29 @@ function moveFocus(event: KeyboardEvent<HTMLElement>) {
   event.preventDefault();
 }
 
+/** A sender may have the name of the user, or of a member who has no message on the screen. */
+const KnownNames = memo(function KnownNames({ groupId }: { groupId: string | undefined }) {
+  const { chat } = useEnvironment();
+  useUserNames(chat, [chat.user]);
+  // One read is enough. An open view would give its old names to the suggestions and the member list.
+  const [isRead, setRead] = useState(false);
+  const { items } = useMembers(chat, isRead ? undefined : groupId);
+  useEffect(() => void (items.length && setRead(true)), [items]);
+  useDistinctNames(items.map(({ user_id: id, profile }) => ({ id, name: profile?.name || id })));
+  return null;
+});
+
 /** Tells screen readers the newest message of another user, if it came after the timeline opened. */
 function Announcement({ timeline: { items, loading, hasNewer } }: { timeline: LiveTimeline }) {
   const newest = hasNewer ? undefined : items.findLast(item => item.seq !== undefined);
   const [seqAtStart, setSeqAtStart] = useState<number>();
   if (seqAtStart === undefined && !loading && !hasNewer) setSeqAtStart(newest?.seq ?? 0);
+  const name = useDistinctName(newest?.sender, newest?.senderName ?? "");
   const summary = useSummary(newest?.content);
   const isNew = newest?.content && !newest.own && newest.seq! > (seqAtStart ?? Infinity);
   return (
     <div className="carillon-hidden" aria-live="polite">
-      {isNew && <span key={newest.id}>{`${newest.senderName}: ${summary}`}</span>}
+      {isNew && <span key={newest.id}>{`${name}: ${summary}`}</span>}
     </div>
   );
 }

@@ -111,7 +111,7 @@ export function DetailsDialog({ id, pageUrl, onSelect, onLeft, onClose }: Detail
   return (
     <Dialog title={texts.details} onClose={onClose}>
       <div className="carillon-identity">
-        <Avatar name={title} picture={picture} />
+        <Avatar name={title} userId={otherId} picture={picture} />
         <div>
           <bdi>{title}</bdi>
           <small>
@@ -140,15 +140,20 @@ export function DetailsDialog({ id, pageUrl, onSelect, onLeft, onClose }: Detail
 
 function OwnState({ row }: { row: ConversationRow }) {
   const { chat, texts } = useEnvironment();
-  const { archived = false, notifications } = row.summary.state ?? {};
+  const { archived = false } = row.summary.state ?? {};
   const update = (change: StateUpdate) => chat.updateConversationState(row.id, change);
   return (
     <div>
       <Switch label={texts.pinToTop} value={row.pinned} save={pinned => update({ pinned })} />
       <Switch
         label={texts.muteNotifications}
-        value={notifications?.level === "NOTIFICATION_LEVEL_NONE"}
+        value={row.muted}
         save={on => update({ notifications: on ? { level: "NOTIFICATION_LEVEL_NONE" } : {} })}
+      />
+      <Switch
+        label={texts.markUnread}
+        value={row.markedUnread}
+        save={marked_unread => update({ marked_unread })}
       />
       <Switch label={texts.archiveConversation} value={archived} save={archived => update({ archived })} />
     </div>

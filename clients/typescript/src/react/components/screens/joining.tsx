@@ -11,6 +11,7 @@ import {
 } from "../../index.ts";
 import { Dialog } from "../ariakit.tsx";
 import { useEnvironment } from "../context.tsx";
+import { useDistinctName } from "../names.ts";
 import type { Failure } from "../texts/errors.ts";
 import { Button, Command, Form, Outcome, Section, useAction } from "./forms.tsx";
 import { PATHS } from "./paths.ts";
@@ -62,7 +63,7 @@ export function InvitationList({ onSelect }: Partial<SelectProps>) {
               key={id}
               title={name || id}
               picture={avatar_url}
-              detail={inviter && texts.invitedBy(inviter.name || inviter.user_id!)}
+              detail={inviter && <Inviter {...inviter} />}
             >
               <InvitationAnswer id={id} onSelect={onSelect} />
             </Row>
@@ -219,4 +220,8 @@ export function JoinDialog({ id, inviteCode, onSelect, onClose }: JoinDialogProp
       )}
     </Dialog>
   );
+}
+
+function Inviter({ user_id = "", name }: { user_id?: string; name?: string }) {
+  return useEnvironment().texts.invitedBy(useDistinctName(user_id, name || user_id));
 }

@@ -12,6 +12,7 @@ import {
 } from "../../index.ts";
 import { Dialog } from "../ariakit.tsx";
 import { useEnvironment } from "../context.tsx";
+import { otherUser } from "../direct.ts";
 import { IconButton, ICONS } from "../icons.tsx";
 import { Form, SearchField, Section, useAction } from "./forms.tsx";
 import type { ForwardDialogProps, MessageInfoDialogProps, PinsDialogProps } from "./props.ts";
@@ -32,6 +33,7 @@ export function PinsDialog({ id, onSelect, onClose }: PinsDialogProps) {
           <Row
             key={item.id}
             title={item.senderName}
+            userId={item.sender}
             picture={item.senderPicture}
             tag={formats.recent(item.sentAtMs)}
             detail={<Summary content={item.content} />}
@@ -93,6 +95,7 @@ export function ForwardDialog({ items, onClose }: ForwardDialogProps) {
               <Target
                 key={id}
                 {...{ id, title, picture }}
+                userId={otherUser(id, chat.user)}
                 checked={selected.includes(id)}
                 onClick={() => setSelected(toggled(selected, id))}
               />

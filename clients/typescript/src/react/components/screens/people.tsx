@@ -4,13 +4,13 @@ import {
   useContacts,
   useConversations,
   useConversationSearch,
-  useNames,
   useProfile,
   useProfileSearch,
 } from "../../index.ts";
 import { Dialog } from "../ariakit.tsx";
 import { useEnvironment } from "../context.tsx";
 import { Icon, ICONS } from "../icons.tsx";
+import { useUserNames } from "../names.ts";
 import type { Closable } from "../overlays.tsx";
 import { Form, SearchField } from "./forms.tsx";
 import type { PeoplePickerProps } from "./props.ts";
@@ -48,7 +48,7 @@ export function PeoplePicker({ selected, onChange, excluded = [] }: PeoplePicker
   const { chat, texts } = useEnvironment();
   const [query, setQuery] = useState("");
   const candidates = useCandidates(query.trim());
-  const names = useNames(chat, selected ?? []);
+  const names = useUserNames(chat, selected ?? []);
   const items = candidates.items.filter(
     ({ user_id, profile }) => user_id !== chat.user && !excluded.includes(user_id) && !profile?.deleted,
   );

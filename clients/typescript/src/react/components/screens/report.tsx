@@ -6,7 +6,7 @@ import { Form, Outcome, textOf } from "./forms.tsx";
 import type { ReportDialogProps } from "./props.ts";
 
 /** At three bytes a character, a comment still fits in the contract's 1,024 bytes. */
-const COMMENT_LENGTH_MAX = 340;
+export const COMMENT_LENGTH_MAX = 340;
 /** The reasons that users can choose, and the names of their texts. */
 const REASONS = [
   ["REPORT_REASON_SPAM", "reasonSpam"],

@@ -5,6 +5,7 @@ import { useConversation, useProfile, useStatus, type Pages } from "../../index.
 import { Avatar } from "../avatar.tsx";
 import { useEnvironment } from "../context.tsx";
 import { otherUser } from "../direct.ts";
+import { useDistinctName } from "../names.ts";
 import { ErrorLine } from "./forms.tsx";
 
 interface ListProps<Item> {
@@ -38,6 +39,8 @@ export function List<Item>({ pages, empty, children }: ListProps<Item>) {
 
 interface RowProps {
   title: string;
+  /** The user whose name the title is. */
+  userId?: string;
   picture?: string;
   /** Replaces the avatar. */
   icon?: ReactNode;
@@ -51,13 +54,14 @@ interface RowProps {
   children?: ReactNode;
 }
 
-export function Row({ title, picture, icon, tag, detail, onClick, checked, children }: RowProps) {
+export function Row({ title, userId, picture, icon, tag, detail, onClick, checked, children }: RowProps) {
+  const name = useDistinctName(userId, title);
   const content = (
     <>
-      {icon ?? <Avatar name={title} picture={picture} />}
+      {icon ?? <Avatar name={title} userId={userId} picture={picture} />}
       <span className="carillon-entry-lines">
         <span>
-          <bdi className="carillon-entry-title carillon-ellipsis">{title}</bdi>
+          <bdi className="carillon-entry-title carillon-ellipsis">{name}</bdi>
           {tag && <small>{tag}</small>}
         </span>
         {detail && <bdi className="carillon-entry-detail">{detail}</bdi>}
@@ -91,7 +95,7 @@ export interface User {
 export const nameOf = ({ user_id, profile }: User) => profile?.name || user_id;
 
 export function Person({ user, ...row }: { user: User } & Omit<RowProps, "title">) {
-  return <Row title={nameOf(user)} picture={user.profile?.avatar_url} {...row} />;
+  return <Row title={nameOf(user)} userId={user.user_id} picture={user.profile?.avatar_url} {...row} />;
 }
 
 /** The name and the picture of any conversation, also of one that the list has not loaded. */
@@ -101,7 +105,11 @@ export function useTitle(id: string) {
   const profile = useProfile(chat, otherId);
   const group = useConversation(chat, otherId ? undefined : id);
   const { name, avatar_url } = profile ?? group.value ?? {};
-  return { title: name || otherId || (group.loading ? texts.loading : id), picture: avatar_url };
+  return {
+    title: name || otherId || (group.loading ? texts.loading : id),
+    userId: otherId,
+    picture: avatar_url,
+  };
 }
 
 export const toggled = (all: readonly string[], id: string) =>

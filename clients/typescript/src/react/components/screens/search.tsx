@@ -1,6 +1,7 @@
 import type { SearchHit } from "../../../contract.ts";
-import { useAllows, useConversationSearch, useNames, useSearch, useStatus } from "../../index.ts";
+import { useAllows, useConversationSearch, useSearch, useStatus } from "../../index.ts";
 import { useEnvironment } from "../context.tsx";
+import { useUserNames } from "../names.ts";
 import { QUERY_LENGTH_MAX, Section } from "./forms.tsx";
 import type { SearchResultsProps, SelectProps } from "./props.ts";
 import { List, Row, useTitle } from "./rows.tsx";
@@ -23,6 +24,7 @@ export function SearchResults({ query, conversationId, onSelect }: SearchResults
               <Row
                 key={id}
                 title={name || other?.name || other?.user_id || id}
+                userId={name ? undefined : other?.user_id}
                 picture={avatar_url || other?.avatar_url}
                 onClick={() => onSelect(id)}
               />
@@ -50,7 +52,7 @@ export function SearchResults({ query, conversationId, onSelect }: SearchResults
 function Hit({ hit, onSelect }: { hit: SearchHit } & SelectProps) {
   const { chat, texts, formats } = useEnvironment();
   const { conversation_id: id = "", seq, sender_id: sender, sent_at_ms } = hit.message ?? {};
-  const [name] = useNames(chat, sender ? [sender] : []);
+  const [name] = useUserNames(chat, sender ? [sender] : []);
   const detail = (
     <>
       {name && (

@@ -8,6 +8,10 @@ export const conversation: typeof english = {
   noConversations: "لا توجد محادثات بعد",
   messages: "الرسائل",
   noMessages: "لا توجد رسائل بعد",
+  mutedSign: "مكتومة",
+  markedUnread: "مميزة كغير مقروءة",
+  disappearsAt: (time: string) => `تختفي في ${time}`,
+  disappearsAfterRead: (time: string) => `تختفي بعد ${time} من قراءتها`,
   draft: "مسودة:",
   pinned: "مثبّتة",
   unreadCount: n =>
