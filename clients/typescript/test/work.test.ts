@@ -5,6 +5,7 @@ import { openFeed } from "../src/feed.ts";
 import { randomId } from "../src/ids.ts";
 import { openChat, type ChatOptions, type Store } from "../src/index.ts";
 import { memoryStore } from "../src/memory.ts";
+import { openConversation, openPins } from "../src/messenger/index.ts";
 import { startCluster, type Cluster } from "./support/cluster.ts";
 import { until } from "./support/until.ts";
 
@@ -106,6 +107,25 @@ test("new messages do not push a kept message out of the window", async () => {
   expect(items.map(item => item.seq)).toContain(seq);
   await timeline.jumpTo();
   await shows(lastSeq);
+});
+
+test("a room's view follows the number of participants", async () => {
+  const { id, chat } = await enterRoom();
+  const room = openConversation(chat, id);
+  await until(room, ({ value }) => value?.participant_count === 1);
+  await until((await open()).chat.timeline(id), ({ loading }) => !loading);
+  await until(room, ({ value }) => value?.participant_count === 2);
+});
+
+test("the pins follow a message that another user pins and unpins", async () => {
+  const { id, chat } = await enterRoom();
+  const pins = openPins(chat, id);
+  const target = { conversation_id: id, seq: await say("host", id, 1) };
+  await until(pins, ({ value }) => value);
+  await cluster.as("host")("PinMessage", target);
+  await until(pins, ({ value }) => value?.items.length === 1);
+  await cluster.as("host")("UnpinMessage", target);
+  await until(pins, ({ value }) => value?.items.length === 0);
 });
 
 test("a long outbox is sent once and in order, without reading it for each message", async () => {

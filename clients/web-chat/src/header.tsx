@@ -12,6 +12,7 @@ import {
   IconButton,
   otherUser,
   PinsDialog,
+  describeSize,
   useChat,
   useDistinctName,
 } from "@carillon/client/react/components";
@@ -44,7 +45,7 @@ export function Header({
 
   function subtitle() {
     if (status.state !== "online") return describeStatus(status, texts);
-    if (group?.member_count) return texts.memberCount(group.member_count);
+    if (group?.member_count) return describeSize(group, texts);
     if (presence?.online) return texts.online;
     if (!presence?.last_seen_ms) return "";
     const style = { dateStyle: "medium", timeStyle: "short" } as const;

@@ -9,6 +9,9 @@ const PAGE_ENTRIES = 100;
 const CONTACTS_PAGE_ENTRIES = 500;
 /** A scheduled message that fails causes no event, so the view looks this long after its time. */
 const SCHEDULED_DELAY_MS = 3_000;
+/** No event reports a room's participants. Each of them asks, so the interval grows with their number. */
+const PARTICIPANTS_INTERVAL_MS_MIN = 3_000;
+const INTERVAL_MS_PER_PARTICIPANT = 10;
 const MEMBERSHIP_CALLS = /Conversation$|Members?$|JoinRequests$|InviteCode$/;
 const CONTACT_CALLS = /Contact$|lockUser$/;
 
@@ -53,16 +56,20 @@ function groupTriggers(chat: Chat, id: string) {
   };
 }
 
-/** The reactions, the pin and the edits of one message, or of all. */
-function messageTriggers(chat: Chat, id: string, seq?: number) {
+/** The reactions, the pin and the edits of the messages that concern a list. Its items may be unknown. */
+function messageTriggers<Item>(
+  chat: Chat,
+  id: string,
+  concerns: (message: contract.Message, items?: readonly Item[]) => unknown,
+) {
   const watched = chat.timeline(id).id;
   return {
     watched,
     calls: /pinMessage$|^Hide/i,
     // A frame without messages says that changes may have been missed.
-    isChangedBy: ({ updated }: News) =>
+    isChangedBy: ({ updated }: News, value?: { items: readonly Item[] }) =>
       updated?.conversation_id === watched &&
-      (updated.messages?.some(one => !seq || one.seq === seq) ?? true),
+      (updated.messages?.some(one => concerns(one, value?.items)) ?? true),
   };
 }
 
@@ -71,6 +78,10 @@ export const openConversation = (chat: Chat, id: string) =>
   remote(chat, {
     ...groupTriggers(chat, id),
     read: async () => (await chat.call("GetConversation", { conversation_id: id })).conversation ?? {},
+    changesAtMs: ({ kind, participant_count = 0 }: contract.Conversation) =>
+      kind === "CONVERSATION_KIND_ROOM"
+        ? Date.now() + Math.max(PARTICIPANTS_INTERVAL_MS_MIN, participant_count * INTERVAL_MS_PER_PARTICIPANT)
+        : undefined,
   });
 
 /** The members of a conversation, by user id. */
@@ -176,7 +187,12 @@ export const openPins = (chat: Chat, id: string) =>
         toItem(pin.message ?? {}, chat.user, senders[index]!.profile, { state: "sent" });
       return [pins.map((pin, index) => ({ ...pin, item: itemOf(pin, index) })), next_page_token];
     },
-    messageTriggers(chat, id),
+    messageTriggers<PinWithItem>(
+      chat,
+      id,
+      ({ seq, annotations }, pins) =>
+        annotations?.pinned || !pins || pins.some(pin => pin.message?.seq === seq),
+    ),
   );
 
 /** The earlier contents of a message, oldest first. */
@@ -184,7 +200,7 @@ export const openEdits = (chat: Chat, id: string, seq: number) =>
   paged(
     chat,
     async () => [(await chat.call("ListEdits", { conversation_id: id, seq })).edits ?? [], undefined],
-    messageTriggers(chat, id, seq),
+    messageTriggers<unknown>(chat, id, message => message.seq === seq),
   );
 
 /** The users who have one reaction to a message. */
@@ -195,7 +211,7 @@ export const openReactionUsers = (chat: Chat, id: string, seq: number, reaction:
       const page = await chat.call("ListReactions", { ...pageOf(id, token), seq, reaction });
       return [await withProfiles(chat, page.users), page.next_page_token];
     },
-    messageTriggers(chat, id, seq),
+    messageTriggers<unknown>(chat, id, message => message.seq === seq),
   );
 
 /** The other members who have read a message. */
@@ -209,7 +225,13 @@ export function openReaders(chat: Chat, id: string, seq: number) {
       const readers = await withProfiles(chat, page.receipts?.filter(hasRead));
       return [readers, page.read_count ? page.next_page_token : undefined];
     },
-    { watched, isChangedBy: ({ ephemeral }) => ephemeral?.conversation_id === watched && hasRead(ephemeral) },
+    {
+      watched,
+      isChangedBy: ({ ephemeral }, readers) =>
+        ephemeral?.conversation_id === watched &&
+        hasRead(ephemeral) &&
+        !readers?.items.some(reader => reader.user_id === ephemeral.sender_id),
+    },
   );
 }
 

@@ -41,7 +41,8 @@ export interface News extends contract.InboxEntry {
 export interface Triggers<Value> {
   /** The methods whose calls change it. */
   calls?: RegExp;
-  isChangedBy?(news: News): unknown;
+  /** `value` is unset during a read, whose result may differ from the last one. */
+  isChangedBy?(news: News, value: Value | undefined): unknown;
   /** The conversation to watch, because only watchers get its reactions, pins and receipts. */
   watched?: string;
   /** When it changes without an event. */
@@ -68,6 +69,7 @@ export class Remote<Value> extends LiveView<RemoteSnapshot<Value>> implements Re
   /** When to read next. */
   #dueAtMs = 0;
   #readAtMs = 0;
+  #isReading = false;
   #failed = 0;
   #hasReadStored = false;
 
@@ -95,7 +97,7 @@ export class Remote<Value> extends LiveView<RemoteSnapshot<Value>> implements Re
       (signal.type === "changed" && signal.changes.all) ||
       (signal.type === "called" && calls?.test(signal.method));
     if (isDue) this.#dueAtMs = 0;
-    else if (news && isChangedBy?.(news))
+    else if (news && isChangedBy?.(news, this.#isReading ? undefined : this.getSnapshot().value))
       this.#dueAtMs = Math.min(this.#dueAtMs, this.#readAtMs + EVENT_INTERVAL_MS);
     else return false;
     return true;
@@ -117,6 +119,7 @@ export class Remote<Value> extends LiveView<RemoteSnapshot<Value>> implements Re
   async #read(previous: RemoteSnapshot<Value>) {
     this.#dueAtMs = Infinity;
     this.#readAtMs = Date.now();
+    this.#isReading = true;
     try {
       const value = await this.#source.read();
       this.#failed = 0;
@@ -128,6 +131,8 @@ export class Remote<Value> extends LiveView<RemoteSnapshot<Value>> implements Re
         this.#dueAtMs = Math.min(this.#dueAtMs, Date.now() + retryMs(++this.#failed, error));
       // After a rejection the user may no longer see the value.
       return { value: error.isTransient ? previous.value : undefined, loading: false, error };
+    } finally {
+      this.#isReading = false;
     }
   }
 }
@@ -139,7 +144,7 @@ export const remote = <Value>(chat: Chat, source: Source<Value>): RemoteView<Val
 export function paged<Item>(
   chat: Chat,
   readPage: (token: string | undefined) => Promise<[items: Item[], next: string | undefined]>,
-  triggers: Triggers<{ items: readonly Item[] }>,
+  triggers: Triggers<{ items: readonly NoInfer<Item>[] }>,
 ): PagedView<Item> {
   let [wantedPages, shownPages] = [1, 0];
   const view = remote<{ items: readonly Item[]; hasMore: boolean }>(chat, {

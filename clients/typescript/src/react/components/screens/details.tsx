@@ -6,6 +6,7 @@ import { useAllows, useConversation, usePermissions, useStatus, useTimeline } fr
 import { Dialog, Tabs } from "../ariakit.tsx";
 import { Avatar } from "../avatar.tsx";
 import { useEnvironment } from "../context.tsx";
+import { describeSize } from "../size.ts";
 import { otherUser } from "../direct.ts";
 import { ICONS } from "../icons.tsx";
 import { ContactCommands } from "./contacts.tsx";
@@ -115,7 +116,7 @@ export function DetailsDialog({ id, pageUrl, onSelect, onLeft, onClose }: Detail
         <div>
           <bdi>{title}</bdi>
           <small>
-            <bdi>{group ? texts.memberCount(group.member_count ?? 0) : otherId}</bdi>
+            <bdi>{group ? describeSize(group, texts) : otherId}</bdi>
           </small>
         </div>
       </div>

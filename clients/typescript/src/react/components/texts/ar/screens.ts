@@ -63,6 +63,7 @@ export const screens: typeof english = {
   stars: (n: number) => `${n} من 5 نجوم`,
   ratingComment: "تعليقك (اختياري)",
   rated: "شكرًا على تقييمك",
+  participantCount: n => `المشاركون: ${n}`,
   pinToTop: "تثبيت في الأعلى",
   muteNotifications: "كتم الإشعارات",
   archiveConversation: "أرشفة",

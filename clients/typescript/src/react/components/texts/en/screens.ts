@@ -55,6 +55,7 @@ export const screens = {
   stars: (n: number) => `${n} of 5 stars`,
   ratingComment: "Your comment (optional)",
   rated: "Thank you for your rating",
+  participantCount: (n: number) => count(n, { one: "# participant", other: "# participants" }),
   pinToTop: "Pin to the top",
   muteNotifications: "Mute notifications",
   archiveConversation: "Archive",

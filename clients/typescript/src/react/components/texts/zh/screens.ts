@@ -52,6 +52,7 @@ export const screens: typeof english = {
   stars: (n: number) => `${n} 星，共 5 星`,
   ratingComment: "您的意见（可选）",
   rated: "感谢您的评价",
+  participantCount: n => `${n} 位参与者`,
   pinToTop: "置顶会话",
   muteNotifications: "消息免打扰",
   archiveConversation: "归档",
