@@ -10,6 +10,7 @@ nav:
       - start/concepts.md
       - start/tutorial.md
       - start/assistant.md
+      - start/live-room.md
       - start/notifications.md
   - Chat:
       - chat/README.md
