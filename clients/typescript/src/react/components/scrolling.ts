@@ -28,6 +28,7 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
   const keptIndex = items.findIndex(({ id }) => id === keptId);
   const scroller = useRef<HTMLDivElement>(null);
   const hadNewer = useRef(false);
+  const following = useRef(false);
   const left = useMemory<Left>(`place ${timeline.id}`);
   const [target, setTarget] = useState<Target | undefined>(
     around ? { place: "message", seq: around } : (left.get() ?? { place: "unread" }),
@@ -82,7 +83,15 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
     } else if (target.place === "unread" && firstUnread >= 0) {
       virtualizer.scrollToIndex(firstUnread, { align: "start", onSettled });
     } else if (target.place === "unread" && unloadedSeq) virtualizer.scrollToIndex(0, { onSettled });
-    else virtualizer.scrollToEnd({ onSettled });
+    else {
+      virtualizer.scrollToEnd({
+        onSettled() {
+          // In a busy room, the end has moved on before the next render.
+          if (!replaced) following.current = true;
+          onSettled();
+        },
+      });
+    }
     return () => void (replaced = true);
   }, [target, loading, seqToLoad, unloadedSeq, items, firstUnread, virtualizer]);
 
@@ -112,23 +121,43 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
   const latest = useRef(timeline);
   useEffect(() => void (latest.current = timeline));
 
+  // The running scroll to a new message. A busy room nearly always has one, so the user's input overrides it.
+  const ownScroll = useRef<{ topPx: number }>(undefined);
+  useEffect(() => {
+    const listeners = new AbortController();
+    function onInput(event: Event) {
+      if (event instanceof WheelEvent && event.deltaY >= 0) return;
+      ownScroll.current = undefined;
+      if (event.type === "wheel" || event.type === "touchmove") setTarget(undefined);
+    }
+    for (const type of ["wheel", "touchmove", "pointerdown", "keydown"])
+      scroller.current!.addEventListener(type, onInput, { passive: true, signal: listeners.signal });
+    return () => listeners.abort();
+  }, []);
+
   // The virtualizer follows only plain appends. A reader at the end must also follow when the window has
   // a gap for a short time, because the list learned of a message before the timeline did.
-  const following = useRef(false);
   useEffect(() => {
     const element = scroller.current!;
     const update = () => {
       const distance = element.scrollHeight - element.scrollTop - element.clientHeight;
-      following.current = distance <= END_DISTANCE_PX_MAX && (following.current || !latest.current.hasNewer);
+      // New messages may be taller than estimated. Then the end has moved away, and not the user.
+      const isCatchingUp = element.scrollTop > (ownScroll.current?.topPx ?? Infinity) - element.clientHeight;
+      if (distance <= END_DISTANCE_PX_MAX) following.current ||= !latest.current.hasNewer;
+      else if (!isCatchingUp) following.current = false;
     };
-    following.current = false;
-    if (target || moving) return;
-    update();
+    if (target || moving) return void (following.current = false);
+    if (!following.current) update();
     element.addEventListener("scroll", update);
     return () => element.removeEventListener("scroll", update);
   }, [target, moving]);
   useLayoutEffect(() => {
-    if (following.current) virtualizer.scrollToEnd();
+    if (!following.current) return;
+    const scroll = (ownScroll.current = { topPx: 0 });
+    virtualizer.scrollToEnd({
+      onSettled: () => ownScroll.current === scroll && (ownScroll.current = undefined),
+    });
+    scroll.topPx = scroller.current!.scrollTop;
   }, [lastId, virtualizer]);
 
   // In a busy room, new messages would push what the user reads out of the window within a second.
