@@ -22,6 +22,8 @@ export const LIVE_MS = 2_000;
 const READ_MS = 8_000;
 const CHANGE_MS = 30_000;
 const NETWORK_MS = 2_000;
+/** How long the name of a group counts as current. */
+const NAME_MS = 300_000;
 
 export interface Session {
   name: string;
@@ -48,6 +50,7 @@ export class CallError extends Error {
   code = "unavailable";
   reason = "";
   metadata: Record<string, string> = {};
+  requestId?: string;
 }
 
 declare module "@tanstack/react-query" {
@@ -105,7 +108,8 @@ export async function errorOf(response: globalThis.Response) {
     .catch(() => ({}));
   const { reason = "", metadata = {} } = body.details?.find(detail => detail.debug?.reason)?.debug ?? {};
   const error = new CallError(body.message ?? `The node answered with status ${response.status}.`);
-  return Object.assign(error, { code: body.code ?? "unknown", reason, metadata });
+  const requestId = response.headers.get("x-request-id") ?? undefined;
+  return Object.assign(error, { code: body.code ?? "unknown", reason, metadata, requestId });
 }
 
 /** Makes a call. The audit log records `reason`. */
@@ -146,6 +150,18 @@ const readOf = <M extends Method>(method: M, request: Request<M>, reason?: strin
 /** Reads with a call, unless the session may not make it. Components with the same request share the call. */
 export function useCall<M extends Method>(method: M, request: Request<M>, options: Options = {}) {
   return useQuery({ ...useOptions(method, options), ...readOf(method, request, options.reason) });
+}
+
+/** The name of a group, if the session may see it. The audit log records the read, so it is rarely repeated. */
+export function useGroupName(conversation_id: string) {
+  const method = "Backend.InspectConversation";
+  return useQuery({
+    ...useOptions(method, { enabled: /^[^:]+$/.test(conversation_id) }),
+    ...readOf(method, { conversation_id, page_size: 1 }),
+    queryKey: ["name", conversation_id],
+    staleTime: NAME_MS,
+    retryOnMount: false,
+  }).data?.conversation?.name;
 }
 
 /** Like `useCall`, for each of several requests. */

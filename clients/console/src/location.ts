@@ -15,6 +15,8 @@ const useParts = () => parts(useSyncExternalStore(subscribe, () => location.hash
 /** Opens a view, such as `to.user("bob")`. With `replace`, the back button skips the current one. */
 export function navigate(href: string, { replace = false } = {}) {
   location[replace ? "replace" : "assign"](href.replace(/^#?/, "#"));
+  // The browser's own event may come after the next key, which would then act on the previous view.
+  dispatchEvent(new Event("hashchange"));
 }
 
 /** For wouter, which decodes the path once before `useId` does. */
@@ -43,12 +45,18 @@ export function href(page: string, id?: string | number, query: Query = {}) {
   return `#/${path}${pairs.length ? `?${new URLSearchParams(pairs)}` : ""}`;
 }
 
+/** Turns two users, as in "bob, alice" or "direct:bob,alice", into the id of their conversation. */
+export function conversationId(text: string) {
+  const pair = /^direct:([^\s,]+), *([^\s,]+)$/.exec(text.includes(":") ? text : `direct:${text}`);
+  return pair ? `direct:${pair.slice(1).sort().join(",")}` : text;
+}
+
 /** The views that other pages link to. */
 export const to = {
   node: (id: number) => href("nodes", id),
   shard: (id: number) => href("shards", id),
   user: (id: string) => href("users", id),
-  conversation: (id: string) => href("conversations", id),
+  conversation: (id: string) => href("conversations", conversationId(id)),
   message: (conversation: string, seq?: number, user?: string) =>
     href("messages", undefined, { conversation, seq, user }),
 };

@@ -1,4 +1,4 @@
-// The pages about the cluster, on three nodes in development mode. The last test kills one of them.
+// The pages about the cluster, on three nodes in development mode. The last tests kill one of them.
 import type { Page } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
 import { checkScreen, open, shareCluster } from "./harness.ts";
@@ -69,6 +69,14 @@ test("load names the group that makes half of it, and leads to the group", async
   await checkScreen(page, "load");
   await page.getByRole("table", { name: "Load by conversation" }).getByRole("link").first().click();
   expect(page.url()).toContain("#/conversations/town-hall");
+});
+
+test("a dialog keeps its target when the page changes behind it", async () => {
+  const page = await open(cluster, "/nodes/2");
+  await click(page, "button", "Cordon");
+  await page.evaluate(() => location.assign("#/nodes/3"));
+  await page.locator("h1", { hasText: "3" }).waitFor();
+  expect(await page.getByRole("dialog").locator("code").innerText()).toBe("carillon admin cordon 2");
 });
 
 test("an action shows a command that works, and records its reason", async () => {
@@ -212,4 +220,14 @@ test("the map shows a node that joins and one that dies, and the overview its ru
   await problem.getByRole("link", { name: "Runbook" }).click();
   await heading(page, "Mitigation");
   await checkScreen(page, "runbook");
+});
+
+test("the events say when a node went, and when it came back", async () => {
+  await cluster.kill(3);
+  const events = async () =>
+    (await cluster.call("Admin.ListEvents", {})).events!.map(event => event.message!);
+  const last = async () => (await events()).findLast(message => /^node 3 .*reachable/.test(message));
+  await expect.poll(last).toBe("node 3 became unreachable");
+  await cluster.restart(3);
+  await expect.poll(last).toBe("node 3 is reachable again");
 });

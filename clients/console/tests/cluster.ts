@@ -174,6 +174,16 @@ export class Cluster {
         CLIENTS +
         (sections?.(this) ?? ""),
     );
+    await this.restart(nodeId);
+  }
+
+  /** Starts a node that does not run, with its configuration and its data. */
+  async restart(nodeId: number) {
+    const [node, file, { secure }] = [
+      this.nodes[nodeId - 1]!,
+      `${this.directory}/node-${nodeId}`,
+      this.#options,
+    ];
     const log = openSync(`${file}.log`, "a");
     const command = [`${process.env.CARILLON_BIN_DIR}/carillon-node`, "--config", `${file}.toml`];
     command.push("--existing-cluster=");

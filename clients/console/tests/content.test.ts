@@ -62,6 +62,8 @@ test("a queue goes on after its first page, and a second moderator learns who wa
   for (let number = 1; number <= reports; number++) {
     await see(page, `offer ${number}!`);
     await page.keyboard.press("u");
+    await see(page, "Decided:");
+    await page.keyboard.press("j");
   }
   await see(page, "Nothing to decide");
 

@@ -107,6 +107,40 @@ test("a question without a seq is about the newest entry", async () => {
   await see(page, "CONVERSATION_NOT_FOUND");
 });
 
+test("a question takes names, and asks if one has several meanings", async () => {
+  await name("u7", "Kim Lee");
+  await group("g7", "ann", ["u7"], { name: "Design crew" });
+  const [seq] = [await send("ann", "g7", "hello"), await send("ann", "@u7", "hello")];
+  const page = await open(cluster, `/messages?seq=${seq}`);
+  const ask = async (text: string) => {
+    await page.getByLabel("Conversation", { exact: true }).fill(text);
+    await page.keyboard.press("Enter");
+  };
+  await page.getByLabel("Recipient").fill("Kim Lee");
+  await ask("Design crew");
+  await see(page, `carillon explain g7 ${seq} --for u7`);
+  await page.getByRole("link", { name: "Design crew" }).waitFor();
+  await ask("direct:u7,ann");
+  await see(page, "carillon explain direct:ann,u7");
+  await ask("No such crew");
+  await see(page, "Nothing has the name");
+  await group("g8", "ann", ["u7"], { name: "Design crew" });
+  await ask("design crew");
+  await button(page, "Design crew g8").waitFor();
+  await checkScreen(page, "choice");
+  await button(page, "Design crew g8").click();
+  await see(page, "carillon explain g8");
+});
+
+test("a rejected send comes before an older message", async () => {
+  await send("alice", "@erin", "stored");
+  await cluster.call("Chat.BlockUser", { user_id: "alice" }, "erin");
+  await expect(send("alice", "@erin", "rejected")).rejects.toThrow();
+  const page = await open(cluster, "/messages?sender=alice&user=erin");
+  expect(await page.locator(".answer").innerText()).toContain("the recipient blocks them");
+  expect(await page.locator(".answer").getAttribute("data-tone")).toBe("warning");
+});
+
 test("five causes get five different explanations", async () => {
   await group("team", "ann", ["muting", "blocking", "offline"]);
   const notifications = { level: "NOTIFICATION_LEVEL_NONE" } as const;

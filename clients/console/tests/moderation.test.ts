@@ -53,13 +53,16 @@ test("a moderator decides 20 reports by keyboard", async () => {
   await page.keyboard.press("k");
   await expect.poll(blur).toContain("blur");
   await page.keyboard.press("x");
-  expect(await confirm(page, "spam")).toBe(
-    `carillon call DeleteMessages '{"conversation_id":"market","seqs":[2]}' --reason spam`,
+  expect(await confirm(page, "spam")).toContain(
+    ` && carillon call DeleteMessages '{"conversation_id":"market","seqs":[2]}' --reason spam`,
   );
-  for (let number = 1; number <= 20; number++) {
+  await page.keyboard.press("j");
+  for (let number = 2; number <= 20; number++) {
     await see(page, `offer ${number}!`);
     if (number === 20) await page.keyboard.press("b").then(() => confirm(page, "spam"));
     await page.keyboard.press(number % 2 ? "u" : "d");
+    await see(page, "Decided:");
+    await page.keyboard.press("j");
   }
   await see(page, "Nothing to decide");
   const { reports = [] } = await cluster.call("Moderation.ListReports", { resolved: true });
@@ -67,6 +70,47 @@ test("a moderator decides 20 reports by keyboard", async () => {
   expect((await cluster.call("Backend.GetUsers", { user_ids: ["eve"] })).users?.[0]?.ban?.reason).toBe(
     "spam",
   );
+});
+
+/** Opens the queue of a new group, with a report about a message of each sender. */
+async function queueOf(id: string, senders: string[]) {
+  await group(id, "bob", senders, { name: "Design crew" });
+  for (const sender of senders) await report("bob", id, sender, await send(sender, id, `text of ${sender}`));
+  const page = await open(cluster, `/reports?conversation=${id}`);
+  await see(page, `text of ${senders[0]}`);
+  const remaining = async () => {
+    const { messages = [] } = await cluster.call("Chat.ListMessages", { conversation_id: id }, "bob");
+    return messages.flatMap(message => message.content?.text ?? []);
+  };
+  return { page, remaining };
+}
+
+test("after a decision, deleting and banning hit the same report, and the dialog shows what goes", async () => {
+  const { page, remaining } = await queueOf("g1", ["spammer", "innocent"]);
+  await page.locator(".queue").getByText("Design crew").first().waitFor();
+  await page.keyboard.press("u");
+  await see(page, "1 open");
+  await page.keyboard.press("x");
+  expect(await page.getByRole("dialog").innerText()).toMatch(/Design crew.*spammer.*text of spammer/s);
+  await checkScreen(page, "deletion");
+  await confirm(page, "spam");
+  expect(await remaining()).toEqual(["text of innocent"]);
+  await page.keyboard.press("b");
+  expect(await confirm(page, "spam")).toContain("ban spammer");
+});
+
+test("upholding and deleting in one step deletes nothing that another moderator has dismissed", async () => {
+  const { page, remaining } = await queueOf("g2", ["joker"]);
+  await page.keyboard.press("x");
+  const { reports } = await cluster.call("Moderation.ListReports", { conversation_id: "g2" });
+  await cluster.call("Moderation.ResolveReport", {
+    report_id: reports![0]!.report_id,
+    decision: "REPORT_DECISION_DISMISSED",
+  });
+  await page.getByRole("dialog").getByLabel("Reason").fill("spam");
+  await page.keyboard.press("Enter");
+  await see(page, "nothing was deleted");
+  expect(await remaining()).toEqual(["text of joker"]);
 });
 
 test("scripts and remote pictures in names, messages and reports neither run nor load", async () => {

@@ -212,7 +212,7 @@ function Version(props: { address?: string; inline?: string; name: string; isPic
 }
 
 function DeleteFile({ urls, hasThumbnail }: { urls: string[]; hasThumbnail: boolean }) {
-  const { conversation_id, seq } = use(MessageContext) ?? {};
+  const { conversation_id, seq, sender_id } = use(MessageContext) ?? {};
   const message = hasThumbnail && seq ? { conversation_id, seqs: [seq] } : undefined;
   return (
     <Action
@@ -224,7 +224,7 @@ function DeleteFile({ urls, hasThumbnail }: { urls: string[]; hasThumbnail: bool
         return response;
       }}
       label="Delete the file"
-      title="Delete the file"
+      title={seq ? `Delete the file in message ${seq} of ${sender_id}` : "Delete the file"}
       danger
     >
       <p>The file is deleted permanently, for all messages and profiles that have it.</p>

@@ -1,12 +1,13 @@
 // What the pages about users, conversations and messages share.
 import { useIsFetching } from "@tanstack/react-query";
 import { CircleAlert, CircleCheck, CircleHelp, CircleX, Clock, RefreshCw } from "lucide-react";
-import { useEffect, useLayoutEffect, useRef, type ReactNode } from "react";
-import { queries, usePages, type Method, type Request } from "../api.ts";
+import { useEffect, useLayoutEffect, useRef, useState, type ReactNode } from "react";
+import { queries, useMay, usePages, type Method, type Request } from "../api.ts";
 import type { ShardLocation } from "../contract/v1.ts";
 import { useUrlQuery } from "../location.ts";
-import { Button, Field, NodeLink, ShardLink, valuesOf, type Tone } from "../ui/blocks.tsx";
+import { Button, Field, Named, NodeLink, ShardLink, valuesOf, type Tone } from "../ui/blocks.tsx";
 import { sh, words } from "../ui/format.ts";
+import { meaningsOf, type Meaning } from "./names.ts";
 
 /** How often a list that others fill is fetched. The audit log counts each call. */
 export const WATCH_MS = 5_000;
@@ -46,7 +47,7 @@ const isRecorded = ({ queryKey: [method] }: { queryKey: readonly unknown[] }) =>
   /^(Backend|Moderation|Admin\.ListAudit)/.test(String(method));
 const refresh = () => queries.invalidateQueries({ predicate: isRecorded });
 
-/** A form whose named inputs are the URL's query. A `<select>` applies at once. */
+/** A form whose named inputs are the URL's query. A `<select>` applies at once, and names become ids. */
 export function UrlForm({ submit, children }: { submit: string; children: ReactNode }) {
   const [values, change] = useUrlQuery();
   const form = useRef<HTMLFormElement>(null);
@@ -55,21 +56,46 @@ export function UrlForm({ submit, children }: { submit: string; children: ReactN
       input.value = values[input.name] ?? "";
     }
   }, [JSON.stringify(values)]);
-  const apply = () => {
-    const entries = Object.entries(valuesOf(form.current!)).map(([name, value]) => [name, value.trim()]);
-    const isSame = entries.every(([name, value]) => value === (values[name!] ?? ""));
-    if (isSame) void refresh();
-    else change(Object.fromEntries(entries));
-  };
+  const may = useMay();
+  const [question, setQuestion] = useState<{ text: string; meanings: Meaning[]; choose(id: string): void }>();
+  /** `chosen` has the ids of the inputs that are clear. */
+  async function apply(chosen: Record<string, string> = {}) {
+    const typed = JSON.stringify(valuesOf(form.current!));
+    setQuestion(undefined);
+    for (const [name, value] of Object.entries(valuesOf(form.current!))) {
+      const text = value.trim();
+      if (name in chosen || text === (values[name] ?? "")) continue;
+      const meanings = await meaningsOf(name, text, may);
+      if (!form.current || JSON.stringify(valuesOf(form.current)) !== typed) return;
+      if (meanings.length !== 1)
+        return setQuestion({ text, meanings, choose: id => apply({ ...chosen, [name]: id }) });
+      chosen[name] = meanings[0]!.id!;
+    }
+    if (Object.entries(chosen).every(([name, id]) => id === values[name])) void refresh();
+    else change(chosen);
+  }
   return (
     <form
       ref={form}
       className="row"
-      onChange={event => event.target instanceof HTMLSelectElement && apply()}
+      onChange={event => (event.target instanceof HTMLSelectElement ? apply() : setQuestion(undefined))}
       onSubmit={event => (event.preventDefault(), apply())}
     >
       {children}
       <Button type="submit">{submit}</Button>
+      {question && (
+        <div className="row" role="status" style={{ width: "100%" }}>
+          {question.meanings.length
+            ? `Which “${question.text}”?`
+            : `Nothing has the name “${question.text}”.`}
+          {question.meanings.map(one => (
+            <Button key={one.id} onClick={() => question.choose(one.id!)}>
+              {!one.name && "The id "}
+              <Named {...one} />
+            </Button>
+          ))}
+        </div>
+      )}
     </form>
   );
 }

@@ -1,7 +1,10 @@
 // The actions that several pages offer to a moderator.
 import { call, now } from "../api.ts";
+import type { Message } from "../contract/v1.ts";
 import type { ActionProps } from "../ui/action.tsx";
+import { ConversationName } from "../ui/blocks.tsx";
 import { plural, sh } from "../ui/format.ts";
+import { Written } from "./content.tsx";
 import { Choice, flags, PERIODS, secondsOf } from "./parts.tsx";
 
 const DELETION_CALLS_MAX = 10_000;
@@ -23,14 +26,30 @@ export const ban = (user_id: string): ActionProps<"Backend.BanUser"> => ({
 
 export const deletion = (
   conversation_id: string,
-  seqs: number[],
+  messages: Message[],
 ): ActionProps<"Moderation.DeleteMessages"> => ({
   method: "Moderation.DeleteMessages",
-  request: { conversation_id, seqs },
+  request: { conversation_id, seqs: messages.map(({ seq = 0 }) => seq) },
   label: "Delete",
-  title: `Delete ${plural(seqs.length, "message")} in ${conversation_id}`,
+  title: `Delete ${plural(messages.length, "message")}`,
   danger: true,
-  children: <p>The content is deleted for all users. Reports keep their copies.</p>,
+  children: (
+    <>
+      <p>
+        This content is deleted in <ConversationName id={conversation_id} />, for all users. Reports keep
+        their copies.
+      </p>
+      {messages.map(({ seq, sender_id, content }) => (
+        <div className="attachment" key={seq}>
+          <small className="muted">
+            <b>{sender_id}</b> · seq {seq}
+            {content?.attachments && ` · ${plural(content.attachments.length, "attachment")}`}
+          </small>
+          <Written>{content?.text}</Written>
+        </div>
+      ))}
+    </>
+  ),
 });
 
 export const deletionFrom = (sender_id: string): ActionProps<"Moderation.DeleteMessages"> => ({

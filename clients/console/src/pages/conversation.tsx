@@ -9,7 +9,7 @@ import { deletion } from "../chat/sanctions.tsx";
 import type { Conversation, InspectConversationResponse, Member, Message } from "../contract/v1.ts";
 import { href, navigate, to, useId, useUrlQuery } from "../location.ts";
 import { Action, WithReason } from "../ui/action.tsx";
-import { Badge, Card, Command, ConversationLink, Empty, Facts, Field, Loaded } from "../ui/blocks.tsx";
+import { Badge, Card, Command, Empty, Facts, Field, Loaded } from "../ui/blocks.tsx";
 import { Notice, Page, Stat, Time, UserLink } from "../ui/blocks.tsx";
 import { callCommand, count, duration, plural, sentence, sh, time } from "../ui/format.ts";
 import { More, Table } from "../ui/table.tsx";
@@ -19,6 +19,8 @@ const QUERY_LENGTH_MAX = 500;
 const SLOW_MODE_S_MAX = 21_600;
 
 const kindOf = ({ kind }: Conversation) => named(kind, 2);
+/** Names are not unique, so an action also shows the id. */
+const titleOf = ({ name, conversation_id: id }: Conversation) => (name ? `\u2068${name}\u2069 (${id})` : id);
 /** Only these kinds have an owner, rules and moderation. */
 const isGroup = ({ kind = "CONVERSATION_KIND_UNSPECIFIED" }: Conversation) =>
   /_(GROUP|CHANNEL|ROOM|TEAM)$/.test(kind);
@@ -49,7 +51,10 @@ function Groups() {
               rows={pages.flatMap(page => page.groups ?? [])}
               empty={<Empty icon={Search} title="No group found" />}
               columns={[
-                { title: "Conversation", cell: group => <ConversationLink id={group.conversation_id} /> },
+                {
+                  title: "Conversation",
+                  cell: ({ conversation_id: id = "" }) => <a href={to.conversation(id)}>{id}</a>,
+                },
                 { title: "Name", cell: group => <bdi className="written">{group.name}</bdi> },
                 { title: "Kind", cell: kindOf },
                 { title: "Members", end: true, cell: group => count(group.member_count) },
@@ -258,7 +263,7 @@ function MemberActions({ id, group, member }: { id: string; group: Conversation;
           remove: { member_id, ban_seconds: secondsOf(period) },
         })}
         label="Remove"
-        title={`Remove ${member_id} from ${id}`}
+        title={`Remove ${member_id} from ${titleOf(group)}`}
         danger
       >
         {member.role === "MEMBER_ROLE_OWNER" && (
@@ -287,7 +292,7 @@ function Actions({ id, group }: { id: string; group: Conversation }) {
         method="Moderation.ModerateGroup"
         request={({ seconds }) => ({ conversation_id: id, slow_mode_s: Number(seconds) })}
         label="Set slow mode"
-        title={`Set the slow mode of ${id}`}
+        title={`Set the slow mode of ${titleOf(group)}`}
       >
         <Field
           label="Seconds between two messages of a member"
@@ -304,7 +309,7 @@ function Actions({ id, group }: { id: string; group: Conversation }) {
         method="Moderation.ModerateGroup"
         request={{ conversation_id: id, delete_group: true }}
         label="Delete the group"
-        title={`Delete ${id}`}
+        title={`Delete ${titleOf(group)}`}
         onDone={() => navigate(href("conversations"))}
         danger
       >
@@ -386,7 +391,7 @@ function Entries({ id, messages, current }: { id: string; messages: Message[]; c
                   <a className="button" href={to.message(id, seq)}>
                     Explain
                   </a>
-                  <Action {...deletion(id, [seq])} />
+                  <Action {...deletion(id, [{ seq, ...message }])} />
                 </div>
               )
             }

@@ -4,10 +4,10 @@ import { useCall } from "../api.ts";
 import { RecentErrors } from "../chat/errors.tsx";
 import { flags, Place, TONE_ICONS, UrlForm, Verdict } from "../chat/parts.tsx";
 import type { DeliveryStep, ExplainDeliveryResponse } from "../contract/v1.ts";
-import { useUrlQuery } from "../location.ts";
+import { conversationId, useUrlQuery } from "../location.ts";
 import { Badge, Card, Command, ConversationLink, Empty, Facts, Field, Loaded } from "../ui/blocks.tsx";
 import { Page, Prose, Time, UserLink, type Tone } from "../ui/blocks.tsx";
-import { sentence, sh, words } from "../ui/format.ts";
+import { callCommand, sentence, sh, words } from "../ui/format.ts";
 
 const TONES: Record<string, Tone> = { YES: "good", NO: "warning", PENDING: "info" };
 
@@ -21,42 +21,35 @@ function verdictOf({ cause, steps = [] }: ExplainDeliveryResponse): Tone {
 }
 
 export function MessagePage() {
-  const [{ conversation = "", user = "", sender, client_message_id, ...url }] = useUrlQuery();
-  // People rarely know a seq, and mostly ask about the newest message.
-  const isNewest = !!(conversation && user && !url.seq && !sender && !client_message_id);
-  const newest = useCall(
-    "Backend.InspectConversation",
-    { conversation_id: conversation, page_size: 1 },
-    { enabled: isNewest },
-  );
-  const seq = isNewest ? newest.data?.conversation?.last_seq : url.seq;
-  const message = seq ? { seq: Number(seq) } : { sender_id: sender, client_message_id };
-  const enabled = !!(conversation && user && (seq || (sender && client_message_id)));
+  const [{ user = "", sender, client_message_id, ...url }] = useUrlQuery();
+  const conversation = conversationId(url.conversation ?? (sender ? `direct:${sender},${user}` : ""));
+  // People rarely know a seq, and mostly ask about the newest send.
+  const isNewest = !url.seq && !client_message_id && (!sender || conversation.startsWith("direct:"));
+  const message = url.seq ? { seq: Number(url.seq) } : !isNewest && { sender_id: sender, client_message_id };
+  const enabled = !!(conversation && user && (isNewest || url.seq || (sender && client_message_id)));
   const request = { conversation_id: conversation, user_id: user, ...message };
   const query = useCall("Backend.ExplainDelivery", request, { enabled });
+  const seq = isNewest ? query.data?.seq : url.seq;
+  const which = seq ? sh` ${seq}` : flags({ sender, "client-message-id": client_message_id });
   const command =
-    sh`carillon explain ${conversation}` +
-    (seq ? sh` ${seq}` : flags({ sender, "client-message-id": client_message_id })) +
-    flags({ for: user });
-  const isRejected = /NOT_STORED|REJECTED/.test(query.data?.cause ?? "");
+    isNewest && !seq
+      ? callCommand("ExplainDelivery", request)
+      : sh`carillon explain ${conversation}` + which + flags({ for: user });
   return (
     <Page title="Messages" about="Why did a user not get a message?">
       <section className="card" aria-label="Question">
         <UrlForm submit="Explain">
-          <Field label="Conversation" name="conversation" placeholder="team, or direct:alice,bob" required />
+          <Field label="Conversation" name="conversation" placeholder="A group's name or id" />
+          <Field label="Sender" name="sender" placeholder="alice" />
           <Field label="Recipient" name="user" placeholder="bob" required />
           <Field label="Seq" name="seq" type="number" min={1} placeholder="Newest" />
-          <Field label="Or: sender" name="sender" />
           <Field label="Client message id" name="client_message_id" />
         </UrlForm>
       </section>
-      {isNewest && (
-        <Loaded query={newest}>{() => !seq && <Empty title="The conversation has no messages" />}</Loaded>
-      )}
-      {!enabled && !isNewest && (
-        <Empty icon={Route} title="Name a message and its recipient">
-          Without a seq, the page explains the newest entry. If the send has failed, give its sender and the
-          id that the sender chose.
+      {!enabled && (
+        <Empty icon={Route} title="Name the recipient, and a group or a sender">
+          The page explains the newest send, also if it was rejected. For another one, give its seq, or both
+          its sender and its client message id.
         </Empty>
       )}
       <Loaded query={query}>
@@ -96,14 +89,13 @@ export function MessagePage() {
                 <Command>{command}</Command>
               </Card>
             </div>
-            {isRejected ? (
-              <RecentErrors
-                title="Rejected sends"
-                conversation_id={conversation}
-                user_id={sender}
-                kind="SEND"
-              />
-            ) : (
+            <RecentErrors
+              title="Rejected sends"
+              conversation_id={conversation}
+              user_id={sender}
+              kind="SEND"
+            />
+            {data.seq && (
               <RecentErrors
                 title="Recent notifications"
                 conversation_id={conversation}

@@ -15,9 +15,9 @@ import { Choice, named, Refresh, UrlForm, useFilteredPages, Verdict } from "../c
 import { ban, deletion } from "../chat/sanctions.tsx";
 import type { Report, ReportReason, ReportResolution, ResolveReportResponse } from "../contract/v1.ts";
 import { href, navigate, useId, useUrlQuery } from "../location.ts";
-import { Action, toast } from "../ui/action.tsx";
+import { Action, type ActionProps } from "../ui/action.tsx";
 import { Age, Badge, Button, Card, Command, ConversationLink, Empty, Failure, Field } from "../ui/blocks.tsx";
-import { Loaded, Page, Time, UserLink } from "../ui/blocks.tsx";
+import { ConversationName, Loaded, Page, Time, UserLink } from "../ui/blocks.tsx";
 import { callCommand, count, plural, sentence } from "../ui/format.ts";
 import { More } from "../ui/table.tsx";
 
@@ -96,14 +96,12 @@ export function ReportsPage() {
     return () => removeEventListener("keydown", pressShortcut);
   }, []);
 
+  // A decided report stays on the screen, because the next key may be meant for its message or its user.
   function onDecided(report: Report, response: ResolveReportResponse) {
     setDecided(before => ({ ...before, [report.report_id!]: response }));
-    if (response.already_resolved) return;
-    toast(`${sentence(decisionOf(response.resolution!))}: ${reasonOf(report).toLowerCase()}`);
-    show([...reports.slice(index + 1), ...reports].find(next => next !== report && !resolutionOf(next)));
   }
-  const step = (key: string, label: string, report?: Report) => (
-    <Button aria-keyshortcuts={key} disabled={!report} onClick={() => show(report)}>
+  const step = (key: string, label: string, report?: Report, mayRestart = false) => (
+    <Button aria-keyshortcuts={key} disabled={!report && !mayRestart} onClick={() => show(report)}>
       {label}
     </Button>
   );
@@ -150,7 +148,7 @@ export function ReportsPage() {
               <More query={query} />
               <div className="row quiet">
                 {step("k", "Previous", reports[index - 1])}
-                {step("j", "Next", reports[index + 1])}
+                {step("j", "Next", reports[index + 1], !!id && !state && !query.hasNextPage)}
               </div>
             </Card>
             {current ? (
@@ -192,12 +190,18 @@ function Row(props: { report: Report; resolution?: ReportResolution; href: strin
             <Age ms={report.created_at_ms!} />
           </small>
         )}
-        <small>{[report.user_id, report.conversation_id].filter(Boolean).join(" in ")}</small>
+        <small>
+          {report.user_id}
+          {report.user_id && report.conversation_id && " in "}
+          <ConversationName id={report.conversation_id} />
+        </small>
         <small>{(report.reporter_count ?? 0) > 1 && `× ${count(report.reporter_count)}`}</small>
       </a>
     </li>
   );
 }
+
+type Decision = "UPHELD" | "DISMISSED";
 
 interface DetailsProps {
   report: Report;
@@ -210,22 +214,34 @@ function Details({ report, response, onDecided }: DetailsProps) {
   const { report_id, user_id, conversation_id, profile, messages = [], statements = [] } = report;
   const moderator = useSession().name;
   const [comment, setComment] = useState("");
+  const requestOf = (decision: Decision) =>
+    ({ report_id, decision: `REPORT_DECISION_${decision}`, moderator, comment }) as const;
   const resolve = useMutation({
-    mutationFn: (decision: "UPHELD" | "DISMISSED") =>
-      call("Moderation.ResolveReport", {
-        report_id,
-        decision: `REPORT_DECISION_${decision}`,
-        moderator,
-        comment,
-      }),
+    mutationFn: (decision: Decision) => call("Moderation.ResolveReport", requestOf(decision)),
     onSuccess: response => onDecided(report, response),
   });
-  const decide = (decision: "UPHELD" | "DISMISSED") => ({
+  const decide = (decision: Decision) => ({
     "aria-disabled": resolve.isPending,
     onClick: () => resolve.isPending || resolve.mutate(decision),
   });
   const resolution = response?.resolution ?? report.resolution;
-  const seqs = messages.map(({ message }) => message?.seq ?? 0);
+  const upholdCommand = callCommand("ResolveReport", requestOf("UPHELD"));
+  const remove = deletion(
+    conversation_id!,
+    messages.map(({ message = {} }) => message),
+  );
+  const upholdAndRemove: ActionProps<"Moderation.DeleteMessages"> = {
+    ...remove,
+    label: "Uphold and delete",
+    title: `Uphold the report, and delete ${plural(messages.length, "message")}`,
+    command: `${upholdCommand} && ${callCommand("DeleteMessages", remove.request)}`,
+    async run(request, reason) {
+      const { resolution } = await resolve.mutateAsync("UPHELD");
+      if (resolution?.decision !== "REPORT_DECISION_UPHELD")
+        throw new Error("the report is already dismissed, so nothing was deleted.");
+      return call("Moderation.DeleteMessages", request, { reason });
+    },
+  };
   return (
     <UploadsContext value={moderatorUploads(`report ${report_id}`)}>
       <article className="card report" aria-label={`Report ${report_id}`}>
@@ -263,7 +279,7 @@ function Details({ report, response, onDecided }: DetailsProps) {
                 </Button>
               </>
             )}
-            {seqs.length > 0 && <Action {...deletion(conversation_id!, seqs)} shortcut="x" />}
+            {messages.length > 0 && <Action {...(resolution ? remove : upholdAndRemove)} shortcut="x" />}
             {user_id && <Action {...ban(user_id)} shortcut="b" />}
           </div>
         </header>
@@ -275,7 +291,8 @@ function Details({ report, response, onDecided }: DetailsProps) {
           >
             <Written>{resolution.comment}</Written>
             <small className="muted">
-              <Time ms={resolution.resolved_at_ms} ago />. The first decision stays.
+              <Time ms={resolution.resolved_at_ms} ago />. The first decision stays. Press <kbd>j</kbd> for
+              the next report.
             </small>
           </Verdict>
         )}
@@ -339,16 +356,9 @@ function Details({ report, response, onDecided }: DetailsProps) {
               maxLength={COMMENT_LENGTH_MAX}
               value={comment}
               onChange={event => setComment(event.target.value)}
-              hint="A decision is final. It deletes nothing and bans nobody."
+              hint="A decision is final. “Uphold” alone deletes nothing and bans nobody."
             />
-            <Command>
-              {callCommand("ResolveReport", {
-                report_id,
-                decision: "REPORT_DECISION_UPHELD",
-                moderator,
-                comment,
-              })}
-            </Command>
+            <Command>{upholdCommand}</Command>
           </footer>
         )}
       </article>

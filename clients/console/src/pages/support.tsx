@@ -301,7 +301,8 @@ function Customer({ id, team, pollMs }: { id: string; team: string; pollMs?: num
               key={label}
               kind={index === all.length - 1 ? "primary" : undefined}
               aria-disabled={change.isPending}
-              onClick={() => change.isPending || change.mutate(one)}
+              // The second click of a double click would hit the button that has replaced this one.
+              onClick={event => change.isPending || event.detail > 1 || change.mutate(one)}
             >
               {label}
             </Button>

@@ -2,7 +2,7 @@
 import { SearchIcon } from "lucide-react";
 import { useEffect, useRef, useState, type KeyboardEvent as ReactKeyboardEvent } from "react";
 import { useMay, type Method } from "../api.ts";
-import { navigate, to } from "../location.ts";
+import { href, navigate, to } from "../location.ts";
 
 interface Target {
   kind: string;
@@ -29,6 +29,10 @@ function targets(text: string, may: (method: Method) => boolean): Target[] {
   }
   if (/^([\w.-]+|(direct|support|posts|broadcast):\S+)$/.test(text)) {
     add("Backend.InspectConversation", "Conversation", text, to.conversation(text));
+  }
+  if (text) {
+    add("Backend.SearchGroups", "Groups named", text, href("conversations", undefined, { q: text }));
+    add("Backend.SearchUsers", "Users named", text, href("users", undefined, { q: text }));
   }
   return found;
 }

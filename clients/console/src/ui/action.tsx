@@ -9,6 +9,8 @@ import { callCommand, sh } from "./format.ts";
 
 const TOAST_MS = 6_000;
 const REASON_LENGTH_MAX = 200;
+/** The reads that an action does not repeat. Decided reports would leave the queue under the person's hands. */
+const KEPT: unknown[] = ["Moderation.ListReports", "name"];
 
 /** The values of the dialog's named inputs, and `reason`. */
 type Form = Record<string, string | undefined>;
@@ -40,24 +42,27 @@ export interface ActionProps<M extends Method> {
 
 /** A button that opens an `ActionDialog`. It is absent if the session may not call the method. */
 export function Action<M extends Method>(props: ActionProps<M>) {
-  const [isOpen, setOpen] = useState(false);
+  // The dialog keeps the target and the choices that the person saw, also if the page changes behind it.
+  const [opened, setOpened] = useState<ActionProps<M>>();
   if (!useMay()(props.method)) return null;
+  // The page may learn only later that an operator manages the target.
+  const kubectl = opened?.title === props.title ? props.kubectl : opened?.kubectl;
   return (
     <>
       <Button
         data-danger={props.danger}
         aria-haspopup="dialog"
         aria-keyshortcuts={props.shortcut}
-        onClick={() => setOpen(true)}
+        onClick={() => setOpened(props)}
       >
         {props.label}
       </Button>
-      {isOpen && <ActionDialog {...props} onClose={() => setOpen(false)} />}
+      {opened && <ActionDialog {...opened} kubectl={kubectl} onClose={() => setOpened(undefined)} />}
     </>
   );
 }
 
-/** Confirms a call and makes it. Afterwards all reads of the page repeat. */
+/** Confirms a call and makes it. Afterwards the reads of the page repeat. */
 export function ActionDialog<M extends Method>(props: ActionProps<M> & { onClose: () => void }) {
   const element = useRef<HTMLFormElement>(null);
   const [form, setForm] = useState<Form>({});
@@ -69,7 +74,8 @@ export function ActionDialog<M extends Method>(props: ActionProps<M> & { onClose
       toast(props.onDone?.(response) || `${props.title}: done`);
     },
     // After an error too: it may mean that the page is out of date.
-    onSettled: () => void queries.invalidateQueries(),
+    onSettled: () =>
+      void queries.invalidateQueries({ predicate: ({ queryKey }) => !KEPT.includes(queryKey[0]) }),
   });
   // The dialog starts with the default values of its inputs.
   useLayoutEffect(() => setForm(element.current ? valuesOf(element.current) : {}), []);

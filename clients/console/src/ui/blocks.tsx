@@ -1,7 +1,7 @@
 // The parts that pages are made of.
 import { Check, CircleAlert, Copy, History, Inbox, type LucideIcon } from "lucide-react";
 import { useEffect, useState, useSyncExternalStore, type ComponentProps, type ReactNode } from "react";
-import { now, useMay, type CallError } from "../api.ts";
+import { now, useGroupName, useMay, type CallError } from "../api.ts";
 import { to } from "../location.ts";
 import { duration, sentence, time } from "./format.ts";
 
@@ -138,6 +138,7 @@ export function Failure({ error, retry }: { error: CallError; retry?: () => unkn
   return (
     <Notice tone="critical">
       {sentence(error.message)} {error.reason && <code>{error.reason}</code>}{" "}
+      {error.requestId && <small>Request {error.requestId}</small>}{" "}
       {retry && (
         <button className="link" onClick={() => retry()}>
           Retry
@@ -275,11 +276,22 @@ export function Prose({ children = "", asIs }: { children?: string; asIs?: boole
     );
 }
 
+/** A name with its id, because anybody can choose any name. */
+export function Named({ id = "", name = "" }) {
+  if (!name || name === id) return id;
+  return (
+    <span className="named" title={id}>
+      <bdi>{name}</bdi> <small>{id}</small>
+    </span>
+  );
+}
+export const ConversationName = ({ id = "" }) => <Named id={id} name={useGroupName(id)} />;
+
 // Ids are links if the session may open their pages.
 const link = (may: boolean, href: string, text: ReactNode) => (may ? <a href={href}>{text}</a> : <>{text}</>);
 export const UserLink = ({ id = "" }) => link(useMay()("Backend.InspectUser"), to.user(id), id);
 export const ConversationLink = ({ id = "" }) =>
-  link(useMay()("Backend.InspectConversation"), to.conversation(id), id);
+  link(useMay()("Backend.InspectConversation"), to.conversation(id), <ConversationName id={id} />);
 export const NodeLink = ({ id = 0 }) =>
   link(useMay()("Admin.ListNodes"), to.node(id), <span className="unbroken">node {id}</span>);
 export const ShardLink = ({ id = 0 }) =>
