@@ -13,6 +13,8 @@ export class CarillonError extends Error {
   declare readonly metadata: Record<string, string>;
   /** How long to wait before a retry. Unset if a retry fails, too. */
   declare readonly retryDelayMs: number | undefined;
+  /** The id of the call in the node's log. The error of a frame has none. */
+  declare requestId?: string;
 
   constructor(
     code: string,

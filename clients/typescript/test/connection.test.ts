@@ -71,7 +71,12 @@ class Stream {
 
 const entry = (seq: number) => ({ inbox_seq: seq, message: { seq } });
 
-const respond = (body?: object, status = 200) => ({ ok: status === 200, status, json: async () => body });
+const respond = (body?: object, status = 200) => ({
+  ok: status === 200,
+  status,
+  headers: new Headers({ "x-request-id": "1-abc" }),
+  json: async () => body,
+});
 const useFakeTimers = () => vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "Date"], now: 0 });
 const nextTurn = () => new Promise(setImmediate);
 
@@ -252,6 +257,12 @@ test("a device that is too far behind skips its inbox", async () => {
   assert.deepEqual(value, { type: "inbox_expired", data: { after: 3, through: 12 } });
   assert.deepEqual(await entries(chat, 1), [13]);
   chat.close();
+});
+
+test("the error of a call has its request id", async () => {
+  answer = () => [404, { code: "not_found", details: [{ type: "google.rpc.ErrorInfo" }] }];
+  const failed = create({ stream: false }).call("GetSettings");
+  assert.equal(await failed.catch(error => error.requestId), "1-abc");
 });
 
 test("without a stream, calls stay with the node that responds", async () => {

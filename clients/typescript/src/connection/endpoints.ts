@@ -177,7 +177,10 @@ export class Endpoints {
     const { reason, metadata } = find("ErrorInfo") ?? {};
     // In seconds, such as "1.5s".
     const delay = find("RetryInfo")?.retry_delay;
-    throw new CarillonError(code, message, reason, metadata, delay ? parseFloat(delay) * 1_000 : undefined);
+    const delayMs = delay ? parseFloat(delay) * 1_000 : undefined;
+    const error = new CarillonError(code, message, reason, metadata, delayMs);
+    error.requestId = response.headers.get("x-request-id") ?? undefined;
+    throw error;
   }
 
   /** Returns the user's token, if the options have one. Throws a transient error if it is late or invalid. */
