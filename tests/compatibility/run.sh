@@ -5,6 +5,7 @@
 set -euo pipefail
 
 GRPCURL_VERSION=1.9.3
+CONNECT_ES_VERSION=2.4.1
 MINIO_VERSION=2025.01.20.14.49.07
 # The oldest Go that can build grpcurl is 1.$GO_MINOR_MIN.
 GO_MINOR_MIN=21
@@ -68,11 +69,16 @@ make_stubs
 "$root/scripts/build/conda-install.sh" "$cache/bin" minio-server=$MINIO_VERSION minio ||
     echo "MinIO is not installed: test_minio.py is skipped unless it is on PATH" >&2
 push_tools=$("$here/push-tools.sh" "$venv")
+connect_es=$cache/connect-es-$CONNECT_ES_VERSION
+if [ ! -f "$connect_es/package-lock.json" ]; then
+    PATH=$("$root/scripts/build/node.sh"):$PATH npm install --loglevel error --ignore-scripts --no-audit --no-fund \
+        --prefix "$connect_es" @connectrpc/connect{,-node}@$CONNECT_ES_VERSION >&2
+fi
 flock --unlock 9
 exec 9>&-
 
 export CARILLON_GRPCURL=$cache/bin/grpcurl CARILLON_PROXIES=$cache/proxies CARILLON_PUSH_TOOLS=$push_tools
-export CARILLON_MINIO=$cache/bin/minio
+export CARILLON_MINIO=$cache/bin/minio CARILLON_CONNECT_ES=$connect_es
 export PYTHONPATH=$stubs:$push_tools PYTHONDONTWRITEBYTECODE=1
 cd "$here"
 exec "$venv/bin/python" -m pytest "$@"
