@@ -12,7 +12,8 @@ export function Dialog({ title, onClose, className = "", children }: DialogProps
   const { texts } = useEnvironment();
   const titleId = useId();
   const [origin, setOrigin] = useState<HTMLElement | null>(null);
-  const layer = useLayer(origin, onClose);
+  // A nested dialog goes beside its parent, which then becomes inert as a whole.
+  const layer = useLayer(origin?.closest<HTMLElement>(".carillon-dialog") ?? origin, onClose);
   const [hasInput, setHasInput] = useState(false);
   const dialog = layer && (
     <Ariakit.Dialog

@@ -7,7 +7,7 @@ const layers: HTMLElement[] = [];
 
 /** The nearest component around `origin`. Rows come and go, and a form cannot hold another one. */
 function hostOf(origin: HTMLElement): Element {
-  let host = origin.closest(".carillon") ?? origin.parentElement;
+  let host = origin.parentElement?.closest(".carillon, .carillon-layer") ?? origin.parentElement;
   while (host && (host.closest("[inert], form:not(:has(dialog:modal))") || !host.checkVisibility()))
     host = host.parentElement;
   return host ?? document.body;
