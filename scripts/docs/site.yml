@@ -85,6 +85,7 @@ nav:
           - backend/broadcasts.md
           - backend/import-history.md
           - backend/import-export.md
+          - backend/recipes.md
       - Packages:
           - backend/packages.md
           - backend/streaming.md

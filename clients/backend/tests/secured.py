@@ -105,6 +105,7 @@ class Secured:
     receiver: Receiver
     # A connection that uses none of the packages.
     channel: grpc.Channel
+    web_url: str
 
     def token(self, user: str) -> str:
         claims = {"sub": user, "exp": 2**32}
@@ -143,8 +144,9 @@ def start_secured(directory: pathlib.Path, limited_users: list[str]) -> Iterator
     sections = (
         f'[tls]\nca = "{ca.certificate}"\ncertificate = "{certificate}"\nkey = "{key}"\n'
         f'[auth]\njwks = "{directory}/jwks.json"\napi_keys = "{directory}/api-keys.toml"\n'
+        "[push]\n"
         f'[webhooks]\nurl = "{url}/events"\nsecret_file = "{directory}/webhook-secret"\n'
-        'events = ["message_created", "report_created"]\n'
+        'events = ["message_created", "report_created", "notification_created"]\n'
         f'[webhooks.review]\nurl = "{url}/review"\ntimeout = "30s"\nfailure_policy = "reject"\n'
         'kinds = ["message", "profile"]\n'
         # The tests count attempts, so a busy machine must not cause further ones.
@@ -160,5 +162,6 @@ def start_secured(directory: pathlib.Path, limited_users: list[str]) -> Iterator
         with grpc.secure_channel(
             address, grpc.ssl_channel_credentials(trusted.encode())
         ) as channel:
-            yield Secured(f"https://{address}", trusted, identity, keys, receiver, channel)
+            web_url = f"https://{cluster.nodes[0].web}"
+            yield Secured(f"https://{address}", trusted, identity, keys, receiver, channel, web_url)
         receiver.shutdown()
