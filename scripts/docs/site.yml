@@ -11,6 +11,7 @@ nav:
       - start/tutorial.md
       - start/assistant.md
       - start/live-room.md
+      - start/marketplace.md
       - start/notifications.md
   - Chat:
       - chat/README.md

@@ -1,0 +1,61 @@
+"""Follows docs/start/marketplace.md."""
+
+import json
+import urllib.error
+import urllib.request
+
+import pytest
+
+from examples import run_example, save_picture
+from page import with_text
+
+
+def call_as_bob(node_url: str, method: str, body: dict) -> dict:
+    headers = {"carillon-user": "bob", "content-type": "application/json"}
+    url = f"{node_url}/carillon.v1.Chat/{method}"
+    with urllib.request.urlopen(urllib.request.Request(url, json.dumps(body).encode(), headers)) as response:
+        return json.load(response)
+
+
+def test_buyer_and_seller_chat_about_an_order_that_only_the_shop_changes(visit):
+    with run_example("marketplace") as app:
+        sam, bob = visit(f"{app.url}?as=sam"), visit(app.url)
+        bob.click("button", "Buy")
+        bob.sees(".drawer .status", "paid")
+        bob.send("Can you send it this week?")
+
+        sam.sees(".order .status", "paid")
+        sam.click(".order button", "Chat (1)")
+        sam.act("this week?", "Reply")
+        sam.send("Yes, I am packing it now.")
+        bob.sees(".carillon-message", "packing it")
+        sam.click(".drawer button", "Ship")
+        bob.sees(".drawer .status", "shipped")
+        bob.sees(".carillon-message", "on its way")
+        bob.wait_for("document.querySelector('.order button').textContent", "Chat")
+        save_picture(bob, "marketplace")
+
+        # A menu and its dialog take clicks inside of the drawer.
+        sam.act("this week?", "Forward")
+        sam.sees(".carillon-dialog", "Forward")
+
+        # In an open app, each member of this group would see both buttons.
+        bob.click(".drawer button", "Details")
+        bob.sees("button", "Pinned messages")
+        bob.sees("[role=tab]", "Members")
+        assert not bob.run(f"Boolean({with_text('button', 'Leave the group')})")
+        bob.click("[role=tab]", "Members")
+        bob.sees(".carillon-entry", "Sam")
+        assert not bob.run(f"Boolean({with_text('button', 'Add members')})")
+
+        (order,) = call_as_bob(app.node_url, "ListConversations", {})["conversations"]
+        for to, attributes in [("@sam", {}), (order["conversation_id"], {"status": "refunded"})]:
+            content = {"text": "Hi", "attributes": attributes}
+            forged = {"conversation_id": to, "client_message_id": "forged", "content": content}
+            with pytest.raises(urllib.error.HTTPError) as rejection:
+                call_as_bob(app.node_url, "SendMessage", forged)
+            with rejection.value as response:
+                assert b"NOT_ALLOWED" in response.read()
+
+        bob.load()
+        bob.sees(".order .status", "shipped")
