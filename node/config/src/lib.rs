@@ -728,6 +728,11 @@ impl Config {
                 environment
                     .prefix_separator("__")
                     .separator("__")
+                    .list_separator(",")
+                    .with_list_parse_key("clients.reserved_attributes")
+                    .with_list_parse_key("clients.reserved_calls")
+                    .with_list_parse_key("clients.reserved_kinds")
+                    .with_list_parse_key("clients.reserved_prefixes")
                     .try_parsing(true),
             )
             .build()
