@@ -34,8 +34,8 @@ pub const RETENTION_MS: i64 = 30 * EXPIRY_MS;
 pub const ATTEMPT_MS: i64 = 20_000;
 /// The maximum number of pending custom notifications of a user. A further one replaces the oldest.
 pub const CUSTOM_NOTIFICATIONS_MAX: usize = 20;
-/// The number of a group's pending join requests beyond which a new one notifies no member.
-pub const NOTIFIED_JOIN_REQUESTS_MAX: u32 = 10;
+/// How long the notification of an unread join request also stands for later ones, in milliseconds.
+pub const JOIN_REQUEST_PAUSE_MS: i64 = 60 * 60 * 1_000;
 /// The maximum length of the title of a custom notification, in bytes.
 pub const TITLE_BYTES_MAX: usize = 256;
 /// The maximum size of the title, text and data of a custom notification, in bytes.

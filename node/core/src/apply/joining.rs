@@ -14,7 +14,6 @@ use crate::error::CommandError;
 use crate::ids::{ConversationId, UserId};
 use crate::joining::REJOIN_AFTER_MS;
 use crate::keys::ConversationKeys;
-use crate::notifications::NOTIFIED_JOIN_REQUESTS_MAX;
 use crate::permissions::Action;
 use crate::records::{ConversationHead, JoinRecord};
 use crate::reply::{ConversationSummary, GroupChanged};
@@ -107,9 +106,7 @@ fn request(
     cx.save(view, &key, &record);
     let message = append(view, cx, &keys, &mut head, entry);
     cx.save(view, &keys.head(), &head);
-    if head.join_requests <= NOTIFIED_JOIN_REQUESTS_MAX {
-        jobs::announce_waiting(view, cx, &conversation, head.last_seq);
-    }
+    jobs::announce_waiting(view, cx, &conversation, head.last_seq);
     cx.report_stored(conversation, head.last_seq, message);
 }
 

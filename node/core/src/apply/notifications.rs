@@ -11,7 +11,8 @@ use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::jobs::{Job, Priority};
 use crate::keys::UserKeys;
 use crate::notifications::{
-    CUSTOM_NOTIFICATIONS_MAX, CustomContent, EXPIRY_MS, MessageSpan, Request, RequestKind, Subject,
+    CUSTOM_NOTIFICATIONS_MAX, CustomContent, EXPIRY_MS, JOIN_REQUEST_PAUSE_MS, MessageSpan,
+    Request, RequestKind, Subject,
 };
 use crate::read::notifications::{Recipient, is_blocked};
 use crate::records::{
@@ -312,7 +313,20 @@ fn notify_member(
             new.has_mention,
         )
     });
-    let request = announcement.waiting.map(|(seq, at)| {
+    let subject = Subject::Conversation(conversation.clone());
+    // A removal may be the answer to the request that the user was told of.
+    let is_told = announcement.waiting.is_some()
+        && announcement.removed.is_none()
+        && keys
+            .notifications()
+            .get(view, &subject)
+            .is_some_and(|record| {
+                record
+                    .request
+                    .is_some_and(|told| told.kind == RequestKind::Join)
+                    && !record.is_older_than(JOIN_REQUEST_PAUSE_MS, cx.at)
+            });
+    let request = announcement.waiting.filter(|_| !is_told).map(|(seq, at)| {
         let kind = if conversation.is_support() {
             RequestKind::Support
         } else {
@@ -327,7 +341,6 @@ fn notify_member(
     });
     for (news, at, default_level, is_personal) in messages.into_iter().chain(request) {
         if recipient.wants(view, default_level, is_personal, cx.at) && cx.at < at.later(EXPIRY_MS) {
-            let subject = Subject::Conversation(conversation.clone());
             let when = (command.priority, at);
             add(view, cx, (user, &listed), &subject, news, when);
         }

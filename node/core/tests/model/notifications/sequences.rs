@@ -11,7 +11,7 @@ use carillon_core::delivery::{DeliveryInfo, Mentions};
 use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
 use carillon_core::jobs::{Job, Priority};
 use carillon_core::notifications::{
-    Announcement, CUSTOM_NOTIFICATIONS_MAX, CustomContent, EXPIRY_MS, NOTIFIED_JOIN_REQUESTS_MAX,
+    Announcement, CUSTOM_NOTIFICATIONS_MAX, CustomContent, EXPIRY_MS, JOIN_REQUEST_PAUSE_MS,
     PushReport, Subject,
 };
 use carillon_core::push::{Outcome, PUSH_TARGETS_MAX, PushResult};
@@ -676,14 +676,22 @@ fn join_request_notifies_approvers_until_it_is_answered() {
 }
 
 #[test]
-fn join_requests_of_many_strangers_notify_a_few_times() {
-    for (pause_ms, expected) in [(1_000, 2), (2 * MINUTE_MS, NOTIFIED_JOIN_REQUESTS_MAX)] {
-        let (mut world, mut got) = (club(false, GroupPermission::Admins), Vec::new());
-        for number in 0..2 * NOTIFIED_JOIN_REQUESTS_MAX {
-            ask_to_join(&mut world, &format!("stranger{number}"));
-            got.extend(world.pass(pause_ms));
-        }
-        got.extend(world.pass(5 * MINUTE_MS));
-        assert_eq!(got.len(), expected as usize, "{got:?}");
+fn join_requests_of_many_strangers_notify_once_until_a_read_or_a_pause() {
+    let (mut world, mut got) = (club(false, GroupPermission::Admins), Vec::new());
+    for number in 0..20 {
+        ask_to_join(&mut world, &format!("stranger{number}"));
+        got.extend(world.pass(2 * MINUTE_MS));
+    }
+    assert_eq!(got.len(), 1, "{got:?}");
+
+    world.pass(JOIN_REQUEST_PAUSE_MS);
+    for user in ["cy", "di"] {
+        let seq = ask_to_join(&mut world, user);
+        assert_eq!(
+            world.pass(2 * MINUTE_MS),
+            [format!("bo phone club JoinRequest {seq}")]
+        );
+        world.read("club", "bo", seq);
+        assert_eq!(world.pass(MINUTE_MS), ["bo phone club Clear"]);
     }
 }
