@@ -1600,7 +1600,8 @@ type ExplainDeliveryRequest struct {
 	// The recipient.
 	UserId string `protobuf:"bytes,2,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
 	// The position of the message. Give either this, or the next two fields (INVALID_ARGUMENT, reason
-	// INVALID_REQUEST).
+	// INVALID_REQUEST). Without all three: the last entry, or another user's send that has failed since
+	// (NOT_FOUND, reason CONVERSATION_NOT_FOUND if there is neither).
 	Seq uint64 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`
 	// The sender of the message.
 	SenderId string `protobuf:"bytes,4,opt,name=sender_id,json=senderId,proto3" json:"sender_id,omitempty"`
@@ -2670,8 +2671,11 @@ type ImportedMessage struct {
 	// It expires this number of seconds after another user reads it, as with Expiry; 0: never.
 	// Ignored with `expires_at_ms`.
 	ExpiresAfterReadS uint32 `protobuf:"varint,8,opt,name=expires_after_read_s,json=expiresAfterReadS,proto3" json:"expires_after_read_s,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Only its sender sees it, as after a shadow block. Only in a direct conversation of two users
+	// (INVALID_ARGUMENT, reason INVALID_CONTENT).
+	Withheld      bool `protobuf:"varint,9,opt,name=withheld,proto3" json:"withheld,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ImportedMessage) Reset() {
@@ -2758,6 +2762,13 @@ func (x *ImportedMessage) GetExpiresAfterReadS() uint32 {
 		return x.ExpiresAfterReadS
 	}
 	return 0
+}
+
+func (x *ImportedMessage) GetWithheld() bool {
+	if x != nil {
+		return x.Withheld
+	}
+	return false
 }
 
 type ImportMessagesResponse struct {
@@ -4076,7 +4087,10 @@ type SendNotificationRequest struct {
 	// The text; may be empty.
 	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
 	// Any text for your app, such as the URL to open; may be empty.
-	Data          string `protobuf:"bytes,5,opt,name=data,proto3" json:"data,omitempty"`
+	Data string `protobuf:"bytes,5,opt,name=data,proto3" json:"data,omitempty"`
+	// For a call: it goes to all targets at once, also to active devices. The node and the providers
+	// drop it after 60 s. Needs the feature `urgent_notifications`.
+	Urgent        bool `protobuf:"varint,6,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4144,6 +4158,13 @@ func (x *SendNotificationRequest) GetData() string {
 		return x.Data
 	}
 	return ""
+}
+
+func (x *SendNotificationRequest) GetUrgent() bool {
+	if x != nil {
+		return x.Urgent
+	}
+	return false
 }
 
 type SendNotificationResponse struct {
@@ -4439,7 +4460,7 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\x15ImportMessagesRequest\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x1b\n" +
 	"\tfirst_seq\x18\x02 \x01(\x04R\bfirstSeq\x128\n" +
-	"\bmessages\x18\x03 \x03(\v2\x1c.carillon.v1.ImportedMessageR\bmessages\"\xc8\x02\n" +
+	"\bmessages\x18\x03 \x03(\v2\x1c.carillon.v1.ImportedMessageR\bmessages\"\xe4\x02\n" +
 	"\x0fImportedMessage\x12\x1b\n" +
 	"\tsender_id\x18\x01 \x01(\tR\bsenderId\x12*\n" +
 	"\x11client_message_id\x18\x02 \x01(\tR\x0fclientMessageId\x12.\n" +
@@ -4450,7 +4471,8 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"editedAtMs\x12'\n" +
 	"\x05edits\x18\x06 \x03(\v2\x11.carillon.v1.EditR\x05edits\x12\"\n" +
 	"\rexpires_at_ms\x18\a \x01(\x03R\vexpiresAtMs\x12/\n" +
-	"\x14expires_after_read_s\x18\b \x01(\rR\x11expiresAfterReadS\"3\n" +
+	"\x14expires_after_read_s\x18\b \x01(\rR\x11expiresAfterReadS\x12\x1a\n" +
+	"\bwithheld\x18\t \x01(\bR\bwithheld\"3\n" +
 	"\x16ImportMessagesResponse\x12\x19\n" +
 	"\blast_seq\x18\x01 \x01(\x04R\alastSeq\"\x86\x01\n" +
 	"\x18ImportAnnotationsRequest\x12'\n" +
@@ -4555,13 +4577,14 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"TokenCheck\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06passed\x18\x02 \x01(\bR\x06passed\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"\x9b\x01\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\xb3\x01\n" +
 	"\x17SendNotificationRequest\x12\x19\n" +
 	"\buser_ids\x18\x01 \x03(\tR\auserIds\x12'\n" +
 	"\x0fnotification_id\x18\x02 \x01(\tR\x0enotificationId\x12\x14\n" +
 	"\x05title\x18\x03 \x01(\tR\x05title\x12\x12\n" +
 	"\x04text\x18\x04 \x01(\tR\x04text\x12\x12\n" +
-	"\x04data\x18\x05 \x01(\tR\x04data\"\x1a\n" +
+	"\x04data\x18\x05 \x01(\tR\x04data\x12\x16\n" +
+	"\x06urgent\x18\x06 \x01(\bR\x06urgent\"\x1a\n" +
 	"\x18SendNotificationResponse\"1\n" +
 	"\x16TestPushTargetsRequest\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\"H\n" +

@@ -1457,7 +1457,7 @@ func (x PushResult_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PushResult_Outcome.Descriptor instead.
 func (PushResult_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{183, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{186, 0}
 }
 
 type Notification_Kind int32
@@ -1476,6 +1476,8 @@ const (
 	Notification_CUSTOM Notification_Kind = 5
 	// The conversation has nothing unread that notifies. Remove its notification, and set the badge.
 	Notification_CLEAR Notification_Kind = 6
+	// The sender asks to join a group, and the user can approve that.
+	Notification_JOIN_REQUEST Notification_Kind = 7
 )
 
 // Enum value maps for Notification_Kind.
@@ -1488,6 +1490,7 @@ var (
 		4: "SUPPORT",
 		5: "CUSTOM",
 		6: "CLEAR",
+		7: "JOIN_REQUEST",
 	}
 	Notification_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED": 0,
@@ -1497,6 +1500,7 @@ var (
 		"SUPPORT":          4,
 		"CUSTOM":           5,
 		"CLEAR":            6,
+		"JOIN_REQUEST":     7,
 	}
 )
 
@@ -1524,7 +1528,7 @@ func (x Notification_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Notification_Kind.Descriptor instead.
 func (Notification_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{185, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188, 0}
 }
 
 // The content of a message: a text, attachments, or both. At most 65,536 bytes encoded
@@ -1549,7 +1553,11 @@ type Content struct {
 	// 4,096. Custom and encrypted attachments list their uploads here, one address in each value.
 	// The value of an attribute that the cluster declares for the search must have its type
 	// (INVALID_ARGUMENT, reason INVALID_ATTRIBUTE); see AttributeFilter.
-	Attributes    map[string]string `protobuf:"bytes,7,rep,name=attributes,proto3" json:"attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Attributes map[string]string `protobuf:"bytes,7,rep,name=attributes,proto3" json:"attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The text is GitHub Flavored Markdown. Show no HTML and no remote pictures, and ignore this field
+	// in forwarded copies. Only an API key may set it (PERMISSION_DENIED, reason NOT_ALLOWED). Needs
+	// the feature `partial_messages`.
+	Markdown      bool `protobuf:"varint,8,opt,name=markdown,proto3" json:"markdown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1631,6 +1639,13 @@ func (x *Content) GetAttributes() map[string]string {
 		return x.Attributes
 	}
 	return nil
+}
+
+func (x *Content) GetMarkdown() bool {
+	if x != nil {
+		return x.Markdown
+	}
+	return false
 }
 
 // The style of a part of a text. Positions count UTF-16 code units, as strings do in JavaScript,
@@ -3749,6 +3764,7 @@ type MessageEdited struct {
 	Seq uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
 	// The message as it is now. Set in inbox entries and in `timeline_message`, unless the reader may
 	// not see it or a later entry has a newer content.
+	// Also set in the webhook event `message_created`.
 	Message       *Message `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7933,6 +7949,8 @@ type EphemeralEvent struct {
 	//	*EphemeralEvent_ReadSeq
 	//	*EphemeralEvent_Custom
 	//	*EphemeralEvent_DeliveredSeq
+	//	*EphemeralEvent_Partial
+	//	*EphemeralEvent_StopClientMessageId
 	Kind          isEphemeralEvent_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8025,6 +8043,24 @@ func (x *EphemeralEvent) GetDeliveredSeq() uint64 {
 	return 0
 }
 
+func (x *EphemeralEvent) GetPartial() *PartialMessage {
+	if x != nil {
+		if x, ok := x.Kind.(*EphemeralEvent_Partial); ok {
+			return x.Partial
+		}
+	}
+	return nil
+}
+
+func (x *EphemeralEvent) GetStopClientMessageId() string {
+	if x != nil {
+		if x, ok := x.Kind.(*EphemeralEvent_StopClientMessageId); ok {
+			return x.StopClientMessageId
+		}
+	}
+	return ""
+}
+
 type isEphemeralEvent_Kind interface {
 	isEphemeralEvent_Kind()
 }
@@ -8051,6 +8087,17 @@ type EphemeralEvent_DeliveredSeq struct {
 	DeliveredSeq uint64 `protobuf:"varint,6,opt,name=delivered_seq,json=deliveredSeq,proto3,oneof"`
 }
 
+type EphemeralEvent_Partial struct {
+	// A piece from SendPartialMessage. Only the server sends it, also to the sender's own devices.
+	Partial *PartialMessage `protobuf:"bytes,7,opt,name=partial,proto3,oneof"`
+}
+
+type EphemeralEvent_StopClientMessageId struct {
+	// Asks the sender of the partial message with this id to stop. Only clients send it, and no
+	// watcher gets it. It may be lost, so repeat it each second while pieces arrive.
+	StopClientMessageId string `protobuf:"bytes,8,opt,name=stop_client_message_id,json=stopClientMessageId,proto3,oneof"`
+}
+
 func (*EphemeralEvent_Typing) isEphemeralEvent_Kind() {}
 
 func (*EphemeralEvent_ReadSeq) isEphemeralEvent_Kind() {}
@@ -8058,6 +8105,10 @@ func (*EphemeralEvent_ReadSeq) isEphemeralEvent_Kind() {}
 func (*EphemeralEvent_Custom) isEphemeralEvent_Kind() {}
 
 func (*EphemeralEvent_DeliveredSeq) isEphemeralEvent_Kind() {}
+
+func (*EphemeralEvent_Partial) isEphemeralEvent_Kind() {}
+
+func (*EphemeralEvent_StopClientMessageId) isEphemeralEvent_Kind() {}
 
 type Typing struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -9019,6 +9070,192 @@ func (x *SendMessageResponse) GetDuplicate() bool {
 	return false
 }
 
+// A piece of a message that its sender is still writing. Pieces may be lost or repeated, so the
+// sender repeats all text from offset 0 every 2 s. Clients ignore text after a gap, text that they
+// have, and pieces after the finished message. Other text replaces all from its offset on.
+type PartialMessage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id that the finished message will have: 1 to 64 bytes.
+	ClientMessageId string `protobuf:"bytes,1,opt,name=client_message_id,json=clientMessageId,proto3" json:"client_message_id,omitempty"`
+	// The length of the text before this piece, in UTF-16 code units.
+	Offset uint32 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	// The text from the offset on; may be empty. Its bytes and the offset add up to at most 65,536
+	// (INVALID_ARGUMENT, reason TOO_LARGE, limit content_bytes_max).
+	Text string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	// What the sender is doing, such as "Searching". Each piece replaces it. At most 256 bytes
+	// (INVALID_ARGUMENT, reason TOO_LARGE, limit status_bytes_max).
+	Status string `protobuf:"bytes,4,opt,name=status,proto3" json:"status,omitempty"`
+	// As in Content. Each piece replaces it.
+	Markdown      bool `protobuf:"varint,5,opt,name=markdown,proto3" json:"markdown,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartialMessage) Reset() {
+	*x = PartialMessage{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartialMessage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartialMessage) ProtoMessage() {}
+
+func (x *PartialMessage) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartialMessage.ProtoReflect.Descriptor instead.
+func (*PartialMessage) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *PartialMessage) GetClientMessageId() string {
+	if x != nil {
+		return x.ClientMessageId
+	}
+	return ""
+}
+
+func (x *PartialMessage) GetOffset() uint32 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *PartialMessage) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *PartialMessage) GetStatus() string {
+	if x != nil {
+		return x.Status
+	}
+	return ""
+}
+
+func (x *PartialMessage) GetMarkdown() bool {
+	if x != nil {
+		return x.Markdown
+	}
+	return false
+}
+
+type SendPartialMessageRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The conversation. For a direct one: `@` and the other user's id.
+	ConversationId string `protobuf:"bytes,1,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
+	// The piece.
+	Partial       *PartialMessage `protobuf:"bytes,2,opt,name=partial,proto3" json:"partial,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SendPartialMessageRequest) Reset() {
+	*x = SendPartialMessageRequest{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[86]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SendPartialMessageRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SendPartialMessageRequest) ProtoMessage() {}
+
+func (x *SendPartialMessageRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[86]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SendPartialMessageRequest.ProtoReflect.Descriptor instead.
+func (*SendPartialMessageRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{86}
+}
+
+func (x *SendPartialMessageRequest) GetConversationId() string {
+	if x != nil {
+		return x.ConversationId
+	}
+	return ""
+}
+
+func (x *SendPartialMessageRequest) GetPartial() *PartialMessage {
+	if x != nil {
+		return x.Partial
+	}
+	return nil
+}
+
+type SendPartialMessageResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The users who have asked in the last 30 s to stop this message; at most 20. The sender decides
+	// whose request counts.
+	StoppedByIds  []string `protobuf:"bytes,1,rep,name=stopped_by_ids,json=stoppedByIds,proto3" json:"stopped_by_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SendPartialMessageResponse) Reset() {
+	*x = SendPartialMessageResponse{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[87]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SendPartialMessageResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SendPartialMessageResponse) ProtoMessage() {}
+
+func (x *SendPartialMessageResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[87]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SendPartialMessageResponse.ProtoReflect.Descriptor instead.
+func (*SendPartialMessageResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{87}
+}
+
+func (x *SendPartialMessageResponse) GetStoppedByIds() []string {
+	if x != nil {
+		return x.StoppedByIds
+	}
+	return nil
+}
+
 type EditMessageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The conversation. The caller must be a member (NOT_FOUND, reason CONVERSATION_NOT_FOUND) who
@@ -9038,7 +9275,7 @@ type EditMessageRequest struct {
 
 func (x *EditMessageRequest) Reset() {
 	*x = EditMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[85]
+	mi := &file_carillon_v1_chat_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9050,7 +9287,7 @@ func (x *EditMessageRequest) String() string {
 func (*EditMessageRequest) ProtoMessage() {}
 
 func (x *EditMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[85]
+	mi := &file_carillon_v1_chat_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9063,7 +9300,7 @@ func (x *EditMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditMessageRequest.ProtoReflect.Descriptor instead.
 func (*EditMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{85}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *EditMessageRequest) GetConversationId() string {
@@ -9097,7 +9334,7 @@ type EditMessageResponse struct {
 
 func (x *EditMessageResponse) Reset() {
 	*x = EditMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[86]
+	mi := &file_carillon_v1_chat_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9109,7 +9346,7 @@ func (x *EditMessageResponse) String() string {
 func (*EditMessageResponse) ProtoMessage() {}
 
 func (x *EditMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[86]
+	mi := &file_carillon_v1_chat_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9122,7 +9359,7 @@ func (x *EditMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditMessageResponse.ProtoReflect.Descriptor instead.
 func (*EditMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{86}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *EditMessageResponse) GetRevision() uint64 {
@@ -9146,7 +9383,7 @@ type DeleteMessageRequest struct {
 
 func (x *DeleteMessageRequest) Reset() {
 	*x = DeleteMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[87]
+	mi := &file_carillon_v1_chat_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9158,7 +9395,7 @@ func (x *DeleteMessageRequest) String() string {
 func (*DeleteMessageRequest) ProtoMessage() {}
 
 func (x *DeleteMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[87]
+	mi := &file_carillon_v1_chat_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9171,7 +9408,7 @@ func (x *DeleteMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMessageRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{87}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *DeleteMessageRequest) GetConversationId() string {
@@ -9198,7 +9435,7 @@ type DeleteMessageResponse struct {
 
 func (x *DeleteMessageResponse) Reset() {
 	*x = DeleteMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[88]
+	mi := &file_carillon_v1_chat_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9210,7 +9447,7 @@ func (x *DeleteMessageResponse) String() string {
 func (*DeleteMessageResponse) ProtoMessage() {}
 
 func (x *DeleteMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[88]
+	mi := &file_carillon_v1_chat_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9223,7 +9460,7 @@ func (x *DeleteMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMessageResponse.ProtoReflect.Descriptor instead.
 func (*DeleteMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{88}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *DeleteMessageResponse) GetRevision() uint64 {
@@ -9245,7 +9482,7 @@ type ListEditsRequest struct {
 
 func (x *ListEditsRequest) Reset() {
 	*x = ListEditsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[89]
+	mi := &file_carillon_v1_chat_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9257,7 +9494,7 @@ func (x *ListEditsRequest) String() string {
 func (*ListEditsRequest) ProtoMessage() {}
 
 func (x *ListEditsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[89]
+	mi := &file_carillon_v1_chat_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9270,7 +9507,7 @@ func (x *ListEditsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEditsRequest.ProtoReflect.Descriptor instead.
 func (*ListEditsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{89}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListEditsRequest) GetConversationId() string {
@@ -9297,7 +9534,7 @@ type ListEditsResponse struct {
 
 func (x *ListEditsResponse) Reset() {
 	*x = ListEditsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[90]
+	mi := &file_carillon_v1_chat_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9309,7 +9546,7 @@ func (x *ListEditsResponse) String() string {
 func (*ListEditsResponse) ProtoMessage() {}
 
 func (x *ListEditsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[90]
+	mi := &file_carillon_v1_chat_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9322,7 +9559,7 @@ func (x *ListEditsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEditsResponse.ProtoReflect.Descriptor instead.
 func (*ListEditsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{90}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ListEditsResponse) GetEdits() []*Edit {
@@ -9345,7 +9582,7 @@ type Edit struct {
 
 func (x *Edit) Reset() {
 	*x = Edit{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[91]
+	mi := &file_carillon_v1_chat_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9357,7 +9594,7 @@ func (x *Edit) String() string {
 func (*Edit) ProtoMessage() {}
 
 func (x *Edit) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[91]
+	mi := &file_carillon_v1_chat_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9370,7 +9607,7 @@ func (x *Edit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Edit.ProtoReflect.Descriptor instead.
 func (*Edit) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{91}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Edit) GetContent() *Content {
@@ -9407,7 +9644,7 @@ type AddReactionRequest struct {
 
 func (x *AddReactionRequest) Reset() {
 	*x = AddReactionRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[92]
+	mi := &file_carillon_v1_chat_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9419,7 +9656,7 @@ func (x *AddReactionRequest) String() string {
 func (*AddReactionRequest) ProtoMessage() {}
 
 func (x *AddReactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[92]
+	mi := &file_carillon_v1_chat_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9432,7 +9669,7 @@ func (x *AddReactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReactionRequest.ProtoReflect.Descriptor instead.
 func (*AddReactionRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{92}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *AddReactionRequest) GetConversationId() string {
@@ -9466,7 +9703,7 @@ type AddReactionResponse struct {
 
 func (x *AddReactionResponse) Reset() {
 	*x = AddReactionResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[93]
+	mi := &file_carillon_v1_chat_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9478,7 +9715,7 @@ func (x *AddReactionResponse) String() string {
 func (*AddReactionResponse) ProtoMessage() {}
 
 func (x *AddReactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[93]
+	mi := &file_carillon_v1_chat_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9491,7 +9728,7 @@ func (x *AddReactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReactionResponse.ProtoReflect.Descriptor instead.
 func (*AddReactionResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{93}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *AddReactionResponse) GetRevision() uint64 {
@@ -9518,7 +9755,7 @@ type DeleteReactionRequest struct {
 
 func (x *DeleteReactionRequest) Reset() {
 	*x = DeleteReactionRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[94]
+	mi := &file_carillon_v1_chat_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9530,7 +9767,7 @@ func (x *DeleteReactionRequest) String() string {
 func (*DeleteReactionRequest) ProtoMessage() {}
 
 func (x *DeleteReactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[94]
+	mi := &file_carillon_v1_chat_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9543,7 +9780,7 @@ func (x *DeleteReactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReactionRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReactionRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{94}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *DeleteReactionRequest) GetConversationId() string {
@@ -9584,7 +9821,7 @@ type DeleteReactionResponse struct {
 
 func (x *DeleteReactionResponse) Reset() {
 	*x = DeleteReactionResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[95]
+	mi := &file_carillon_v1_chat_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9596,7 +9833,7 @@ func (x *DeleteReactionResponse) String() string {
 func (*DeleteReactionResponse) ProtoMessage() {}
 
 func (x *DeleteReactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[95]
+	mi := &file_carillon_v1_chat_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9609,7 +9846,7 @@ func (x *DeleteReactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReactionResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReactionResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{95}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *DeleteReactionResponse) GetRevision() uint64 {
@@ -9638,7 +9875,7 @@ type ListReactionsRequest struct {
 
 func (x *ListReactionsRequest) Reset() {
 	*x = ListReactionsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[96]
+	mi := &file_carillon_v1_chat_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9650,7 +9887,7 @@ func (x *ListReactionsRequest) String() string {
 func (*ListReactionsRequest) ProtoMessage() {}
 
 func (x *ListReactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[96]
+	mi := &file_carillon_v1_chat_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9663,7 +9900,7 @@ func (x *ListReactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListReactionsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{96}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ListReactionsRequest) GetConversationId() string {
@@ -9713,7 +9950,7 @@ type ListReactionsResponse struct {
 
 func (x *ListReactionsResponse) Reset() {
 	*x = ListReactionsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[97]
+	mi := &file_carillon_v1_chat_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9725,7 +9962,7 @@ func (x *ListReactionsResponse) String() string {
 func (*ListReactionsResponse) ProtoMessage() {}
 
 func (x *ListReactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[97]
+	mi := &file_carillon_v1_chat_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9738,7 +9975,7 @@ func (x *ListReactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListReactionsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{97}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ListReactionsResponse) GetUsers() []*ReactionUser {
@@ -9768,7 +10005,7 @@ type ReactionUser struct {
 
 func (x *ReactionUser) Reset() {
 	*x = ReactionUser{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[98]
+	mi := &file_carillon_v1_chat_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9780,7 +10017,7 @@ func (x *ReactionUser) String() string {
 func (*ReactionUser) ProtoMessage() {}
 
 func (x *ReactionUser) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[98]
+	mi := &file_carillon_v1_chat_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9793,7 +10030,7 @@ func (x *ReactionUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReactionUser.ProtoReflect.Descriptor instead.
 func (*ReactionUser) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{98}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ReactionUser) GetUserId() string {
@@ -9826,7 +10063,7 @@ type PinMessageRequest struct {
 
 func (x *PinMessageRequest) Reset() {
 	*x = PinMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[99]
+	mi := &file_carillon_v1_chat_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9838,7 +10075,7 @@ func (x *PinMessageRequest) String() string {
 func (*PinMessageRequest) ProtoMessage() {}
 
 func (x *PinMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[99]
+	mi := &file_carillon_v1_chat_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9851,7 +10088,7 @@ func (x *PinMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinMessageRequest.ProtoReflect.Descriptor instead.
 func (*PinMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{99}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *PinMessageRequest) GetConversationId() string {
@@ -9878,7 +10115,7 @@ type PinMessageResponse struct {
 
 func (x *PinMessageResponse) Reset() {
 	*x = PinMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[100]
+	mi := &file_carillon_v1_chat_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9890,7 +10127,7 @@ func (x *PinMessageResponse) String() string {
 func (*PinMessageResponse) ProtoMessage() {}
 
 func (x *PinMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[100]
+	mi := &file_carillon_v1_chat_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9903,7 +10140,7 @@ func (x *PinMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinMessageResponse.ProtoReflect.Descriptor instead.
 func (*PinMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{100}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *PinMessageResponse) GetRevision() uint64 {
@@ -9925,7 +10162,7 @@ type UnpinMessageRequest struct {
 
 func (x *UnpinMessageRequest) Reset() {
 	*x = UnpinMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[101]
+	mi := &file_carillon_v1_chat_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9937,7 +10174,7 @@ func (x *UnpinMessageRequest) String() string {
 func (*UnpinMessageRequest) ProtoMessage() {}
 
 func (x *UnpinMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[101]
+	mi := &file_carillon_v1_chat_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9950,7 +10187,7 @@ func (x *UnpinMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinMessageRequest.ProtoReflect.Descriptor instead.
 func (*UnpinMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{101}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *UnpinMessageRequest) GetConversationId() string {
@@ -9977,7 +10214,7 @@ type UnpinMessageResponse struct {
 
 func (x *UnpinMessageResponse) Reset() {
 	*x = UnpinMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[102]
+	mi := &file_carillon_v1_chat_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9989,7 +10226,7 @@ func (x *UnpinMessageResponse) String() string {
 func (*UnpinMessageResponse) ProtoMessage() {}
 
 func (x *UnpinMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[102]
+	mi := &file_carillon_v1_chat_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10002,7 +10239,7 @@ func (x *UnpinMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinMessageResponse.ProtoReflect.Descriptor instead.
 func (*UnpinMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{102}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *UnpinMessageResponse) GetRevision() uint64 {
@@ -10027,7 +10264,7 @@ type ListPinsRequest struct {
 
 func (x *ListPinsRequest) Reset() {
 	*x = ListPinsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[103]
+	mi := &file_carillon_v1_chat_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10039,7 +10276,7 @@ func (x *ListPinsRequest) String() string {
 func (*ListPinsRequest) ProtoMessage() {}
 
 func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[103]
+	mi := &file_carillon_v1_chat_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10052,7 +10289,7 @@ func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPinsRequest.ProtoReflect.Descriptor instead.
 func (*ListPinsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{103}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ListPinsRequest) GetConversationId() string {
@@ -10088,7 +10325,7 @@ type ListPinsResponse struct {
 
 func (x *ListPinsResponse) Reset() {
 	*x = ListPinsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[104]
+	mi := &file_carillon_v1_chat_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10100,7 +10337,7 @@ func (x *ListPinsResponse) String() string {
 func (*ListPinsResponse) ProtoMessage() {}
 
 func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[104]
+	mi := &file_carillon_v1_chat_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10113,7 +10350,7 @@ func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPinsResponse.ProtoReflect.Descriptor instead.
 func (*ListPinsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{104}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ListPinsResponse) GetPins() []*Pin {
@@ -10144,7 +10381,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[105]
+	mi := &file_carillon_v1_chat_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10156,7 +10393,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[105]
+	mi := &file_carillon_v1_chat_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10169,7 +10406,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{105}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Pin) GetMessage() *Message {
@@ -10210,7 +10447,7 @@ type HideMessagesRequest struct {
 
 func (x *HideMessagesRequest) Reset() {
 	*x = HideMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[106]
+	mi := &file_carillon_v1_chat_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10222,7 +10459,7 @@ func (x *HideMessagesRequest) String() string {
 func (*HideMessagesRequest) ProtoMessage() {}
 
 func (x *HideMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[106]
+	mi := &file_carillon_v1_chat_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10235,7 +10472,7 @@ func (x *HideMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideMessagesRequest.ProtoReflect.Descriptor instead.
 func (*HideMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{106}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *HideMessagesRequest) GetConversationId() string {
@@ -10269,7 +10506,7 @@ type HideMessagesResponse struct {
 
 func (x *HideMessagesResponse) Reset() {
 	*x = HideMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[107]
+	mi := &file_carillon_v1_chat_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10281,7 +10518,7 @@ func (x *HideMessagesResponse) String() string {
 func (*HideMessagesResponse) ProtoMessage() {}
 
 func (x *HideMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[107]
+	mi := &file_carillon_v1_chat_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10294,7 +10531,7 @@ func (x *HideMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideMessagesResponse.ProtoReflect.Descriptor instead.
 func (*HideMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{107}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *HideMessagesResponse) GetState() *ConversationState {
@@ -10314,7 +10551,7 @@ type HideConversationRequest struct {
 
 func (x *HideConversationRequest) Reset() {
 	*x = HideConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[108]
+	mi := &file_carillon_v1_chat_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10326,7 +10563,7 @@ func (x *HideConversationRequest) String() string {
 func (*HideConversationRequest) ProtoMessage() {}
 
 func (x *HideConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[108]
+	mi := &file_carillon_v1_chat_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10339,7 +10576,7 @@ func (x *HideConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideConversationRequest.ProtoReflect.Descriptor instead.
 func (*HideConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{108}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *HideConversationRequest) GetConversationId() string {
@@ -10359,7 +10596,7 @@ type HideConversationResponse struct {
 
 func (x *HideConversationResponse) Reset() {
 	*x = HideConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[109]
+	mi := &file_carillon_v1_chat_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10371,7 +10608,7 @@ func (x *HideConversationResponse) String() string {
 func (*HideConversationResponse) ProtoMessage() {}
 
 func (x *HideConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[109]
+	mi := &file_carillon_v1_chat_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10384,7 +10621,7 @@ func (x *HideConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideConversationResponse.ProtoReflect.Descriptor instead.
 func (*HideConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{109}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *HideConversationResponse) GetState() *ConversationState {
@@ -10411,7 +10648,7 @@ type ListReceiptsRequest struct {
 
 func (x *ListReceiptsRequest) Reset() {
 	*x = ListReceiptsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[110]
+	mi := &file_carillon_v1_chat_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10423,7 +10660,7 @@ func (x *ListReceiptsRequest) String() string {
 func (*ListReceiptsRequest) ProtoMessage() {}
 
 func (x *ListReceiptsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[110]
+	mi := &file_carillon_v1_chat_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10436,7 +10673,7 @@ func (x *ListReceiptsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReceiptsRequest.ProtoReflect.Descriptor instead.
 func (*ListReceiptsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{110}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ListReceiptsRequest) GetConversationId() string {
@@ -10483,7 +10720,7 @@ type ListReceiptsResponse struct {
 
 func (x *ListReceiptsResponse) Reset() {
 	*x = ListReceiptsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[111]
+	mi := &file_carillon_v1_chat_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10495,7 +10732,7 @@ func (x *ListReceiptsResponse) String() string {
 func (*ListReceiptsResponse) ProtoMessage() {}
 
 func (x *ListReceiptsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[111]
+	mi := &file_carillon_v1_chat_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10508,7 +10745,7 @@ func (x *ListReceiptsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReceiptsResponse.ProtoReflect.Descriptor instead.
 func (*ListReceiptsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{111}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ListReceiptsResponse) GetReceipts() []*Receipt {
@@ -10556,7 +10793,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[112]
+	mi := &file_carillon_v1_chat_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10568,7 +10805,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[112]
+	mi := &file_carillon_v1_chat_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10581,7 +10818,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{112}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Receipt) GetUserId() string {
@@ -10638,7 +10875,7 @@ type ListMessagesRequest struct {
 
 func (x *ListMessagesRequest) Reset() {
 	*x = ListMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[113]
+	mi := &file_carillon_v1_chat_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10650,7 +10887,7 @@ func (x *ListMessagesRequest) String() string {
 func (*ListMessagesRequest) ProtoMessage() {}
 
 func (x *ListMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[113]
+	mi := &file_carillon_v1_chat_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10663,7 +10900,7 @@ func (x *ListMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ListMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{113}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ListMessagesRequest) GetConversationId() string {
@@ -10804,7 +11041,7 @@ type Seqs struct {
 
 func (x *Seqs) Reset() {
 	*x = Seqs{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[114]
+	mi := &file_carillon_v1_chat_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10816,7 +11053,7 @@ func (x *Seqs) String() string {
 func (*Seqs) ProtoMessage() {}
 
 func (x *Seqs) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[114]
+	mi := &file_carillon_v1_chat_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10829,7 +11066,7 @@ func (x *Seqs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seqs.ProtoReflect.Descriptor instead.
 func (*Seqs) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{114}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Seqs) GetSeqs() []uint64 {
@@ -10870,7 +11107,7 @@ type ListMessagesResponse struct {
 
 func (x *ListMessagesResponse) Reset() {
 	*x = ListMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[115]
+	mi := &file_carillon_v1_chat_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10882,7 +11119,7 @@ func (x *ListMessagesResponse) String() string {
 func (*ListMessagesResponse) ProtoMessage() {}
 
 func (x *ListMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[115]
+	mi := &file_carillon_v1_chat_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10895,7 +11132,7 @@ func (x *ListMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ListMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{115}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ListMessagesResponse) GetMessages() []*Message {
@@ -10989,7 +11226,7 @@ type SyncRequest struct {
 
 func (x *SyncRequest) Reset() {
 	*x = SyncRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[116]
+	mi := &file_carillon_v1_chat_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11001,7 +11238,7 @@ func (x *SyncRequest) String() string {
 func (*SyncRequest) ProtoMessage() {}
 
 func (x *SyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[116]
+	mi := &file_carillon_v1_chat_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11014,7 +11251,7 @@ func (x *SyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncRequest.ProtoReflect.Descriptor instead.
 func (*SyncRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{116}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *SyncRequest) GetInboxCursor() uint64 {
@@ -11075,7 +11312,7 @@ type SyncResponse struct {
 
 func (x *SyncResponse) Reset() {
 	*x = SyncResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[117]
+	mi := &file_carillon_v1_chat_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11087,7 +11324,7 @@ func (x *SyncResponse) String() string {
 func (*SyncResponse) ProtoMessage() {}
 
 func (x *SyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[117]
+	mi := &file_carillon_v1_chat_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11100,7 +11337,7 @@ func (x *SyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncResponse.ProtoReflect.Descriptor instead.
 func (*SyncResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{117}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *SyncResponse) GetEntries() []*InboxEntry {
@@ -11165,7 +11402,7 @@ type ListConversationsRequest struct {
 
 func (x *ListConversationsRequest) Reset() {
 	*x = ListConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[118]
+	mi := &file_carillon_v1_chat_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11177,7 +11414,7 @@ func (x *ListConversationsRequest) String() string {
 func (*ListConversationsRequest) ProtoMessage() {}
 
 func (x *ListConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[118]
+	mi := &file_carillon_v1_chat_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11190,7 +11427,7 @@ func (x *ListConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConversationsRequest.ProtoReflect.Descriptor instead.
 func (*ListConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{118}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ListConversationsRequest) GetPageSize() uint32 {
@@ -11279,14 +11516,17 @@ type ConversationSummary struct {
 	// more.
 	State *ConversationState `protobuf:"bytes,9,opt,name=state,proto3" json:"state,omitempty"`
 	// With `state.invited`: the member who has invited the caller, without attributes.
-	Inviter       *Profile `protobuf:"bytes,10,opt,name=inviter,proto3" json:"inviter,omitempty"`
+	Inviter *Profile `protobuf:"bytes,10,opt,name=inviter,proto3" json:"inviter,omitempty"`
+	// The conversation's attributes, as in Conversation. Empty for an invitation, and after the
+	// caller has left. They count in the limit page_bytes_max.
+	Attributes    map[string]string `protobuf:"bytes,11,rep,name=attributes,proto3" json:"attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConversationSummary) Reset() {
 	*x = ConversationSummary{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[119]
+	mi := &file_carillon_v1_chat_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11298,7 +11538,7 @@ func (x *ConversationSummary) String() string {
 func (*ConversationSummary) ProtoMessage() {}
 
 func (x *ConversationSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[119]
+	mi := &file_carillon_v1_chat_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11311,7 +11551,7 @@ func (x *ConversationSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationSummary.ProtoReflect.Descriptor instead.
 func (*ConversationSummary) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{119}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ConversationSummary) GetConversationId() string {
@@ -11384,6 +11624,13 @@ func (x *ConversationSummary) GetInviter() *Profile {
 	return nil
 }
 
+func (x *ConversationSummary) GetAttributes() map[string]string {
+	if x != nil {
+		return x.Attributes
+	}
+	return nil
+}
+
 type ListConversationsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pinned ones first, then the most recently active ones.
@@ -11409,7 +11656,7 @@ type ListConversationsResponse struct {
 
 func (x *ListConversationsResponse) Reset() {
 	*x = ListConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[120]
+	mi := &file_carillon_v1_chat_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11421,7 +11668,7 @@ func (x *ListConversationsResponse) String() string {
 func (*ListConversationsResponse) ProtoMessage() {}
 
 func (x *ListConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[120]
+	mi := &file_carillon_v1_chat_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11434,7 +11681,7 @@ func (x *ListConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConversationsResponse.ProtoReflect.Descriptor instead.
 func (*ListConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{120}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ListConversationsResponse) GetConversations() []*ConversationSummary {
@@ -11503,7 +11750,7 @@ type SearchConversationsRequest struct {
 
 func (x *SearchConversationsRequest) Reset() {
 	*x = SearchConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[121]
+	mi := &file_carillon_v1_chat_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11515,7 +11762,7 @@ func (x *SearchConversationsRequest) String() string {
 func (*SearchConversationsRequest) ProtoMessage() {}
 
 func (x *SearchConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[121]
+	mi := &file_carillon_v1_chat_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11528,7 +11775,7 @@ func (x *SearchConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchConversationsRequest.ProtoReflect.Descriptor instead.
 func (*SearchConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{121}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *SearchConversationsRequest) GetQuery() string {
@@ -11564,7 +11811,7 @@ type SearchConversationsResponse struct {
 
 func (x *SearchConversationsResponse) Reset() {
 	*x = SearchConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[122]
+	mi := &file_carillon_v1_chat_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11576,7 +11823,7 @@ func (x *SearchConversationsResponse) String() string {
 func (*SearchConversationsResponse) ProtoMessage() {}
 
 func (x *SearchConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[122]
+	mi := &file_carillon_v1_chat_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11589,7 +11836,7 @@ func (x *SearchConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchConversationsResponse.ProtoReflect.Descriptor instead.
 func (*SearchConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{122}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *SearchConversationsResponse) GetConversations() []*ConversationMatch {
@@ -11624,7 +11871,7 @@ type SearchPublicGroupsRequest struct {
 
 func (x *SearchPublicGroupsRequest) Reset() {
 	*x = SearchPublicGroupsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[123]
+	mi := &file_carillon_v1_chat_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11636,7 +11883,7 @@ func (x *SearchPublicGroupsRequest) String() string {
 func (*SearchPublicGroupsRequest) ProtoMessage() {}
 
 func (x *SearchPublicGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[123]
+	mi := &file_carillon_v1_chat_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11649,7 +11896,7 @@ func (x *SearchPublicGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPublicGroupsRequest.ProtoReflect.Descriptor instead.
 func (*SearchPublicGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{123}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *SearchPublicGroupsRequest) GetQuery() string {
@@ -11686,7 +11933,7 @@ type SearchPublicGroupsResponse struct {
 
 func (x *SearchPublicGroupsResponse) Reset() {
 	*x = SearchPublicGroupsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[124]
+	mi := &file_carillon_v1_chat_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11698,7 +11945,7 @@ func (x *SearchPublicGroupsResponse) String() string {
 func (*SearchPublicGroupsResponse) ProtoMessage() {}
 
 func (x *SearchPublicGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[124]
+	mi := &file_carillon_v1_chat_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11711,7 +11958,7 @@ func (x *SearchPublicGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPublicGroupsResponse.ProtoReflect.Descriptor instead.
 func (*SearchPublicGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{124}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *SearchPublicGroupsResponse) GetGroups() []*Conversation {
@@ -11741,7 +11988,7 @@ type ConversationMatch struct {
 
 func (x *ConversationMatch) Reset() {
 	*x = ConversationMatch{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[125]
+	mi := &file_carillon_v1_chat_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11753,7 +12000,7 @@ func (x *ConversationMatch) String() string {
 func (*ConversationMatch) ProtoMessage() {}
 
 func (x *ConversationMatch) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[125]
+	mi := &file_carillon_v1_chat_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11766,7 +12013,7 @@ func (x *ConversationMatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationMatch.ProtoReflect.Descriptor instead.
 func (*ConversationMatch) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{125}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ConversationMatch) GetConversation() *Conversation {
@@ -11821,7 +12068,7 @@ type SearchRequest struct {
 
 func (x *SearchRequest) Reset() {
 	*x = SearchRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[126]
+	mi := &file_carillon_v1_chat_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11833,7 +12080,7 @@ func (x *SearchRequest) String() string {
 func (*SearchRequest) ProtoMessage() {}
 
 func (x *SearchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[126]
+	mi := &file_carillon_v1_chat_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11846,7 +12093,7 @@ func (x *SearchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchRequest.ProtoReflect.Descriptor instead.
 func (*SearchRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{126}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *SearchRequest) GetQuery() string {
@@ -11928,7 +12175,7 @@ type SearchFilter struct {
 
 func (x *SearchFilter) Reset() {
 	*x = SearchFilter{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[127]
+	mi := &file_carillon_v1_chat_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11940,7 +12187,7 @@ func (x *SearchFilter) String() string {
 func (*SearchFilter) ProtoMessage() {}
 
 func (x *SearchFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[127]
+	mi := &file_carillon_v1_chat_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11953,7 +12200,7 @@ func (x *SearchFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchFilter.ProtoReflect.Descriptor instead.
 func (*SearchFilter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{127}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *SearchFilter) GetKind() isSearchFilter_Kind {
@@ -12091,7 +12338,7 @@ type SearchFilters struct {
 
 func (x *SearchFilters) Reset() {
 	*x = SearchFilters{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[128]
+	mi := &file_carillon_v1_chat_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12103,7 +12350,7 @@ func (x *SearchFilters) String() string {
 func (*SearchFilters) ProtoMessage() {}
 
 func (x *SearchFilters) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[128]
+	mi := &file_carillon_v1_chat_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12116,7 +12363,7 @@ func (x *SearchFilters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchFilters.ProtoReflect.Descriptor instead.
 func (*SearchFilters) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{128}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *SearchFilters) GetFilters() []*SearchFilter {
@@ -12155,7 +12402,7 @@ type AttributeFilter struct {
 
 func (x *AttributeFilter) Reset() {
 	*x = AttributeFilter{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[129]
+	mi := &file_carillon_v1_chat_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12167,7 +12414,7 @@ func (x *AttributeFilter) String() string {
 func (*AttributeFilter) ProtoMessage() {}
 
 func (x *AttributeFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[129]
+	mi := &file_carillon_v1_chat_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12180,7 +12427,7 @@ func (x *AttributeFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttributeFilter.ProtoReflect.Descriptor instead.
 func (*AttributeFilter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{129}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *AttributeFilter) GetName() string {
@@ -12299,7 +12546,7 @@ type AttributeRange struct {
 
 func (x *AttributeRange) Reset() {
 	*x = AttributeRange{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[130]
+	mi := &file_carillon_v1_chat_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12311,7 +12558,7 @@ func (x *AttributeRange) String() string {
 func (*AttributeRange) ProtoMessage() {}
 
 func (x *AttributeRange) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[130]
+	mi := &file_carillon_v1_chat_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12324,7 +12571,7 @@ func (x *AttributeRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttributeRange.ProtoReflect.Descriptor instead.
 func (*AttributeRange) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{130}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *AttributeRange) GetGt() string {
@@ -12368,7 +12615,7 @@ type SentFilter struct {
 
 func (x *SentFilter) Reset() {
 	*x = SentFilter{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[131]
+	mi := &file_carillon_v1_chat_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12380,7 +12627,7 @@ func (x *SentFilter) String() string {
 func (*SentFilter) ProtoMessage() {}
 
 func (x *SentFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[131]
+	mi := &file_carillon_v1_chat_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12393,7 +12640,7 @@ func (x *SentFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SentFilter.ProtoReflect.Descriptor instead.
 func (*SentFilter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{131}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *SentFilter) GetStartMs() int64 {
@@ -12429,7 +12676,7 @@ type SearchResponse struct {
 
 func (x *SearchResponse) Reset() {
 	*x = SearchResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[132]
+	mi := &file_carillon_v1_chat_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12441,7 +12688,7 @@ func (x *SearchResponse) String() string {
 func (*SearchResponse) ProtoMessage() {}
 
 func (x *SearchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[132]
+	mi := &file_carillon_v1_chat_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12454,7 +12701,7 @@ func (x *SearchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchResponse.ProtoReflect.Descriptor instead.
 func (*SearchResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{132}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *SearchResponse) GetHits() []*SearchHit {
@@ -12510,7 +12757,7 @@ type SearchHit struct {
 
 func (x *SearchHit) Reset() {
 	*x = SearchHit{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[133]
+	mi := &file_carillon_v1_chat_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12522,7 +12769,7 @@ func (x *SearchHit) String() string {
 func (*SearchHit) ProtoMessage() {}
 
 func (x *SearchHit) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[133]
+	mi := &file_carillon_v1_chat_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12535,7 +12782,7 @@ func (x *SearchHit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchHit.ProtoReflect.Descriptor instead.
 func (*SearchHit) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{133}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *SearchHit) GetMessage() *Message {
@@ -12579,7 +12826,7 @@ type TextRange struct {
 
 func (x *TextRange) Reset() {
 	*x = TextRange{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[134]
+	mi := &file_carillon_v1_chat_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12591,7 +12838,7 @@ func (x *TextRange) String() string {
 func (*TextRange) ProtoMessage() {}
 
 func (x *TextRange) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[134]
+	mi := &file_carillon_v1_chat_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12604,7 +12851,7 @@ func (x *TextRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextRange.ProtoReflect.Descriptor instead.
 func (*TextRange) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{134}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *TextRange) GetStart() uint32 {
@@ -12633,7 +12880,7 @@ type ConversationHits struct {
 
 func (x *ConversationHits) Reset() {
 	*x = ConversationHits{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[135]
+	mi := &file_carillon_v1_chat_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12645,7 +12892,7 @@ func (x *ConversationHits) String() string {
 func (*ConversationHits) ProtoMessage() {}
 
 func (x *ConversationHits) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[135]
+	mi := &file_carillon_v1_chat_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12658,7 +12905,7 @@ func (x *ConversationHits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationHits.ProtoReflect.Descriptor instead.
 func (*ConversationHits) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{135}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ConversationHits) GetConversationId() string {
@@ -12691,7 +12938,7 @@ type MarkReadRequest struct {
 
 func (x *MarkReadRequest) Reset() {
 	*x = MarkReadRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[136]
+	mi := &file_carillon_v1_chat_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12703,7 +12950,7 @@ func (x *MarkReadRequest) String() string {
 func (*MarkReadRequest) ProtoMessage() {}
 
 func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[136]
+	mi := &file_carillon_v1_chat_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12716,7 +12963,7 @@ func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadRequest.ProtoReflect.Descriptor instead.
 func (*MarkReadRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{136}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *MarkReadRequest) GetConversationId() string {
@@ -12753,7 +13000,7 @@ type MarkReadResponse struct {
 
 func (x *MarkReadResponse) Reset() {
 	*x = MarkReadResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[137]
+	mi := &file_carillon_v1_chat_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12765,7 +13012,7 @@ func (x *MarkReadResponse) String() string {
 func (*MarkReadResponse) ProtoMessage() {}
 
 func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[137]
+	mi := &file_carillon_v1_chat_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12778,7 +13025,7 @@ func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadResponse.ProtoReflect.Descriptor instead.
 func (*MarkReadResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{137}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *MarkReadResponse) GetReadSeq() uint64 {
@@ -12816,7 +13063,7 @@ type UpdateConversationStateRequest struct {
 
 func (x *UpdateConversationStateRequest) Reset() {
 	*x = UpdateConversationStateRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[138]
+	mi := &file_carillon_v1_chat_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12828,7 +13075,7 @@ func (x *UpdateConversationStateRequest) String() string {
 func (*UpdateConversationStateRequest) ProtoMessage() {}
 
 func (x *UpdateConversationStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[138]
+	mi := &file_carillon_v1_chat_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12841,7 +13088,7 @@ func (x *UpdateConversationStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationStateRequest.ProtoReflect.Descriptor instead.
 func (*UpdateConversationStateRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{138}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *UpdateConversationStateRequest) GetConversationId() string {
@@ -12896,7 +13143,7 @@ type UpdateConversationStateResponse struct {
 
 func (x *UpdateConversationStateResponse) Reset() {
 	*x = UpdateConversationStateResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[139]
+	mi := &file_carillon_v1_chat_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12908,7 +13155,7 @@ func (x *UpdateConversationStateResponse) String() string {
 func (*UpdateConversationStateResponse) ProtoMessage() {}
 
 func (x *UpdateConversationStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[139]
+	mi := &file_carillon_v1_chat_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12921,7 +13168,7 @@ func (x *UpdateConversationStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationStateResponse.ProtoReflect.Descriptor instead.
 func (*UpdateConversationStateResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{139}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *UpdateConversationStateResponse) GetState() *ConversationState {
@@ -12959,7 +13206,7 @@ type CreateConversationRequest struct {
 
 func (x *CreateConversationRequest) Reset() {
 	*x = CreateConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[140]
+	mi := &file_carillon_v1_chat_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12971,7 +13218,7 @@ func (x *CreateConversationRequest) String() string {
 func (*CreateConversationRequest) ProtoMessage() {}
 
 func (x *CreateConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[140]
+	mi := &file_carillon_v1_chat_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12984,7 +13231,7 @@ func (x *CreateConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConversationRequest.ProtoReflect.Descriptor instead.
 func (*CreateConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{140}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *CreateConversationRequest) GetConversationId() string {
@@ -13041,7 +13288,7 @@ type CreateConversationResponse struct {
 
 func (x *CreateConversationResponse) Reset() {
 	*x = CreateConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[141]
+	mi := &file_carillon_v1_chat_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13053,7 +13300,7 @@ func (x *CreateConversationResponse) String() string {
 func (*CreateConversationResponse) ProtoMessage() {}
 
 func (x *CreateConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[141]
+	mi := &file_carillon_v1_chat_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13066,7 +13313,7 @@ func (x *CreateConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConversationResponse.ProtoReflect.Descriptor instead.
 func (*CreateConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{141}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *CreateConversationResponse) GetConversation() *Conversation {
@@ -13093,7 +13340,7 @@ type GetConversationRequest struct {
 
 func (x *GetConversationRequest) Reset() {
 	*x = GetConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[142]
+	mi := &file_carillon_v1_chat_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13105,7 +13352,7 @@ func (x *GetConversationRequest) String() string {
 func (*GetConversationRequest) ProtoMessage() {}
 
 func (x *GetConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[142]
+	mi := &file_carillon_v1_chat_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13118,7 +13365,7 @@ func (x *GetConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConversationRequest.ProtoReflect.Descriptor instead.
 func (*GetConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{142}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *GetConversationRequest) GetConversationId() string {
@@ -13133,6 +13380,7 @@ type GetConversationResponse struct {
 	// The conversation.
 	Conversation *Conversation `protobuf:"bytes,1,opt,name=conversation,proto3" json:"conversation,omitempty"`
 	// How long a sender may edit and delete a message, milliseconds (`clients.message_change_window`).
+	// It does not bind API keys, which get 2^53 - 1.
 	MessageChangeWindowMs *uint64 `protobuf:"varint,2,opt,name=message_change_window_ms,json=messageChangeWindowMs,proto3,oneof" json:"message_change_window_ms,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
@@ -13140,7 +13388,7 @@ type GetConversationResponse struct {
 
 func (x *GetConversationResponse) Reset() {
 	*x = GetConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[143]
+	mi := &file_carillon_v1_chat_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13152,7 +13400,7 @@ func (x *GetConversationResponse) String() string {
 func (*GetConversationResponse) ProtoMessage() {}
 
 func (x *GetConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[143]
+	mi := &file_carillon_v1_chat_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13165,7 +13413,7 @@ func (x *GetConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConversationResponse.ProtoReflect.Descriptor instead.
 func (*GetConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{143}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *GetConversationResponse) GetConversation() *Conversation {
@@ -13195,7 +13443,7 @@ type UpdateConversationRequest struct {
 
 func (x *UpdateConversationRequest) Reset() {
 	*x = UpdateConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[144]
+	mi := &file_carillon_v1_chat_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13207,7 +13455,7 @@ func (x *UpdateConversationRequest) String() string {
 func (*UpdateConversationRequest) ProtoMessage() {}
 
 func (x *UpdateConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[144]
+	mi := &file_carillon_v1_chat_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13220,7 +13468,7 @@ func (x *UpdateConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationRequest.ProtoReflect.Descriptor instead.
 func (*UpdateConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{144}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *UpdateConversationRequest) GetConversationId() string {
@@ -13247,7 +13495,7 @@ type UpdateConversationResponse struct {
 
 func (x *UpdateConversationResponse) Reset() {
 	*x = UpdateConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[145]
+	mi := &file_carillon_v1_chat_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13259,7 +13507,7 @@ func (x *UpdateConversationResponse) String() string {
 func (*UpdateConversationResponse) ProtoMessage() {}
 
 func (x *UpdateConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[145]
+	mi := &file_carillon_v1_chat_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13272,7 +13520,7 @@ func (x *UpdateConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationResponse.ProtoReflect.Descriptor instead.
 func (*UpdateConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{145}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *UpdateConversationResponse) GetConversation() *Conversation {
@@ -13293,7 +13541,7 @@ type DeleteConversationRequest struct {
 
 func (x *DeleteConversationRequest) Reset() {
 	*x = DeleteConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[146]
+	mi := &file_carillon_v1_chat_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13305,7 +13553,7 @@ func (x *DeleteConversationRequest) String() string {
 func (*DeleteConversationRequest) ProtoMessage() {}
 
 func (x *DeleteConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[146]
+	mi := &file_carillon_v1_chat_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13318,7 +13566,7 @@ func (x *DeleteConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConversationRequest.ProtoReflect.Descriptor instead.
 func (*DeleteConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{146}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *DeleteConversationRequest) GetConversationId() string {
@@ -13338,7 +13586,7 @@ type DeleteConversationResponse struct {
 
 func (x *DeleteConversationResponse) Reset() {
 	*x = DeleteConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[147]
+	mi := &file_carillon_v1_chat_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13350,7 +13598,7 @@ func (x *DeleteConversationResponse) String() string {
 func (*DeleteConversationResponse) ProtoMessage() {}
 
 func (x *DeleteConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[147]
+	mi := &file_carillon_v1_chat_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13363,7 +13611,7 @@ func (x *DeleteConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConversationResponse.ProtoReflect.Descriptor instead.
 func (*DeleteConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{147}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *DeleteConversationResponse) GetLastSeq() uint64 {
@@ -13393,7 +13641,7 @@ type UpdateMemberRequest struct {
 
 func (x *UpdateMemberRequest) Reset() {
 	*x = UpdateMemberRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[148]
+	mi := &file_carillon_v1_chat_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13405,7 +13653,7 @@ func (x *UpdateMemberRequest) String() string {
 func (*UpdateMemberRequest) ProtoMessage() {}
 
 func (x *UpdateMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[148]
+	mi := &file_carillon_v1_chat_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13418,7 +13666,7 @@ func (x *UpdateMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateMemberRequest.ProtoReflect.Descriptor instead.
 func (*UpdateMemberRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{148}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *UpdateMemberRequest) GetConversationId() string {
@@ -13492,7 +13740,7 @@ type UpdateMemberResponse struct {
 
 func (x *UpdateMemberResponse) Reset() {
 	*x = UpdateMemberResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[149]
+	mi := &file_carillon_v1_chat_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13504,7 +13752,7 @@ func (x *UpdateMemberResponse) String() string {
 func (*UpdateMemberResponse) ProtoMessage() {}
 
 func (x *UpdateMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[149]
+	mi := &file_carillon_v1_chat_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13517,7 +13765,7 @@ func (x *UpdateMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateMemberResponse.ProtoReflect.Descriptor instead.
 func (*UpdateMemberResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{149}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *UpdateMemberResponse) GetConversation() *Conversation {
@@ -13545,7 +13793,7 @@ type AddMembersRequest struct {
 
 func (x *AddMembersRequest) Reset() {
 	*x = AddMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[150]
+	mi := &file_carillon_v1_chat_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13557,7 +13805,7 @@ func (x *AddMembersRequest) String() string {
 func (*AddMembersRequest) ProtoMessage() {}
 
 func (x *AddMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[150]
+	mi := &file_carillon_v1_chat_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13570,7 +13818,7 @@ func (x *AddMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMembersRequest.ProtoReflect.Descriptor instead.
 func (*AddMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{150}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *AddMembersRequest) GetConversationId() string {
@@ -13601,7 +13849,7 @@ type AddMembersResponse struct {
 
 func (x *AddMembersResponse) Reset() {
 	*x = AddMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[151]
+	mi := &file_carillon_v1_chat_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13613,7 +13861,7 @@ func (x *AddMembersResponse) String() string {
 func (*AddMembersResponse) ProtoMessage() {}
 
 func (x *AddMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[151]
+	mi := &file_carillon_v1_chat_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13626,7 +13874,7 @@ func (x *AddMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMembersResponse.ProtoReflect.Descriptor instead.
 func (*AddMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{151}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *AddMembersResponse) GetAddedIds() []string {
@@ -13670,7 +13918,7 @@ type RemoveMembersRequest struct {
 
 func (x *RemoveMembersRequest) Reset() {
 	*x = RemoveMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[152]
+	mi := &file_carillon_v1_chat_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13682,7 +13930,7 @@ func (x *RemoveMembersRequest) String() string {
 func (*RemoveMembersRequest) ProtoMessage() {}
 
 func (x *RemoveMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[152]
+	mi := &file_carillon_v1_chat_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13695,7 +13943,7 @@ func (x *RemoveMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMembersRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{152}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *RemoveMembersRequest) GetConversationId() string {
@@ -13731,7 +13979,7 @@ type RemoveMembersResponse struct {
 
 func (x *RemoveMembersResponse) Reset() {
 	*x = RemoveMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[153]
+	mi := &file_carillon_v1_chat_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13743,7 +13991,7 @@ func (x *RemoveMembersResponse) String() string {
 func (*RemoveMembersResponse) ProtoMessage() {}
 
 func (x *RemoveMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[153]
+	mi := &file_carillon_v1_chat_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13756,7 +14004,7 @@ func (x *RemoveMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMembersResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{153}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *RemoveMembersResponse) GetRemovedIds() []string {
@@ -13786,7 +14034,7 @@ type ListMembersRequest struct {
 	// is this text. Leaves out banned and deleted users, and those who block the caller. The setting
 	// `searchable` does not apply. A page may have fewer members, or none, although there is a next
 	// page. Empty: all members. At most 100 characters (INVALID_ARGUMENT, reason TOO_LARGE, limit
-	// name_query_characters_max).
+	// name_query_characters_max). A member without a name also matches by the start of the id.
 	Query         string `protobuf:"bytes,4,opt,name=query,proto3" json:"query,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -13794,7 +14042,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[154]
+	mi := &file_carillon_v1_chat_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13806,7 +14054,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[154]
+	mi := &file_carillon_v1_chat_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13819,7 +14067,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{154}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *ListMembersRequest) GetConversationId() string {
@@ -13865,7 +14113,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[155]
+	mi := &file_carillon_v1_chat_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13877,7 +14125,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[155]
+	mi := &file_carillon_v1_chat_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13890,7 +14138,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{155}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *ListMembersResponse) GetMembers() []*Member {
@@ -13929,7 +14177,7 @@ type AddContactRequest struct {
 
 func (x *AddContactRequest) Reset() {
 	*x = AddContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[156]
+	mi := &file_carillon_v1_chat_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13941,7 +14189,7 @@ func (x *AddContactRequest) String() string {
 func (*AddContactRequest) ProtoMessage() {}
 
 func (x *AddContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[156]
+	mi := &file_carillon_v1_chat_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13954,7 +14202,7 @@ func (x *AddContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddContactRequest.ProtoReflect.Descriptor instead.
 func (*AddContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{156}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *AddContactRequest) GetUserId() string {
@@ -13983,7 +14231,7 @@ type AddContactResponse struct {
 
 func (x *AddContactResponse) Reset() {
 	*x = AddContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[157]
+	mi := &file_carillon_v1_chat_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13995,7 +14243,7 @@ func (x *AddContactResponse) String() string {
 func (*AddContactResponse) ProtoMessage() {}
 
 func (x *AddContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[157]
+	mi := &file_carillon_v1_chat_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14008,7 +14256,7 @@ func (x *AddContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddContactResponse.ProtoReflect.Descriptor instead.
 func (*AddContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{157}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *AddContactResponse) GetContact() *Contact {
@@ -14035,7 +14283,7 @@ type DeleteContactRequest struct {
 
 func (x *DeleteContactRequest) Reset() {
 	*x = DeleteContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[158]
+	mi := &file_carillon_v1_chat_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14047,7 +14295,7 @@ func (x *DeleteContactRequest) String() string {
 func (*DeleteContactRequest) ProtoMessage() {}
 
 func (x *DeleteContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[158]
+	mi := &file_carillon_v1_chat_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14060,7 +14308,7 @@ func (x *DeleteContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteContactRequest.ProtoReflect.Descriptor instead.
 func (*DeleteContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{158}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *DeleteContactRequest) GetUserId() string {
@@ -14080,7 +14328,7 @@ type DeleteContactResponse struct {
 
 func (x *DeleteContactResponse) Reset() {
 	*x = DeleteContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[159]
+	mi := &file_carillon_v1_chat_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14092,7 +14340,7 @@ func (x *DeleteContactResponse) String() string {
 func (*DeleteContactResponse) ProtoMessage() {}
 
 func (x *DeleteContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[159]
+	mi := &file_carillon_v1_chat_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14105,7 +14353,7 @@ func (x *DeleteContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteContactResponse.ProtoReflect.Descriptor instead.
 func (*DeleteContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{159}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *DeleteContactResponse) GetContact() *Contact {
@@ -14130,7 +14378,7 @@ type UpdateContactRequest struct {
 
 func (x *UpdateContactRequest) Reset() {
 	*x = UpdateContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[160]
+	mi := &file_carillon_v1_chat_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14142,7 +14390,7 @@ func (x *UpdateContactRequest) String() string {
 func (*UpdateContactRequest) ProtoMessage() {}
 
 func (x *UpdateContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[160]
+	mi := &file_carillon_v1_chat_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14155,7 +14403,7 @@ func (x *UpdateContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateContactRequest.ProtoReflect.Descriptor instead.
 func (*UpdateContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{160}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *UpdateContactRequest) GetUserId() string {
@@ -14191,7 +14439,7 @@ type Tags struct {
 
 func (x *Tags) Reset() {
 	*x = Tags{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[161]
+	mi := &file_carillon_v1_chat_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14203,7 +14451,7 @@ func (x *Tags) String() string {
 func (*Tags) ProtoMessage() {}
 
 func (x *Tags) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[161]
+	mi := &file_carillon_v1_chat_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14216,7 +14464,7 @@ func (x *Tags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tags.ProtoReflect.Descriptor instead.
 func (*Tags) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{161}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *Tags) GetTags() []string {
@@ -14236,7 +14484,7 @@ type UpdateContactResponse struct {
 
 func (x *UpdateContactResponse) Reset() {
 	*x = UpdateContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[162]
+	mi := &file_carillon_v1_chat_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14248,7 +14496,7 @@ func (x *UpdateContactResponse) String() string {
 func (*UpdateContactResponse) ProtoMessage() {}
 
 func (x *UpdateContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[162]
+	mi := &file_carillon_v1_chat_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14261,7 +14509,7 @@ func (x *UpdateContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateContactResponse.ProtoReflect.Descriptor instead.
 func (*UpdateContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{162}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *UpdateContactResponse) GetContact() *Contact {
@@ -14284,7 +14532,7 @@ type BlockUserRequest struct {
 
 func (x *BlockUserRequest) Reset() {
 	*x = BlockUserRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[163]
+	mi := &file_carillon_v1_chat_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14296,7 +14544,7 @@ func (x *BlockUserRequest) String() string {
 func (*BlockUserRequest) ProtoMessage() {}
 
 func (x *BlockUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[163]
+	mi := &file_carillon_v1_chat_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14309,7 +14557,7 @@ func (x *BlockUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockUserRequest.ProtoReflect.Descriptor instead.
 func (*BlockUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{163}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *BlockUserRequest) GetUserId() string {
@@ -14336,7 +14584,7 @@ type BlockUserResponse struct {
 
 func (x *BlockUserResponse) Reset() {
 	*x = BlockUserResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[164]
+	mi := &file_carillon_v1_chat_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14348,7 +14596,7 @@ func (x *BlockUserResponse) String() string {
 func (*BlockUserResponse) ProtoMessage() {}
 
 func (x *BlockUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[164]
+	mi := &file_carillon_v1_chat_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14361,7 +14609,7 @@ func (x *BlockUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockUserResponse.ProtoReflect.Descriptor instead.
 func (*BlockUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{164}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *BlockUserResponse) GetContact() *Contact {
@@ -14381,7 +14629,7 @@ type UnblockUserRequest struct {
 
 func (x *UnblockUserRequest) Reset() {
 	*x = UnblockUserRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[165]
+	mi := &file_carillon_v1_chat_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14393,7 +14641,7 @@ func (x *UnblockUserRequest) String() string {
 func (*UnblockUserRequest) ProtoMessage() {}
 
 func (x *UnblockUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[165]
+	mi := &file_carillon_v1_chat_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14406,7 +14654,7 @@ func (x *UnblockUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockUserRequest.ProtoReflect.Descriptor instead.
 func (*UnblockUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{165}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *UnblockUserRequest) GetUserId() string {
@@ -14426,7 +14674,7 @@ type UnblockUserResponse struct {
 
 func (x *UnblockUserResponse) Reset() {
 	*x = UnblockUserResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[166]
+	mi := &file_carillon_v1_chat_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14438,7 +14686,7 @@ func (x *UnblockUserResponse) String() string {
 func (*UnblockUserResponse) ProtoMessage() {}
 
 func (x *UnblockUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[166]
+	mi := &file_carillon_v1_chat_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14451,7 +14699,7 @@ func (x *UnblockUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockUserResponse.ProtoReflect.Descriptor instead.
 func (*UnblockUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{166}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *UnblockUserResponse) GetContact() *Contact {
@@ -14474,7 +14722,7 @@ type UnverifiedText struct {
 
 func (x *UnverifiedText) Reset() {
 	*x = UnverifiedText{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[167]
+	mi := &file_carillon_v1_chat_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14486,7 +14734,7 @@ func (x *UnverifiedText) String() string {
 func (*UnverifiedText) ProtoMessage() {}
 
 func (x *UnverifiedText) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[167]
+	mi := &file_carillon_v1_chat_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14499,7 +14747,7 @@ func (x *UnverifiedText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnverifiedText.ProtoReflect.Descriptor instead.
 func (*UnverifiedText) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{167}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *UnverifiedText) GetSeq() uint64 {
@@ -14545,7 +14793,7 @@ type CreateReportRequest struct {
 
 func (x *CreateReportRequest) Reset() {
 	*x = CreateReportRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[168]
+	mi := &file_carillon_v1_chat_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14557,7 +14805,7 @@ func (x *CreateReportRequest) String() string {
 func (*CreateReportRequest) ProtoMessage() {}
 
 func (x *CreateReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[168]
+	mi := &file_carillon_v1_chat_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14570,7 +14818,7 @@ func (x *CreateReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateReportRequest.ProtoReflect.Descriptor instead.
 func (*CreateReportRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{168}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *CreateReportRequest) GetRequestId() string {
@@ -14630,7 +14878,7 @@ type CreateReportResponse struct {
 
 func (x *CreateReportResponse) Reset() {
 	*x = CreateReportResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[169]
+	mi := &file_carillon_v1_chat_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14642,7 +14890,7 @@ func (x *CreateReportResponse) String() string {
 func (*CreateReportResponse) ProtoMessage() {}
 
 func (x *CreateReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[169]
+	mi := &file_carillon_v1_chat_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14655,7 +14903,7 @@ func (x *CreateReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateReportResponse.ProtoReflect.Descriptor instead.
 func (*CreateReportResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{169}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{172}
 }
 
 // A new report in the moderators' queue. carillon.v1.Moderation.ListReports returns its copies.
@@ -14679,7 +14927,7 @@ type ReportCreated struct {
 
 func (x *ReportCreated) Reset() {
 	*x = ReportCreated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[170]
+	mi := &file_carillon_v1_chat_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14691,7 +14939,7 @@ func (x *ReportCreated) String() string {
 func (*ReportCreated) ProtoMessage() {}
 
 func (x *ReportCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[170]
+	mi := &file_carillon_v1_chat_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14704,7 +14952,7 @@ func (x *ReportCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportCreated.ProtoReflect.Descriptor instead.
 func (*ReportCreated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{170}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *ReportCreated) GetReportId() string {
@@ -14764,7 +15012,7 @@ type ListContactsRequest struct {
 
 func (x *ListContactsRequest) Reset() {
 	*x = ListContactsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[171]
+	mi := &file_carillon_v1_chat_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14776,7 +15024,7 @@ func (x *ListContactsRequest) String() string {
 func (*ListContactsRequest) ProtoMessage() {}
 
 func (x *ListContactsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[171]
+	mi := &file_carillon_v1_chat_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14789,7 +15037,7 @@ func (x *ListContactsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContactsRequest.ProtoReflect.Descriptor instead.
 func (*ListContactsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{171}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *ListContactsRequest) GetFilter() ContactFilter {
@@ -14825,7 +15073,7 @@ type ListContactsResponse struct {
 
 func (x *ListContactsResponse) Reset() {
 	*x = ListContactsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[172]
+	mi := &file_carillon_v1_chat_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14837,7 +15085,7 @@ func (x *ListContactsResponse) String() string {
 func (*ListContactsResponse) ProtoMessage() {}
 
 func (x *ListContactsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[172]
+	mi := &file_carillon_v1_chat_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14850,7 +15098,7 @@ func (x *ListContactsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContactsResponse.ProtoReflect.Descriptor instead.
 func (*ListContactsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{172}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *ListContactsResponse) GetContacts() []*Contact {
@@ -14875,7 +15123,7 @@ type ListDevicesRequest struct {
 
 func (x *ListDevicesRequest) Reset() {
 	*x = ListDevicesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[173]
+	mi := &file_carillon_v1_chat_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14887,7 +15135,7 @@ func (x *ListDevicesRequest) String() string {
 func (*ListDevicesRequest) ProtoMessage() {}
 
 func (x *ListDevicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[173]
+	mi := &file_carillon_v1_chat_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14900,7 +15148,7 @@ func (x *ListDevicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDevicesRequest.ProtoReflect.Descriptor instead.
 func (*ListDevicesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{173}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{176}
 }
 
 type ListDevicesResponse struct {
@@ -14913,7 +15161,7 @@ type ListDevicesResponse struct {
 
 func (x *ListDevicesResponse) Reset() {
 	*x = ListDevicesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[174]
+	mi := &file_carillon_v1_chat_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14925,7 +15173,7 @@ func (x *ListDevicesResponse) String() string {
 func (*ListDevicesResponse) ProtoMessage() {}
 
 func (x *ListDevicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[174]
+	mi := &file_carillon_v1_chat_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14938,7 +15186,7 @@ func (x *ListDevicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDevicesResponse.ProtoReflect.Descriptor instead.
 func (*ListDevicesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{174}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *ListDevicesResponse) GetDevices() []*Device {
@@ -14972,7 +15220,7 @@ type Device struct {
 
 func (x *Device) Reset() {
 	*x = Device{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[175]
+	mi := &file_carillon_v1_chat_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14984,7 +15232,7 @@ func (x *Device) String() string {
 func (*Device) ProtoMessage() {}
 
 func (x *Device) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[175]
+	mi := &file_carillon_v1_chat_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14997,7 +15245,7 @@ func (x *Device) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Device.ProtoReflect.Descriptor instead.
 func (*Device) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{175}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *Device) GetDeviceId() string {
@@ -15059,7 +15307,7 @@ type DeleteDeviceRequest struct {
 
 func (x *DeleteDeviceRequest) Reset() {
 	*x = DeleteDeviceRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[176]
+	mi := &file_carillon_v1_chat_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15071,7 +15319,7 @@ func (x *DeleteDeviceRequest) String() string {
 func (*DeleteDeviceRequest) ProtoMessage() {}
 
 func (x *DeleteDeviceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[176]
+	mi := &file_carillon_v1_chat_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15084,7 +15332,7 @@ func (x *DeleteDeviceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeviceRequest.ProtoReflect.Descriptor instead.
 func (*DeleteDeviceRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{176}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *DeleteDeviceRequest) GetDeviceId() string {
@@ -15102,7 +15350,7 @@ type DeleteDeviceResponse struct {
 
 func (x *DeleteDeviceResponse) Reset() {
 	*x = DeleteDeviceResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[177]
+	mi := &file_carillon_v1_chat_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15114,7 +15362,7 @@ func (x *DeleteDeviceResponse) String() string {
 func (*DeleteDeviceResponse) ProtoMessage() {}
 
 func (x *DeleteDeviceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[177]
+	mi := &file_carillon_v1_chat_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15127,7 +15375,7 @@ func (x *DeleteDeviceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeviceResponse.ProtoReflect.Descriptor instead.
 func (*DeleteDeviceResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{177}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{180}
 }
 
 // Without a `transport`, the request deletes the target and needs only `device_id`. An invalid field
@@ -15151,14 +15399,18 @@ type SetPushTargetRequest struct {
 	// The device's key for RFC 8291: an uncompressed P-256 point of 65 bytes, `p256dh` in a browser.
 	PublicKey []byte `protobuf:"bytes,8,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
 	// The device's secret for RFC 8291: 16 bytes, `auth` in a browser.
-	AuthSecret    []byte `protobuf:"bytes,9,opt,name=auth_secret,json=authSecret,proto3" json:"auth_secret,omitempty"`
+	AuthSecret []byte `protobuf:"bytes,9,opt,name=auth_secret,json=authSecret,proto3" json:"auth_secret,omitempty"`
+	// The provider gets the text, so the system shows it without code of the app. The target then has
+	// no `public_key` and no `auth_secret`. Not for `web_push_url`. Needs the feature
+	// `unencrypted_push`.
+	Unencrypted   bool `protobuf:"varint,10,opt,name=unencrypted,proto3" json:"unencrypted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetPushTargetRequest) Reset() {
 	*x = SetPushTargetRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[178]
+	mi := &file_carillon_v1_chat_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15170,7 +15422,7 @@ func (x *SetPushTargetRequest) String() string {
 func (*SetPushTargetRequest) ProtoMessage() {}
 
 func (x *SetPushTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[178]
+	mi := &file_carillon_v1_chat_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15183,7 +15435,7 @@ func (x *SetPushTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPushTargetRequest.ProtoReflect.Descriptor instead.
 func (*SetPushTargetRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{178}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *SetPushTargetRequest) GetDeviceId() string {
@@ -15257,6 +15509,13 @@ func (x *SetPushTargetRequest) GetAuthSecret() []byte {
 	return nil
 }
 
+func (x *SetPushTargetRequest) GetUnencrypted() bool {
+	if x != nil {
+		return x.Unencrypted
+	}
+	return false
+}
+
 type isSetPushTargetRequest_Transport interface {
 	isSetPushTargetRequest_Transport()
 }
@@ -15303,7 +15562,7 @@ type Apns struct {
 
 func (x *Apns) Reset() {
 	*x = Apns{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[179]
+	mi := &file_carillon_v1_chat_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15315,7 +15574,7 @@ func (x *Apns) String() string {
 func (*Apns) ProtoMessage() {}
 
 func (x *Apns) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[179]
+	mi := &file_carillon_v1_chat_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15328,7 +15587,7 @@ func (x *Apns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apns.ProtoReflect.Descriptor instead.
 func (*Apns) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{179}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *Apns) GetToken() string {
@@ -15361,7 +15620,7 @@ type Fcm struct {
 
 func (x *Fcm) Reset() {
 	*x = Fcm{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[180]
+	mi := &file_carillon_v1_chat_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15373,7 +15632,7 @@ func (x *Fcm) String() string {
 func (*Fcm) ProtoMessage() {}
 
 func (x *Fcm) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[180]
+	mi := &file_carillon_v1_chat_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15386,7 +15645,7 @@ func (x *Fcm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fcm.ProtoReflect.Descriptor instead.
 func (*Fcm) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{180}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *Fcm) GetAddress() isFcm_Address {
@@ -15440,7 +15699,7 @@ type SetPushTargetResponse struct {
 
 func (x *SetPushTargetResponse) Reset() {
 	*x = SetPushTargetResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[181]
+	mi := &file_carillon_v1_chat_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15452,7 +15711,7 @@ func (x *SetPushTargetResponse) String() string {
 func (*SetPushTargetResponse) ProtoMessage() {}
 
 func (x *SetPushTargetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[181]
+	mi := &file_carillon_v1_chat_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15465,7 +15724,7 @@ func (x *SetPushTargetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPushTargetResponse.ProtoReflect.Descriptor instead.
 func (*SetPushTargetResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{181}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{184}
 }
 
 // The push target of a device. No call returns its token, URL or keys.
@@ -15485,7 +15744,7 @@ type PushTarget struct {
 
 func (x *PushTarget) Reset() {
 	*x = PushTarget{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[182]
+	mi := &file_carillon_v1_chat_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15497,7 +15756,7 @@ func (x *PushTarget) String() string {
 func (*PushTarget) ProtoMessage() {}
 
 func (x *PushTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[182]
+	mi := &file_carillon_v1_chat_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15510,7 +15769,7 @@ func (x *PushTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushTarget.ProtoReflect.Descriptor instead.
 func (*PushTarget) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{182}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *PushTarget) GetTransport() PushTransport {
@@ -15558,7 +15817,7 @@ type PushResult struct {
 
 func (x *PushResult) Reset() {
 	*x = PushResult{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[183]
+	mi := &file_carillon_v1_chat_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15570,7 +15829,7 @@ func (x *PushResult) String() string {
 func (*PushResult) ProtoMessage() {}
 
 func (x *PushResult) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[183]
+	mi := &file_carillon_v1_chat_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15583,7 +15842,7 @@ func (x *PushResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushResult.ProtoReflect.Descriptor instead.
 func (*PushResult) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{183}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *PushResult) GetOutcome() PushResult_Outcome {
@@ -15626,7 +15885,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[184]
+	mi := &file_carillon_v1_chat_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15638,7 +15897,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[184]
+	mi := &file_carillon_v1_chat_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15651,7 +15910,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{184}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *Activity) GetActive() bool {
@@ -15695,14 +15954,16 @@ type Notification struct {
 	// For CUSTOM: `notification_id` of SendNotificationRequest. Show one notification for each id.
 	NotificationId string `protobuf:"bytes,14,opt,name=notification_id,json=notificationId,proto3" json:"notification_id,omitempty"`
 	// For CUSTOM: `data` of SendNotificationRequest.
-	Data          string `protobuf:"bytes,15,opt,name=data,proto3" json:"data,omitempty"`
+	Data string `protobuf:"bytes,15,opt,name=data,proto3" json:"data,omitempty"`
+	// For an urgent CUSTOM: when to stop showing it, milliseconds since the Unix epoch. Otherwise 0.
+	ExpiresAtMs   int64 `protobuf:"varint,16,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Notification) Reset() {
 	*x = Notification{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[185]
+	mi := &file_carillon_v1_chat_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15714,7 +15975,7 @@ func (x *Notification) String() string {
 func (*Notification) ProtoMessage() {}
 
 func (x *Notification) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[185]
+	mi := &file_carillon_v1_chat_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15727,7 +15988,7 @@ func (x *Notification) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notification.ProtoReflect.Descriptor instead.
 func (*Notification) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{185}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *Notification) GetKind() Notification_Kind {
@@ -15835,6 +16096,13 @@ func (x *Notification) GetData() string {
 	return ""
 }
 
+func (x *Notification) GetExpiresAtMs() int64 {
+	if x != nil {
+		return x.ExpiresAtMs
+	}
+	return 0
+}
+
 // A notification that your application backend passes to a provider.
 type NotificationCreated struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -15846,17 +16114,21 @@ type NotificationCreated struct {
 	AppId string `protobuf:"bytes,3,opt,name=app_id,json=appId,proto3" json:"app_id,omitempty"`
 	// As in SetPushTargetRequest.
 	WebhookToken string `protobuf:"bytes,4,opt,name=webhook_token,json=webhookToken,proto3" json:"webhook_token,omitempty"`
-	// The encrypted Notification. Hand it to the SDK on the device.
+	// The encrypted Notification. Hand it to the SDK on the device. Empty for an unencrypted target.
 	Payload []byte `protobuf:"bytes,5,opt,name=payload,proto3" json:"payload,omitempty"`
 	// It is of the kind CLEAR: send it without an alert.
-	Silent        bool `protobuf:"varint,6,opt,name=silent,proto3" json:"silent,omitempty"`
+	Silent bool `protobuf:"varint,6,opt,name=silent,proto3" json:"silent,omitempty"`
+	// Only for an unencrypted target: what to show.
+	Notification *Notification `protobuf:"bytes,7,opt,name=notification,proto3" json:"notification,omitempty"`
+	// As in Notification. Unless it is 0, tell the provider to drop the notification at this time.
+	ExpiresAtMs   int64 `protobuf:"varint,8,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NotificationCreated) Reset() {
 	*x = NotificationCreated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[186]
+	mi := &file_carillon_v1_chat_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15868,7 +16140,7 @@ func (x *NotificationCreated) String() string {
 func (*NotificationCreated) ProtoMessage() {}
 
 func (x *NotificationCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[186]
+	mi := &file_carillon_v1_chat_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15881,7 +16153,7 @@ func (x *NotificationCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotificationCreated.ProtoReflect.Descriptor instead.
 func (*NotificationCreated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{186}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *NotificationCreated) GetUserId() string {
@@ -15926,6 +16198,20 @@ func (x *NotificationCreated) GetSilent() bool {
 	return false
 }
 
+func (x *NotificationCreated) GetNotification() *Notification {
+	if x != nil {
+		return x.Notification
+	}
+	return nil
+}
+
+func (x *NotificationCreated) GetExpiresAtMs() int64 {
+	if x != nil {
+		return x.ExpiresAtMs
+	}
+	return 0
+}
+
 type GetPresenceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 100 users (INVALID_ARGUMENT, reason TOO_LARGE, limit presence_users_max).
@@ -15936,7 +16222,7 @@ type GetPresenceRequest struct {
 
 func (x *GetPresenceRequest) Reset() {
 	*x = GetPresenceRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[187]
+	mi := &file_carillon_v1_chat_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15948,7 +16234,7 @@ func (x *GetPresenceRequest) String() string {
 func (*GetPresenceRequest) ProtoMessage() {}
 
 func (x *GetPresenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[187]
+	mi := &file_carillon_v1_chat_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15961,7 +16247,7 @@ func (x *GetPresenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPresenceRequest.ProtoReflect.Descriptor instead.
 func (*GetPresenceRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{187}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *GetPresenceRequest) GetUserIds() []string {
@@ -15981,7 +16267,7 @@ type GetPresenceResponse struct {
 
 func (x *GetPresenceResponse) Reset() {
 	*x = GetPresenceResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[188]
+	mi := &file_carillon_v1_chat_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15993,7 +16279,7 @@ func (x *GetPresenceResponse) String() string {
 func (*GetPresenceResponse) ProtoMessage() {}
 
 func (x *GetPresenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[188]
+	mi := &file_carillon_v1_chat_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16006,7 +16292,7 @@ func (x *GetPresenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPresenceResponse.ProtoReflect.Descriptor instead.
 func (*GetPresenceResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *GetPresenceResponse) GetPresences() []*Presence {
@@ -16036,7 +16322,7 @@ type Presence struct {
 
 func (x *Presence) Reset() {
 	*x = Presence{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[189]
+	mi := &file_carillon_v1_chat_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16048,7 +16334,7 @@ func (x *Presence) String() string {
 func (*Presence) ProtoMessage() {}
 
 func (x *Presence) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[189]
+	mi := &file_carillon_v1_chat_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16061,7 +16347,7 @@ func (x *Presence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Presence.ProtoReflect.Descriptor instead.
 func (*Presence) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{189}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *Presence) GetUserId() string {
@@ -16109,7 +16395,7 @@ type UpdateProfileRequest struct {
 
 func (x *UpdateProfileRequest) Reset() {
 	*x = UpdateProfileRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[190]
+	mi := &file_carillon_v1_chat_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16121,7 +16407,7 @@ func (x *UpdateProfileRequest) String() string {
 func (*UpdateProfileRequest) ProtoMessage() {}
 
 func (x *UpdateProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[190]
+	mi := &file_carillon_v1_chat_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16134,7 +16420,7 @@ func (x *UpdateProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProfileRequest.ProtoReflect.Descriptor instead.
 func (*UpdateProfileRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *UpdateProfileRequest) GetUpdate() *ProfileUpdate {
@@ -16154,7 +16440,7 @@ type UpdateProfileResponse struct {
 
 func (x *UpdateProfileResponse) Reset() {
 	*x = UpdateProfileResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[191]
+	mi := &file_carillon_v1_chat_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16166,7 +16452,7 @@ func (x *UpdateProfileResponse) String() string {
 func (*UpdateProfileResponse) ProtoMessage() {}
 
 func (x *UpdateProfileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[191]
+	mi := &file_carillon_v1_chat_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16179,7 +16465,7 @@ func (x *UpdateProfileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProfileResponse.ProtoReflect.Descriptor instead.
 func (*UpdateProfileResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{191}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *UpdateProfileResponse) GetProfile() *Profile {
@@ -16199,7 +16485,7 @@ type GetProfilesRequest struct {
 
 func (x *GetProfilesRequest) Reset() {
 	*x = GetProfilesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[192]
+	mi := &file_carillon_v1_chat_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16211,7 +16497,7 @@ func (x *GetProfilesRequest) String() string {
 func (*GetProfilesRequest) ProtoMessage() {}
 
 func (x *GetProfilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[192]
+	mi := &file_carillon_v1_chat_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16224,7 +16510,7 @@ func (x *GetProfilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfilesRequest.ProtoReflect.Descriptor instead.
 func (*GetProfilesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{192}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *GetProfilesRequest) GetUserIds() []string {
@@ -16236,7 +16522,7 @@ func (x *GetProfilesRequest) GetUserIds() []string {
 
 type GetProfilesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the order of the request.
+	// In the order of the request. The profile of a user of another tenant is empty.
 	Profiles      []*Profile `protobuf:"bytes,1,rep,name=profiles,proto3" json:"profiles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -16244,7 +16530,7 @@ type GetProfilesResponse struct {
 
 func (x *GetProfilesResponse) Reset() {
 	*x = GetProfilesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[193]
+	mi := &file_carillon_v1_chat_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16256,7 +16542,7 @@ func (x *GetProfilesResponse) String() string {
 func (*GetProfilesResponse) ProtoMessage() {}
 
 func (x *GetProfilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[193]
+	mi := &file_carillon_v1_chat_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16269,7 +16555,7 @@ func (x *GetProfilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfilesResponse.ProtoReflect.Descriptor instead.
 func (*GetProfilesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{193}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *GetProfilesResponse) GetProfiles() []*Profile {
@@ -16298,7 +16584,7 @@ type SearchProfilesRequest struct {
 
 func (x *SearchProfilesRequest) Reset() {
 	*x = SearchProfilesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[194]
+	mi := &file_carillon_v1_chat_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16310,7 +16596,7 @@ func (x *SearchProfilesRequest) String() string {
 func (*SearchProfilesRequest) ProtoMessage() {}
 
 func (x *SearchProfilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[194]
+	mi := &file_carillon_v1_chat_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16323,7 +16609,7 @@ func (x *SearchProfilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchProfilesRequest.ProtoReflect.Descriptor instead.
 func (*SearchProfilesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{194}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *SearchProfilesRequest) GetQuery() string {
@@ -16360,7 +16646,7 @@ type SearchProfilesResponse struct {
 
 func (x *SearchProfilesResponse) Reset() {
 	*x = SearchProfilesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[195]
+	mi := &file_carillon_v1_chat_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16372,7 +16658,7 @@ func (x *SearchProfilesResponse) String() string {
 func (*SearchProfilesResponse) ProtoMessage() {}
 
 func (x *SearchProfilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[195]
+	mi := &file_carillon_v1_chat_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16385,7 +16671,7 @@ func (x *SearchProfilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchProfilesResponse.ProtoReflect.Descriptor instead.
 func (*SearchProfilesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{195}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *SearchProfilesResponse) GetProfiles() []*Profile {
@@ -16425,7 +16711,7 @@ type Profile struct {
 
 func (x *Profile) Reset() {
 	*x = Profile{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[196]
+	mi := &file_carillon_v1_chat_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16437,7 +16723,7 @@ func (x *Profile) String() string {
 func (*Profile) ProtoMessage() {}
 
 func (x *Profile) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[196]
+	mi := &file_carillon_v1_chat_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16450,7 +16736,7 @@ func (x *Profile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Profile.ProtoReflect.Descriptor instead.
 func (*Profile) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{196}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *Profile) GetUserId() string {
@@ -16522,7 +16808,7 @@ type ProfileUpdate struct {
 
 func (x *ProfileUpdate) Reset() {
 	*x = ProfileUpdate{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[197]
+	mi := &file_carillon_v1_chat_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16534,7 +16820,7 @@ func (x *ProfileUpdate) String() string {
 func (*ProfileUpdate) ProtoMessage() {}
 
 func (x *ProfileUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[197]
+	mi := &file_carillon_v1_chat_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16547,7 +16833,7 @@ func (x *ProfileUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileUpdate.ProtoReflect.Descriptor instead.
 func (*ProfileUpdate) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{197}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *ProfileUpdate) GetName() string {
@@ -16591,7 +16877,7 @@ type UserStatus struct {
 
 func (x *UserStatus) Reset() {
 	*x = UserStatus{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[198]
+	mi := &file_carillon_v1_chat_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16603,7 +16889,7 @@ func (x *UserStatus) String() string {
 func (*UserStatus) ProtoMessage() {}
 
 func (x *UserStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[198]
+	mi := &file_carillon_v1_chat_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16616,7 +16902,7 @@ func (x *UserStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserStatus.ProtoReflect.Descriptor instead.
 func (*UserStatus) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{198}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *UserStatus) GetText() string {
@@ -16647,7 +16933,7 @@ type QuietHours struct {
 
 func (x *QuietHours) Reset() {
 	*x = QuietHours{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[199]
+	mi := &file_carillon_v1_chat_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16659,7 +16945,7 @@ func (x *QuietHours) String() string {
 func (*QuietHours) ProtoMessage() {}
 
 func (x *QuietHours) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[199]
+	mi := &file_carillon_v1_chat_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16672,7 +16958,7 @@ func (x *QuietHours) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuietHours.ProtoReflect.Descriptor instead.
 func (*QuietHours) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{199}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *QuietHours) GetFromMinute() uint32 {
@@ -16719,7 +17005,7 @@ type UserSettings struct {
 
 func (x *UserSettings) Reset() {
 	*x = UserSettings{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[200]
+	mi := &file_carillon_v1_chat_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16731,7 +17017,7 @@ func (x *UserSettings) String() string {
 func (*UserSettings) ProtoMessage() {}
 
 func (x *UserSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[200]
+	mi := &file_carillon_v1_chat_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16744,7 +17030,7 @@ func (x *UserSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserSettings.ProtoReflect.Descriptor instead.
 func (*UserSettings) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{200}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *UserSettings) GetCanMessage() Who {
@@ -16811,7 +17097,7 @@ type GetSettingsRequest struct {
 
 func (x *GetSettingsRequest) Reset() {
 	*x = GetSettingsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[201]
+	mi := &file_carillon_v1_chat_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16823,7 +17109,7 @@ func (x *GetSettingsRequest) String() string {
 func (*GetSettingsRequest) ProtoMessage() {}
 
 func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[201]
+	mi := &file_carillon_v1_chat_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16836,7 +17122,7 @@ func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsRequest.ProtoReflect.Descriptor instead.
 func (*GetSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{201}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{204}
 }
 
 type GetSettingsResponse struct {
@@ -16849,7 +17135,7 @@ type GetSettingsResponse struct {
 
 func (x *GetSettingsResponse) Reset() {
 	*x = GetSettingsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[202]
+	mi := &file_carillon_v1_chat_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16861,7 +17147,7 @@ func (x *GetSettingsResponse) String() string {
 func (*GetSettingsResponse) ProtoMessage() {}
 
 func (x *GetSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[202]
+	mi := &file_carillon_v1_chat_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16874,7 +17160,7 @@ func (x *GetSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsResponse.ProtoReflect.Descriptor instead.
 func (*GetSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{202}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *GetSettingsResponse) GetSettings() *UserSettings {
@@ -16894,7 +17180,7 @@ type UpdateSettingsRequest struct {
 
 func (x *UpdateSettingsRequest) Reset() {
 	*x = UpdateSettingsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[203]
+	mi := &file_carillon_v1_chat_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16906,7 +17192,7 @@ func (x *UpdateSettingsRequest) String() string {
 func (*UpdateSettingsRequest) ProtoMessage() {}
 
 func (x *UpdateSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[203]
+	mi := &file_carillon_v1_chat_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16919,7 +17205,7 @@ func (x *UpdateSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSettingsRequest.ProtoReflect.Descriptor instead.
 func (*UpdateSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{203}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *UpdateSettingsRequest) GetUpdate() *UserSettings {
@@ -16939,7 +17225,7 @@ type UpdateSettingsResponse struct {
 
 func (x *UpdateSettingsResponse) Reset() {
 	*x = UpdateSettingsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[204]
+	mi := &file_carillon_v1_chat_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16951,7 +17237,7 @@ func (x *UpdateSettingsResponse) String() string {
 func (*UpdateSettingsResponse) ProtoMessage() {}
 
 func (x *UpdateSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[204]
+	mi := &file_carillon_v1_chat_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16964,7 +17250,7 @@ func (x *UpdateSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSettingsResponse.ProtoReflect.Descriptor instead.
 func (*UpdateSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{204}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *UpdateSettingsResponse) GetSettings() *UserSettings {
@@ -16994,7 +17280,7 @@ type JoinConversationRequest struct {
 
 func (x *JoinConversationRequest) Reset() {
 	*x = JoinConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[205]
+	mi := &file_carillon_v1_chat_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17006,7 +17292,7 @@ func (x *JoinConversationRequest) String() string {
 func (*JoinConversationRequest) ProtoMessage() {}
 
 func (x *JoinConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[205]
+	mi := &file_carillon_v1_chat_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17019,7 +17305,7 @@ func (x *JoinConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinConversationRequest.ProtoReflect.Descriptor instead.
 func (*JoinConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{205}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *JoinConversationRequest) GetConversationId() string {
@@ -17045,9 +17331,7 @@ func (x *JoinConversationRequest) GetInviteCode() string {
 
 type JoinConversationResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The group, if the caller is a member now. Absent: the request waits for approval. A group has
-	// at most 1,000 open requests (RESOURCE_EXHAUSTED, reason QUOTA_REACHED, limit
-	// join_requests_max).
+	// The group, if the caller is a member now. Absent: the request waits for approval.
 	Conversation  *Conversation `protobuf:"bytes,1,opt,name=conversation,proto3" json:"conversation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -17055,7 +17339,7 @@ type JoinConversationResponse struct {
 
 func (x *JoinConversationResponse) Reset() {
 	*x = JoinConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[206]
+	mi := &file_carillon_v1_chat_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17067,7 +17351,7 @@ func (x *JoinConversationResponse) String() string {
 func (*JoinConversationResponse) ProtoMessage() {}
 
 func (x *JoinConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[206]
+	mi := &file_carillon_v1_chat_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17080,7 +17364,7 @@ func (x *JoinConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinConversationResponse.ProtoReflect.Descriptor instead.
 func (*JoinConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{206}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *JoinConversationResponse) GetConversation() *Conversation {
@@ -17088,6 +17372,200 @@ func (x *JoinConversationResponse) GetConversation() *Conversation {
 		return x.Conversation
 	}
 	return nil
+}
+
+type ListBansRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The group; the caller must be its owner or an admin (PERMISSION_DENIED, reason
+	// INSUFFICIENT_ROLE).
+	ConversationId string `protobuf:"bytes,1,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
+	// Maximum entries per page; 0 means 50, and more than 500 mean 500.
+	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// `next_page_token` of the previous page; empty for the first page (INVALID_ARGUMENT, reason
+	// INVALID_PAGE_TOKEN).
+	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListBansRequest) Reset() {
+	*x = ListBansRequest{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[210]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListBansRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListBansRequest) ProtoMessage() {}
+
+func (x *ListBansRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[210]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListBansRequest.ProtoReflect.Descriptor instead.
+func (*ListBansRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{210}
+}
+
+func (x *ListBansRequest) GetConversationId() string {
+	if x != nil {
+		return x.ConversationId
+	}
+	return ""
+}
+
+func (x *ListBansRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListBansRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type ListBansResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Sorted by user id, in byte order. A page may have fewer, or none, although there is a next page.
+	Bans []*GroupBan `protobuf:"bytes,1,rep,name=bans,proto3" json:"bans,omitempty"`
+	// Token of the next page; empty on the last page.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListBansResponse) Reset() {
+	*x = ListBansResponse{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[211]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListBansResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListBansResponse) ProtoMessage() {}
+
+func (x *ListBansResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[211]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListBansResponse.ProtoReflect.Descriptor instead.
+func (*ListBansResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{211}
+}
+
+func (x *ListBansResponse) GetBans() []*GroupBan {
+	if x != nil {
+		return x.Bans
+	}
+	return nil
+}
+
+func (x *ListBansResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+// The sanctions of a user who is no member of a group.
+type GroupBan struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The user.
+	UserId string `protobuf:"bytes,1,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	// The user was removed. Neither the invite code nor an ordinary member lets them in, and they
+	// cannot enter a room.
+	Removed bool `protobuf:"varint,2,opt,name=removed,proto3" json:"removed,omitempty"`
+	// Until when the user cannot join on their own, milliseconds since the Unix epoch; 0 in a room,
+	// and after that time.
+	BannedUntilMs int64 `protobuf:"varint,3,opt,name=banned_until_ms,json=bannedUntilMs,proto3" json:"banned_until_ms,omitempty"`
+	// When the user's mute ends, milliseconds since the Unix epoch; 0: not muted.
+	MutedUntilMs  int64 `protobuf:"varint,4,opt,name=muted_until_ms,json=mutedUntilMs,proto3" json:"muted_until_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupBan) Reset() {
+	*x = GroupBan{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[212]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupBan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupBan) ProtoMessage() {}
+
+func (x *GroupBan) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[212]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupBan.ProtoReflect.Descriptor instead.
+func (*GroupBan) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{212}
+}
+
+func (x *GroupBan) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+func (x *GroupBan) GetRemoved() bool {
+	if x != nil {
+		return x.Removed
+	}
+	return false
+}
+
+func (x *GroupBan) GetBannedUntilMs() int64 {
+	if x != nil {
+		return x.BannedUntilMs
+	}
+	return 0
+}
+
+func (x *GroupBan) GetMutedUntilMs() int64 {
+	if x != nil {
+		return x.MutedUntilMs
+	}
+	return 0
 }
 
 type ListJoinRequestsRequest struct {
@@ -17106,7 +17584,7 @@ type ListJoinRequestsRequest struct {
 
 func (x *ListJoinRequestsRequest) Reset() {
 	*x = ListJoinRequestsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[207]
+	mi := &file_carillon_v1_chat_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17118,7 +17596,7 @@ func (x *ListJoinRequestsRequest) String() string {
 func (*ListJoinRequestsRequest) ProtoMessage() {}
 
 func (x *ListJoinRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[207]
+	mi := &file_carillon_v1_chat_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17131,7 +17609,7 @@ func (x *ListJoinRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJoinRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ListJoinRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{207}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{213}
 }
 
 func (x *ListJoinRequestsRequest) GetConversationId() string {
@@ -17167,7 +17645,7 @@ type ListJoinRequestsResponse struct {
 
 func (x *ListJoinRequestsResponse) Reset() {
 	*x = ListJoinRequestsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[208]
+	mi := &file_carillon_v1_chat_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17179,7 +17657,7 @@ func (x *ListJoinRequestsResponse) String() string {
 func (*ListJoinRequestsResponse) ProtoMessage() {}
 
 func (x *ListJoinRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[208]
+	mi := &file_carillon_v1_chat_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17192,7 +17670,7 @@ func (x *ListJoinRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJoinRequestsResponse.ProtoReflect.Descriptor instead.
 func (*ListJoinRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{208}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *ListJoinRequestsResponse) GetRequests() []*JoinRequest {
@@ -17224,7 +17702,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[209]
+	mi := &file_carillon_v1_chat_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17236,7 +17714,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[209]
+	mi := &file_carillon_v1_chat_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17249,7 +17727,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{209}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{215}
 }
 
 func (x *JoinRequest) GetUserId() string {
@@ -17287,7 +17765,7 @@ type RejectJoinRequestsRequest struct {
 
 func (x *RejectJoinRequestsRequest) Reset() {
 	*x = RejectJoinRequestsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[210]
+	mi := &file_carillon_v1_chat_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17299,7 +17777,7 @@ func (x *RejectJoinRequestsRequest) String() string {
 func (*RejectJoinRequestsRequest) ProtoMessage() {}
 
 func (x *RejectJoinRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[210]
+	mi := &file_carillon_v1_chat_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17312,7 +17790,7 @@ func (x *RejectJoinRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectJoinRequestsRequest.ProtoReflect.Descriptor instead.
 func (*RejectJoinRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{210}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *RejectJoinRequestsRequest) GetConversationId() string {
@@ -17339,7 +17817,7 @@ type RejectJoinRequestsResponse struct {
 
 func (x *RejectJoinRequestsResponse) Reset() {
 	*x = RejectJoinRequestsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[211]
+	mi := &file_carillon_v1_chat_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17351,7 +17829,7 @@ func (x *RejectJoinRequestsResponse) String() string {
 func (*RejectJoinRequestsResponse) ProtoMessage() {}
 
 func (x *RejectJoinRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[211]
+	mi := &file_carillon_v1_chat_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17364,7 +17842,7 @@ func (x *RejectJoinRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectJoinRequestsResponse.ProtoReflect.Descriptor instead.
 func (*RejectJoinRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{211}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *RejectJoinRequestsResponse) GetRejectedIds() []string {
@@ -17389,7 +17867,7 @@ type ListInvitationsRequest struct {
 
 func (x *ListInvitationsRequest) Reset() {
 	*x = ListInvitationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[212]
+	mi := &file_carillon_v1_chat_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17401,7 +17879,7 @@ func (x *ListInvitationsRequest) String() string {
 func (*ListInvitationsRequest) ProtoMessage() {}
 
 func (x *ListInvitationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[212]
+	mi := &file_carillon_v1_chat_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17414,7 +17892,7 @@ func (x *ListInvitationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInvitationsRequest.ProtoReflect.Descriptor instead.
 func (*ListInvitationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{212}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{218}
 }
 
 func (x *ListInvitationsRequest) GetConversationId() string {
@@ -17450,7 +17928,7 @@ type ListInvitationsResponse struct {
 
 func (x *ListInvitationsResponse) Reset() {
 	*x = ListInvitationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[213]
+	mi := &file_carillon_v1_chat_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17462,7 +17940,7 @@ func (x *ListInvitationsResponse) String() string {
 func (*ListInvitationsResponse) ProtoMessage() {}
 
 func (x *ListInvitationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[213]
+	mi := &file_carillon_v1_chat_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17475,7 +17953,7 @@ func (x *ListInvitationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInvitationsResponse.ProtoReflect.Descriptor instead.
 func (*ListInvitationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{213}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{219}
 }
 
 func (x *ListInvitationsResponse) GetInvitations() []*Invitation {
@@ -17507,7 +17985,7 @@ type Invitation struct {
 
 func (x *Invitation) Reset() {
 	*x = Invitation{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[214]
+	mi := &file_carillon_v1_chat_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17519,7 +17997,7 @@ func (x *Invitation) String() string {
 func (*Invitation) ProtoMessage() {}
 
 func (x *Invitation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[214]
+	mi := &file_carillon_v1_chat_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17532,7 +18010,7 @@ func (x *Invitation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Invitation.ProtoReflect.Descriptor instead.
 func (*Invitation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{214}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{220}
 }
 
 func (x *Invitation) GetUserId() string {
@@ -17566,7 +18044,7 @@ type CreateInviteCodeRequest struct {
 
 func (x *CreateInviteCodeRequest) Reset() {
 	*x = CreateInviteCodeRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[215]
+	mi := &file_carillon_v1_chat_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17578,7 +18056,7 @@ func (x *CreateInviteCodeRequest) String() string {
 func (*CreateInviteCodeRequest) ProtoMessage() {}
 
 func (x *CreateInviteCodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[215]
+	mi := &file_carillon_v1_chat_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17591,7 +18069,7 @@ func (x *CreateInviteCodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateInviteCodeRequest.ProtoReflect.Descriptor instead.
 func (*CreateInviteCodeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{215}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *CreateInviteCodeRequest) GetConversationId() string {
@@ -17611,7 +18089,7 @@ type CreateInviteCodeResponse struct {
 
 func (x *CreateInviteCodeResponse) Reset() {
 	*x = CreateInviteCodeResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[216]
+	mi := &file_carillon_v1_chat_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17623,7 +18101,7 @@ func (x *CreateInviteCodeResponse) String() string {
 func (*CreateInviteCodeResponse) ProtoMessage() {}
 
 func (x *CreateInviteCodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[216]
+	mi := &file_carillon_v1_chat_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17636,7 +18114,7 @@ func (x *CreateInviteCodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateInviteCodeResponse.ProtoReflect.Descriptor instead.
 func (*CreateInviteCodeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{216}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{222}
 }
 
 func (x *CreateInviteCodeResponse) GetInviteCode() string {
@@ -17656,7 +18134,7 @@ type DeleteInviteCodeRequest struct {
 
 func (x *DeleteInviteCodeRequest) Reset() {
 	*x = DeleteInviteCodeRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[217]
+	mi := &file_carillon_v1_chat_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17668,7 +18146,7 @@ func (x *DeleteInviteCodeRequest) String() string {
 func (*DeleteInviteCodeRequest) ProtoMessage() {}
 
 func (x *DeleteInviteCodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[217]
+	mi := &file_carillon_v1_chat_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17681,7 +18159,7 @@ func (x *DeleteInviteCodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInviteCodeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteInviteCodeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{217}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{223}
 }
 
 func (x *DeleteInviteCodeRequest) GetConversationId() string {
@@ -17699,7 +18177,7 @@ type DeleteInviteCodeResponse struct {
 
 func (x *DeleteInviteCodeResponse) Reset() {
 	*x = DeleteInviteCodeResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[218]
+	mi := &file_carillon_v1_chat_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17711,7 +18189,7 @@ func (x *DeleteInviteCodeResponse) String() string {
 func (*DeleteInviteCodeResponse) ProtoMessage() {}
 
 func (x *DeleteInviteCodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[218]
+	mi := &file_carillon_v1_chat_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17724,7 +18202,7 @@ func (x *DeleteInviteCodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInviteCodeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteInviteCodeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{218}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{224}
 }
 
 type AssignSupportConversationRequest struct {
@@ -17741,7 +18219,7 @@ type AssignSupportConversationRequest struct {
 
 func (x *AssignSupportConversationRequest) Reset() {
 	*x = AssignSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[219]
+	mi := &file_carillon_v1_chat_proto_msgTypes[225]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17753,7 +18231,7 @@ func (x *AssignSupportConversationRequest) String() string {
 func (*AssignSupportConversationRequest) ProtoMessage() {}
 
 func (x *AssignSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[219]
+	mi := &file_carillon_v1_chat_proto_msgTypes[225]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17766,7 +18244,7 @@ func (x *AssignSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*AssignSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{219}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{225}
 }
 
 func (x *AssignSupportConversationRequest) GetConversationId() string {
@@ -17793,7 +18271,7 @@ type AssignSupportConversationResponse struct {
 
 func (x *AssignSupportConversationResponse) Reset() {
 	*x = AssignSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[220]
+	mi := &file_carillon_v1_chat_proto_msgTypes[226]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17805,7 +18283,7 @@ func (x *AssignSupportConversationResponse) String() string {
 func (*AssignSupportConversationResponse) ProtoMessage() {}
 
 func (x *AssignSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[220]
+	mi := &file_carillon_v1_chat_proto_msgTypes[226]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17818,7 +18296,7 @@ func (x *AssignSupportConversationResponse) ProtoReflect() protoreflect.Message 
 
 // Deprecated: Use AssignSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*AssignSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{220}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{226}
 }
 
 func (x *AssignSupportConversationResponse) GetSupport() *SupportStatus {
@@ -17838,7 +18316,7 @@ type CloseSupportConversationRequest struct {
 
 func (x *CloseSupportConversationRequest) Reset() {
 	*x = CloseSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[221]
+	mi := &file_carillon_v1_chat_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17850,7 +18328,7 @@ func (x *CloseSupportConversationRequest) String() string {
 func (*CloseSupportConversationRequest) ProtoMessage() {}
 
 func (x *CloseSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[221]
+	mi := &file_carillon_v1_chat_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17863,7 +18341,7 @@ func (x *CloseSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*CloseSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{221}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{227}
 }
 
 func (x *CloseSupportConversationRequest) GetConversationId() string {
@@ -17883,7 +18361,7 @@ type CloseSupportConversationResponse struct {
 
 func (x *CloseSupportConversationResponse) Reset() {
 	*x = CloseSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[222]
+	mi := &file_carillon_v1_chat_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17895,7 +18373,7 @@ func (x *CloseSupportConversationResponse) String() string {
 func (*CloseSupportConversationResponse) ProtoMessage() {}
 
 func (x *CloseSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[222]
+	mi := &file_carillon_v1_chat_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17908,7 +18386,7 @@ func (x *CloseSupportConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*CloseSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{222}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{228}
 }
 
 func (x *CloseSupportConversationResponse) GetSupport() *SupportStatus {
@@ -17934,7 +18412,7 @@ type RateSupportConversationRequest struct {
 
 func (x *RateSupportConversationRequest) Reset() {
 	*x = RateSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[223]
+	mi := &file_carillon_v1_chat_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17946,7 +18424,7 @@ func (x *RateSupportConversationRequest) String() string {
 func (*RateSupportConversationRequest) ProtoMessage() {}
 
 func (x *RateSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[223]
+	mi := &file_carillon_v1_chat_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17959,7 +18437,7 @@ func (x *RateSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*RateSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{223}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *RateSupportConversationRequest) GetConversationId() string {
@@ -17993,7 +18471,7 @@ type RateSupportConversationResponse struct {
 
 func (x *RateSupportConversationResponse) Reset() {
 	*x = RateSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[224]
+	mi := &file_carillon_v1_chat_proto_msgTypes[230]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18005,7 +18483,7 @@ func (x *RateSupportConversationResponse) String() string {
 func (*RateSupportConversationResponse) ProtoMessage() {}
 
 func (x *RateSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[224]
+	mi := &file_carillon_v1_chat_proto_msgTypes[230]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18018,7 +18496,7 @@ func (x *RateSupportConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*RateSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{224}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{230}
 }
 
 func (x *RateSupportConversationResponse) GetSupport() *SupportStatus {
@@ -18045,7 +18523,7 @@ type ListSupportConversationsRequest struct {
 
 func (x *ListSupportConversationsRequest) Reset() {
 	*x = ListSupportConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[225]
+	mi := &file_carillon_v1_chat_proto_msgTypes[231]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18057,7 +18535,7 @@ func (x *ListSupportConversationsRequest) String() string {
 func (*ListSupportConversationsRequest) ProtoMessage() {}
 
 func (x *ListSupportConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[225]
+	mi := &file_carillon_v1_chat_proto_msgTypes[231]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18070,7 +18548,7 @@ func (x *ListSupportConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSupportConversationsRequest.ProtoReflect.Descriptor instead.
 func (*ListSupportConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{225}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{231}
 }
 
 func (x *ListSupportConversationsRequest) GetTeamId() string {
@@ -18113,7 +18591,7 @@ type ListSupportConversationsResponse struct {
 
 func (x *ListSupportConversationsResponse) Reset() {
 	*x = ListSupportConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[226]
+	mi := &file_carillon_v1_chat_proto_msgTypes[232]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18125,7 +18603,7 @@ func (x *ListSupportConversationsResponse) String() string {
 func (*ListSupportConversationsResponse) ProtoMessage() {}
 
 func (x *ListSupportConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[226]
+	mi := &file_carillon_v1_chat_proto_msgTypes[232]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18138,7 +18616,7 @@ func (x *ListSupportConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSupportConversationsResponse.ProtoReflect.Descriptor instead.
 func (*ListSupportConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{226}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{232}
 }
 
 func (x *ListSupportConversationsResponse) GetConversations() []*SupportConversation {
@@ -18170,7 +18648,7 @@ type SupportConversation struct {
 
 func (x *SupportConversation) Reset() {
 	*x = SupportConversation{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[227]
+	mi := &file_carillon_v1_chat_proto_msgTypes[233]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18182,7 +18660,7 @@ func (x *SupportConversation) String() string {
 func (*SupportConversation) ProtoMessage() {}
 
 func (x *SupportConversation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[227]
+	mi := &file_carillon_v1_chat_proto_msgTypes[233]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18195,7 +18673,7 @@ func (x *SupportConversation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportConversation.ProtoReflect.Descriptor instead.
 func (*SupportConversation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{227}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{233}
 }
 
 func (x *SupportConversation) GetCustomerId() string {
@@ -18228,14 +18706,18 @@ type ListFeedRequest struct {
 	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Includes the messages in the caller's inbox and those of other large groups: a home timeline.
 	// The same for all pages.
-	WithInbox     bool `protobuf:"varint,3,opt,name=with_inbox,json=withInbox,proto3" json:"with_inbox,omitempty"`
+	WithInbox bool `protobuf:"varint,3,opt,name=with_inbox,json=withInbox,proto3" json:"with_inbox,omitempty"`
+	// The `digests` of up to 500 messages that the client has, one after another. The page leaves out
+	// those that have not changed, and names them in `known_runs`. At most 3,000 bytes
+	// (INVALID_ARGUMENT, reason TOO_LARGE, limit known_digests_bytes_max).
+	KnownDigests  []byte `protobuf:"bytes,4,opt,name=known_digests,json=knownDigests,proto3" json:"known_digests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListFeedRequest) Reset() {
 	*x = ListFeedRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[228]
+	mi := &file_carillon_v1_chat_proto_msgTypes[234]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18247,7 +18729,7 @@ func (x *ListFeedRequest) String() string {
 func (*ListFeedRequest) ProtoMessage() {}
 
 func (x *ListFeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[228]
+	mi := &file_carillon_v1_chat_proto_msgTypes[234]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18260,7 +18742,7 @@ func (x *ListFeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFeedRequest.ProtoReflect.Descriptor instead.
 func (*ListFeedRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{228}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{234}
 }
 
 func (x *ListFeedRequest) GetPageSize() uint32 {
@@ -18284,6 +18766,13 @@ func (x *ListFeedRequest) GetWithInbox() bool {
 	return false
 }
 
+func (x *ListFeedRequest) GetKnownDigests() []byte {
+	if x != nil {
+		return x.KnownDigests
+	}
+	return nil
+}
+
 type ListFeedResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Newest first, without system messages, deleted messages and messages that the caller has
@@ -18298,13 +18787,17 @@ type ListFeedResponse struct {
 	Messages []*Message `protobuf:"bytes,1,rep,name=messages,proto3" json:"messages,omitempty"`
 	// Token of the next page; empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// 6 bytes for each of `messages`, which are 8 characters in JSON. They change with the message.
+	Digests []byte `protobuf:"bytes,3,opt,name=digests,proto3" json:"digests,omitempty"`
+	// The messages of the page that the client has. Insert them into `messages`, in this order.
+	KnownRuns     []*KnownRun `protobuf:"bytes,4,rep,name=known_runs,json=knownRuns,proto3" json:"known_runs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListFeedResponse) Reset() {
 	*x = ListFeedResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[229]
+	mi := &file_carillon_v1_chat_proto_msgTypes[235]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18316,7 +18809,7 @@ func (x *ListFeedResponse) String() string {
 func (*ListFeedResponse) ProtoMessage() {}
 
 func (x *ListFeedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[229]
+	mi := &file_carillon_v1_chat_proto_msgTypes[235]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18329,7 +18822,7 @@ func (x *ListFeedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFeedResponse.ProtoReflect.Descriptor instead.
 func (*ListFeedResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{229}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{235}
 }
 
 func (x *ListFeedResponse) GetMessages() []*Message {
@@ -18344,6 +18837,84 @@ func (x *ListFeedResponse) GetNextPageToken() string {
 		return x.NextPageToken
 	}
 	return ""
+}
+
+func (x *ListFeedResponse) GetDigests() []byte {
+	if x != nil {
+		return x.Digests
+	}
+	return nil
+}
+
+func (x *ListFeedResponse) GetKnownRuns() []*KnownRun {
+	if x != nil {
+		return x.KnownRuns
+	}
+	return nil
+}
+
+// Consecutive messages of a page that are also consecutive in the request's `known_digests`.
+type KnownRun struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The index of the first one in the complete page, from 0.
+	PageIndex uint32 `protobuf:"varint,1,opt,name=page_index,json=pageIndex,proto3" json:"page_index,omitempty"`
+	// Its index among the known messages, from 0.
+	KnownIndex uint32 `protobuf:"varint,2,opt,name=known_index,json=knownIndex,proto3" json:"known_index,omitempty"`
+	// The number of messages.
+	Count         uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KnownRun) Reset() {
+	*x = KnownRun{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[236]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KnownRun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KnownRun) ProtoMessage() {}
+
+func (x *KnownRun) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[236]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KnownRun.ProtoReflect.Descriptor instead.
+func (*KnownRun) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{236}
+}
+
+func (x *KnownRun) GetPageIndex() uint32 {
+	if x != nil {
+		return x.PageIndex
+	}
+	return 0
+}
+
+func (x *KnownRun) GetKnownIndex() uint32 {
+	if x != nil {
+		return x.KnownIndex
+	}
+	return 0
+}
+
+func (x *KnownRun) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
 }
 
 // A user as the author of posts. Each user is one, also before the first post.
@@ -18361,7 +18932,7 @@ type Author struct {
 	// The number of users whom this user follows.
 	FollowingCount uint32 `protobuf:"varint,5,opt,name=following_count,json=followingCount,proto3" json:"following_count,omitempty"`
 	// The number of open requests to follow, without those of blocked users. 0 unless the caller is
-	// this user.
+	// this user. With over 1,000 requests, it may include some of blocked users.
 	RequestCount uint32 `protobuf:"varint,6,opt,name=request_count,json=requestCount,proto3" json:"request_count,omitempty"`
 	// Whether the caller follows this user.
 	State         FollowState `protobuf:"varint,7,opt,name=state,proto3,enum=carillon.v1.FollowState" json:"state,omitempty"`
@@ -18371,7 +18942,7 @@ type Author struct {
 
 func (x *Author) Reset() {
 	*x = Author{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[230]
+	mi := &file_carillon_v1_chat_proto_msgTypes[237]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18383,7 +18954,7 @@ func (x *Author) String() string {
 func (*Author) ProtoMessage() {}
 
 func (x *Author) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[230]
+	mi := &file_carillon_v1_chat_proto_msgTypes[237]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18396,7 +18967,7 @@ func (x *Author) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Author.ProtoReflect.Descriptor instead.
 func (*Author) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{230}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{237}
 }
 
 func (x *Author) GetUserId() string {
@@ -18457,8 +19028,7 @@ type FollowRequest struct {
 	// caller within a day (PERMISSION_DENIED, reason JOIN_REQUEST_REJECTED).
 	//
 	// The caller follows or asks at most 10,000 users (RESOURCE_EXHAUSTED, reason QUOTA_REACHED, limit
-	// follows_max). A user has at most 1,000 open requests (limit join_requests_max) and 100,000,000
-	// followers (limit members_max).
+	// follows_max). A user has at most 100,000,000 followers (limit members_max).
 	UserId        string `protobuf:"bytes,1,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -18466,7 +19036,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[231]
+	mi := &file_carillon_v1_chat_proto_msgTypes[238]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18478,7 +19048,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[231]
+	mi := &file_carillon_v1_chat_proto_msgTypes[238]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18491,7 +19061,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{231}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{238}
 }
 
 func (x *FollowRequest) GetUserId() string {
@@ -18511,7 +19081,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[232]
+	mi := &file_carillon_v1_chat_proto_msgTypes[239]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18523,7 +19093,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[232]
+	mi := &file_carillon_v1_chat_proto_msgTypes[239]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18536,7 +19106,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{232}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{239}
 }
 
 func (x *FollowResponse) GetAuthor() *Author {
@@ -18556,7 +19126,7 @@ type UnfollowRequest struct {
 
 func (x *UnfollowRequest) Reset() {
 	*x = UnfollowRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[233]
+	mi := &file_carillon_v1_chat_proto_msgTypes[240]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18568,7 +19138,7 @@ func (x *UnfollowRequest) String() string {
 func (*UnfollowRequest) ProtoMessage() {}
 
 func (x *UnfollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[233]
+	mi := &file_carillon_v1_chat_proto_msgTypes[240]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18581,7 +19151,7 @@ func (x *UnfollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfollowRequest.ProtoReflect.Descriptor instead.
 func (*UnfollowRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{233}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{240}
 }
 
 func (x *UnfollowRequest) GetUserId() string {
@@ -18601,7 +19171,7 @@ type UnfollowResponse struct {
 
 func (x *UnfollowResponse) Reset() {
 	*x = UnfollowResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[234]
+	mi := &file_carillon_v1_chat_proto_msgTypes[241]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18613,7 +19183,7 @@ func (x *UnfollowResponse) String() string {
 func (*UnfollowResponse) ProtoMessage() {}
 
 func (x *UnfollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[234]
+	mi := &file_carillon_v1_chat_proto_msgTypes[241]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18626,7 +19196,7 @@ func (x *UnfollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfollowResponse.ProtoReflect.Descriptor instead.
 func (*UnfollowResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{234}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{241}
 }
 
 func (x *UnfollowResponse) GetAuthor() *Author {
@@ -18647,7 +19217,7 @@ type AddFollowersRequest struct {
 
 func (x *AddFollowersRequest) Reset() {
 	*x = AddFollowersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[235]
+	mi := &file_carillon_v1_chat_proto_msgTypes[242]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18659,7 +19229,7 @@ func (x *AddFollowersRequest) String() string {
 func (*AddFollowersRequest) ProtoMessage() {}
 
 func (x *AddFollowersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[235]
+	mi := &file_carillon_v1_chat_proto_msgTypes[242]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18672,7 +19242,7 @@ func (x *AddFollowersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddFollowersRequest.ProtoReflect.Descriptor instead.
 func (*AddFollowersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{235}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{242}
 }
 
 func (x *AddFollowersRequest) GetUserIds() []string {
@@ -18692,7 +19262,7 @@ type AddFollowersResponse struct {
 
 func (x *AddFollowersResponse) Reset() {
 	*x = AddFollowersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[236]
+	mi := &file_carillon_v1_chat_proto_msgTypes[243]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18704,7 +19274,7 @@ func (x *AddFollowersResponse) String() string {
 func (*AddFollowersResponse) ProtoMessage() {}
 
 func (x *AddFollowersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[236]
+	mi := &file_carillon_v1_chat_proto_msgTypes[243]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18717,7 +19287,7 @@ func (x *AddFollowersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddFollowersResponse.ProtoReflect.Descriptor instead.
 func (*AddFollowersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{236}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{243}
 }
 
 func (x *AddFollowersResponse) GetAddedIds() []string {
@@ -18738,7 +19308,7 @@ type RemoveFollowersRequest struct {
 
 func (x *RemoveFollowersRequest) Reset() {
 	*x = RemoveFollowersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[237]
+	mi := &file_carillon_v1_chat_proto_msgTypes[244]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18750,7 +19320,7 @@ func (x *RemoveFollowersRequest) String() string {
 func (*RemoveFollowersRequest) ProtoMessage() {}
 
 func (x *RemoveFollowersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[237]
+	mi := &file_carillon_v1_chat_proto_msgTypes[244]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18763,7 +19333,7 @@ func (x *RemoveFollowersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFollowersRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFollowersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{237}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{244}
 }
 
 func (x *RemoveFollowersRequest) GetUserIds() []string {
@@ -18783,7 +19353,7 @@ type RemoveFollowersResponse struct {
 
 func (x *RemoveFollowersResponse) Reset() {
 	*x = RemoveFollowersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[238]
+	mi := &file_carillon_v1_chat_proto_msgTypes[245]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18795,7 +19365,7 @@ func (x *RemoveFollowersResponse) String() string {
 func (*RemoveFollowersResponse) ProtoMessage() {}
 
 func (x *RemoveFollowersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[238]
+	mi := &file_carillon_v1_chat_proto_msgTypes[245]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18808,7 +19378,7 @@ func (x *RemoveFollowersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFollowersResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFollowersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{238}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{245}
 }
 
 func (x *RemoveFollowersResponse) GetRemovedIds() []string {
@@ -18833,7 +19403,7 @@ type ListFollowersRequest struct {
 
 func (x *ListFollowersRequest) Reset() {
 	*x = ListFollowersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[239]
+	mi := &file_carillon_v1_chat_proto_msgTypes[246]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18845,7 +19415,7 @@ func (x *ListFollowersRequest) String() string {
 func (*ListFollowersRequest) ProtoMessage() {}
 
 func (x *ListFollowersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[239]
+	mi := &file_carillon_v1_chat_proto_msgTypes[246]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18858,7 +19428,7 @@ func (x *ListFollowersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFollowersRequest.ProtoReflect.Descriptor instead.
 func (*ListFollowersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{239}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{246}
 }
 
 func (x *ListFollowersRequest) GetRequests() bool {
@@ -18895,7 +19465,7 @@ type ListFollowersResponse struct {
 
 func (x *ListFollowersResponse) Reset() {
 	*x = ListFollowersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[240]
+	mi := &file_carillon_v1_chat_proto_msgTypes[247]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18907,7 +19477,7 @@ func (x *ListFollowersResponse) String() string {
 func (*ListFollowersResponse) ProtoMessage() {}
 
 func (x *ListFollowersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[240]
+	mi := &file_carillon_v1_chat_proto_msgTypes[247]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18920,7 +19490,7 @@ func (x *ListFollowersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFollowersResponse.ProtoReflect.Descriptor instead.
 func (*ListFollowersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{240}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{247}
 }
 
 func (x *ListFollowersResponse) GetUserIds() []string {
@@ -18952,7 +19522,7 @@ type ListFollowingRequest struct {
 
 func (x *ListFollowingRequest) Reset() {
 	*x = ListFollowingRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[241]
+	mi := &file_carillon_v1_chat_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18964,7 +19534,7 @@ func (x *ListFollowingRequest) String() string {
 func (*ListFollowingRequest) ProtoMessage() {}
 
 func (x *ListFollowingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[241]
+	mi := &file_carillon_v1_chat_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18977,7 +19547,7 @@ func (x *ListFollowingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFollowingRequest.ProtoReflect.Descriptor instead.
 func (*ListFollowingRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{241}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{248}
 }
 
 func (x *ListFollowingRequest) GetRequests() bool {
@@ -19013,7 +19583,7 @@ type ListFollowingResponse struct {
 
 func (x *ListFollowingResponse) Reset() {
 	*x = ListFollowingResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[242]
+	mi := &file_carillon_v1_chat_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19025,7 +19595,7 @@ func (x *ListFollowingResponse) String() string {
 func (*ListFollowingResponse) ProtoMessage() {}
 
 func (x *ListFollowingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[242]
+	mi := &file_carillon_v1_chat_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19038,7 +19608,7 @@ func (x *ListFollowingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFollowingResponse.ProtoReflect.Descriptor instead.
 func (*ListFollowingResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{242}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *ListFollowingResponse) GetUserIds() []string {
@@ -19065,7 +19635,7 @@ type GetAuthorRequest struct {
 
 func (x *GetAuthorRequest) Reset() {
 	*x = GetAuthorRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[243]
+	mi := &file_carillon_v1_chat_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19077,7 +19647,7 @@ func (x *GetAuthorRequest) String() string {
 func (*GetAuthorRequest) ProtoMessage() {}
 
 func (x *GetAuthorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[243]
+	mi := &file_carillon_v1_chat_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19090,7 +19660,7 @@ func (x *GetAuthorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAuthorRequest.ProtoReflect.Descriptor instead.
 func (*GetAuthorRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{243}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{250}
 }
 
 func (x *GetAuthorRequest) GetUserId() string {
@@ -19110,7 +19680,7 @@ type GetAuthorResponse struct {
 
 func (x *GetAuthorResponse) Reset() {
 	*x = GetAuthorResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[244]
+	mi := &file_carillon_v1_chat_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19122,7 +19692,7 @@ func (x *GetAuthorResponse) String() string {
 func (*GetAuthorResponse) ProtoMessage() {}
 
 func (x *GetAuthorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[244]
+	mi := &file_carillon_v1_chat_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19135,7 +19705,7 @@ func (x *GetAuthorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAuthorResponse.ProtoReflect.Descriptor instead.
 func (*GetAuthorResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{244}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *GetAuthorResponse) GetAuthor() *Author {
@@ -19166,7 +19736,7 @@ type ScheduleMessageRequest struct {
 
 func (x *ScheduleMessageRequest) Reset() {
 	*x = ScheduleMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[245]
+	mi := &file_carillon_v1_chat_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19178,7 +19748,7 @@ func (x *ScheduleMessageRequest) String() string {
 func (*ScheduleMessageRequest) ProtoMessage() {}
 
 func (x *ScheduleMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[245]
+	mi := &file_carillon_v1_chat_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19191,7 +19761,7 @@ func (x *ScheduleMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleMessageRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{245}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *ScheduleMessageRequest) GetConversationId() string {
@@ -19237,7 +19807,7 @@ type ScheduleMessageResponse struct {
 
 func (x *ScheduleMessageResponse) Reset() {
 	*x = ScheduleMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[246]
+	mi := &file_carillon_v1_chat_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19249,7 +19819,7 @@ func (x *ScheduleMessageResponse) String() string {
 func (*ScheduleMessageResponse) ProtoMessage() {}
 
 func (x *ScheduleMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[246]
+	mi := &file_carillon_v1_chat_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19262,7 +19832,7 @@ func (x *ScheduleMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleMessageResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{246}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{253}
 }
 
 type ListScheduledMessagesRequest struct {
@@ -19278,7 +19848,7 @@ type ListScheduledMessagesRequest struct {
 
 func (x *ListScheduledMessagesRequest) Reset() {
 	*x = ListScheduledMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[247]
+	mi := &file_carillon_v1_chat_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19290,7 +19860,7 @@ func (x *ListScheduledMessagesRequest) String() string {
 func (*ListScheduledMessagesRequest) ProtoMessage() {}
 
 func (x *ListScheduledMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[247]
+	mi := &file_carillon_v1_chat_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19303,7 +19873,7 @@ func (x *ListScheduledMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduledMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ListScheduledMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{247}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *ListScheduledMessagesRequest) GetPageSize() uint32 {
@@ -19332,7 +19902,7 @@ type ListScheduledMessagesResponse struct {
 
 func (x *ListScheduledMessagesResponse) Reset() {
 	*x = ListScheduledMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[248]
+	mi := &file_carillon_v1_chat_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19344,7 +19914,7 @@ func (x *ListScheduledMessagesResponse) String() string {
 func (*ListScheduledMessagesResponse) ProtoMessage() {}
 
 func (x *ListScheduledMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[248]
+	mi := &file_carillon_v1_chat_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19357,7 +19927,7 @@ func (x *ListScheduledMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduledMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ListScheduledMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{248}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{255}
 }
 
 func (x *ListScheduledMessagesResponse) GetMessages() []*ScheduledMessage {
@@ -19395,7 +19965,7 @@ type ScheduledMessage struct {
 
 func (x *ScheduledMessage) Reset() {
 	*x = ScheduledMessage{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[249]
+	mi := &file_carillon_v1_chat_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19407,7 +19977,7 @@ func (x *ScheduledMessage) String() string {
 func (*ScheduledMessage) ProtoMessage() {}
 
 func (x *ScheduledMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[249]
+	mi := &file_carillon_v1_chat_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19420,7 +19990,7 @@ func (x *ScheduledMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledMessage.ProtoReflect.Descriptor instead.
 func (*ScheduledMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{249}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{256}
 }
 
 func (x *ScheduledMessage) GetConversationId() string {
@@ -19475,7 +20045,7 @@ type CancelScheduledMessageRequest struct {
 
 func (x *CancelScheduledMessageRequest) Reset() {
 	*x = CancelScheduledMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[250]
+	mi := &file_carillon_v1_chat_proto_msgTypes[257]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19487,7 +20057,7 @@ func (x *CancelScheduledMessageRequest) String() string {
 func (*CancelScheduledMessageRequest) ProtoMessage() {}
 
 func (x *CancelScheduledMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[250]
+	mi := &file_carillon_v1_chat_proto_msgTypes[257]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19500,7 +20070,7 @@ func (x *CancelScheduledMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelScheduledMessageRequest.ProtoReflect.Descriptor instead.
 func (*CancelScheduledMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{250}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{257}
 }
 
 func (x *CancelScheduledMessageRequest) GetClientMessageId() string {
@@ -19518,7 +20088,7 @@ type CancelScheduledMessageResponse struct {
 
 func (x *CancelScheduledMessageResponse) Reset() {
 	*x = CancelScheduledMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[251]
+	mi := &file_carillon_v1_chat_proto_msgTypes[258]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19530,7 +20100,7 @@ func (x *CancelScheduledMessageResponse) String() string {
 func (*CancelScheduledMessageResponse) ProtoMessage() {}
 
 func (x *CancelScheduledMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[251]
+	mi := &file_carillon_v1_chat_proto_msgTypes[258]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19543,7 +20113,7 @@ func (x *CancelScheduledMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelScheduledMessageResponse.ProtoReflect.Descriptor instead.
 func (*CancelScheduledMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{251}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{258}
 }
 
 type CreateUploadRequest struct {
@@ -19562,7 +20132,7 @@ type CreateUploadRequest struct {
 
 func (x *CreateUploadRequest) Reset() {
 	*x = CreateUploadRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[252]
+	mi := &file_carillon_v1_chat_proto_msgTypes[259]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19574,7 +20144,7 @@ func (x *CreateUploadRequest) String() string {
 func (*CreateUploadRequest) ProtoMessage() {}
 
 func (x *CreateUploadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[252]
+	mi := &file_carillon_v1_chat_proto_msgTypes[259]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19587,7 +20157,7 @@ func (x *CreateUploadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUploadRequest.ProtoReflect.Descriptor instead.
 func (*CreateUploadRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{252}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{259}
 }
 
 func (x *CreateUploadRequest) GetMimeType() string {
@@ -19623,7 +20193,7 @@ type CreateUploadResponse struct {
 
 func (x *CreateUploadResponse) Reset() {
 	*x = CreateUploadResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[253]
+	mi := &file_carillon_v1_chat_proto_msgTypes[260]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19635,7 +20205,7 @@ func (x *CreateUploadResponse) String() string {
 func (*CreateUploadResponse) ProtoMessage() {}
 
 func (x *CreateUploadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[253]
+	mi := &file_carillon_v1_chat_proto_msgTypes[260]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19648,7 +20218,7 @@ func (x *CreateUploadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUploadResponse.ProtoReflect.Descriptor instead.
 func (*CreateUploadResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{253}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{260}
 }
 
 func (x *CreateUploadResponse) GetUrl() string {
@@ -19697,7 +20267,7 @@ type GetMediaUrlsRequest struct {
 
 func (x *GetMediaUrlsRequest) Reset() {
 	*x = GetMediaUrlsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[254]
+	mi := &file_carillon_v1_chat_proto_msgTypes[261]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19709,7 +20279,7 @@ func (x *GetMediaUrlsRequest) String() string {
 func (*GetMediaUrlsRequest) ProtoMessage() {}
 
 func (x *GetMediaUrlsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[254]
+	mi := &file_carillon_v1_chat_proto_msgTypes[261]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19722,7 +20292,7 @@ func (x *GetMediaUrlsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaUrlsRequest.ProtoReflect.Descriptor instead.
 func (*GetMediaUrlsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{254}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{261}
 }
 
 func (x *GetMediaUrlsRequest) GetUrls() []string {
@@ -19746,7 +20316,7 @@ type GetMediaUrlsResponse struct {
 
 func (x *GetMediaUrlsResponse) Reset() {
 	*x = GetMediaUrlsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[255]
+	mi := &file_carillon_v1_chat_proto_msgTypes[262]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19758,7 +20328,7 @@ func (x *GetMediaUrlsResponse) String() string {
 func (*GetMediaUrlsResponse) ProtoMessage() {}
 
 func (x *GetMediaUrlsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[255]
+	mi := &file_carillon_v1_chat_proto_msgTypes[262]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19771,7 +20341,7 @@ func (x *GetMediaUrlsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaUrlsResponse.ProtoReflect.Descriptor instead.
 func (*GetMediaUrlsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{255}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{262}
 }
 
 func (x *GetMediaUrlsResponse) GetUrls() []string {
@@ -19796,7 +20366,7 @@ type GetServerInfoRequest struct {
 
 func (x *GetServerInfoRequest) Reset() {
 	*x = GetServerInfoRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[256]
+	mi := &file_carillon_v1_chat_proto_msgTypes[263]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19808,7 +20378,7 @@ func (x *GetServerInfoRequest) String() string {
 func (*GetServerInfoRequest) ProtoMessage() {}
 
 func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[256]
+	mi := &file_carillon_v1_chat_proto_msgTypes[263]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19821,7 +20391,7 @@ func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoRequest.ProtoReflect.Descriptor instead.
 func (*GetServerInfoRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{256}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{263}
 }
 
 type GetServerInfoResponse struct {
@@ -19848,7 +20418,7 @@ type GetServerInfoResponse struct {
 
 func (x *GetServerInfoResponse) Reset() {
 	*x = GetServerInfoResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[257]
+	mi := &file_carillon_v1_chat_proto_msgTypes[264]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19860,7 +20430,7 @@ func (x *GetServerInfoResponse) String() string {
 func (*GetServerInfoResponse) ProtoMessage() {}
 
 func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[257]
+	mi := &file_carillon_v1_chat_proto_msgTypes[264]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19873,7 +20443,7 @@ func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoResponse.ProtoReflect.Descriptor instead.
 func (*GetServerInfoResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{257}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{264}
 }
 
 func (x *GetServerInfoResponse) GetVersion() string {
@@ -19922,7 +20492,7 @@ var File_carillon_v1_chat_proto protoreflect.FileDescriptor
 
 const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\n" +
-	"\x16carillon/v1/chat.proto\x12\vcarillon.v1\"\x80\x03\n" +
+	"\x16carillon/v1/chat.proto\x12\vcarillon.v1\"\x9c\x03\n" +
 	"\aContent\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12.\n" +
 	"\x06styles\x18\x02 \x03(\v2\x16.carillon.v1.TextStyleR\x06styles\x129\n" +
@@ -19933,7 +20503,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\fmentions_all\x18\x06 \x01(\bR\vmentionsAll\x12D\n" +
 	"\n" +
 	"attributes\x18\a \x03(\v2$.carillon.v1.Content.AttributesEntryR\n" +
-	"attributes\x1a=\n" +
+	"attributes\x12\x1a\n" +
+	"\bmarkdown\x18\b \x01(\bR\bmarkdown\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd6\x01\n" +
@@ -20412,14 +20983,16 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\rskipped_count\x18\x02 \x01(\rR\fskippedCount\"R\n" +
 	"\fTimelineHead\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x19\n" +
-	"\blast_seq\x18\x02 \x01(\x04R\alastSeq\"\x80\x02\n" +
+	"\blast_seq\x18\x02 \x01(\x04R\alastSeq\"\xf0\x02\n" +
 	"\x0eEphemeralEvent\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x1b\n" +
 	"\tsender_id\x18\x02 \x01(\tR\bsenderId\x12-\n" +
 	"\x06typing\x18\x03 \x01(\v2\x13.carillon.v1.TypingH\x00R\x06typing\x12\x1b\n" +
 	"\bread_seq\x18\x04 \x01(\x04H\x00R\areadSeq\x12-\n" +
 	"\x06custom\x18\x05 \x01(\v2\x13.carillon.v1.CustomH\x00R\x06custom\x12%\n" +
-	"\rdelivered_seq\x18\x06 \x01(\x04H\x00R\fdeliveredSeqB\x06\n" +
+	"\rdelivered_seq\x18\x06 \x01(\x04H\x00R\fdeliveredSeq\x127\n" +
+	"\apartial\x18\a \x01(\v2\x1b.carillon.v1.PartialMessageH\x00R\apartial\x125\n" +
+	"\x16stop_client_message_id\x18\b \x01(\tH\x00R\x13stopClientMessageIdB\x06\n" +
 	"\x04kind\"\"\n" +
 	"\x06Typing\x12\x18\n" +
 	"\astopped\x18\x01 \x01(\bR\astopped\"\xec\x02\n" +
@@ -20517,7 +21090,18 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x1c\n" +
 	"\n" +
 	"sent_at_ms\x18\x02 \x01(\x03R\bsentAtMs\x12\x1c\n" +
-	"\tduplicate\x18\x03 \x01(\bR\tduplicate\"\x7f\n" +
+	"\tduplicate\x18\x03 \x01(\bR\tduplicate\"\x9c\x01\n" +
+	"\x0ePartialMessage\x12*\n" +
+	"\x11client_message_id\x18\x01 \x01(\tR\x0fclientMessageId\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\rR\x06offset\x12\x12\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\x12\x16\n" +
+	"\x06status\x18\x04 \x01(\tR\x06status\x12\x1a\n" +
+	"\bmarkdown\x18\x05 \x01(\bR\bmarkdown\"{\n" +
+	"\x19SendPartialMessageRequest\x12'\n" +
+	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x125\n" +
+	"\apartial\x18\x02 \x01(\v2\x1b.carillon.v1.PartialMessageR\apartial\"B\n" +
+	"\x1aSendPartialMessageResponse\x12$\n" +
+	"\x0estopped_by_ids\x18\x01 \x03(\tR\fstoppedByIds\"\x7f\n" +
 	"\x12EditMessageRequest\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12.\n" +
@@ -20665,7 +21249,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x129\n" +
 	"\x06filter\x18\x03 \x01(\x0e2\x1f.carillon.v1.ConversationFilterH\x00R\x06filter\x12%\n" +
 	"\rchanged_after\x18\x04 \x01(\tH\x00R\fchangedAfterB\a\n" +
-	"\x05which\"\xd1\x03\n" +
+	"\x05which\"\xe2\x04\n" +
 	"\x13ConversationSummary\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.carillon.v1.ConversationKindR\x04kind\x12\x12\n" +
@@ -20681,7 +21265,13 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"activeAtMs\x124\n" +
 	"\x05state\x18\t \x01(\v2\x1e.carillon.v1.ConversationStateR\x05state\x12.\n" +
 	"\ainviter\x18\n" +
-	" \x01(\v2\x14.carillon.v1.ProfileR\ainviter\"\xb5\x02\n" +
+	" \x01(\v2\x14.carillon.v1.ProfileR\ainviter\x12P\n" +
+	"\n" +
+	"attributes\x18\v \x03(\v20.carillon.v1.ConversationSummary.AttributesEntryR\n" +
+	"attributes\x1a=\n" +
+	"\x0fAttributesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb5\x02\n" +
 	"\x19ListConversationsResponse\x12F\n" +
 	"\rconversations\x18\x01 \x03(\v2 .carillon.v1.ConversationSummaryR\rconversations\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12!\n" +
@@ -20924,7 +21514,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"pushTarget\"2\n" +
 	"\x13DeleteDeviceRequest\x12\x1b\n" +
 	"\tdevice_id\x18\x01 \x01(\tR\bdeviceId\"\x16\n" +
-	"\x14DeleteDeviceResponse\"\xb1\x02\n" +
+	"\x14DeleteDeviceResponse\"\xd3\x02\n" +
 	"\x14SetPushTargetRequest\x12\x1b\n" +
 	"\tdevice_id\x18\x01 \x01(\tR\bdeviceId\x12\x15\n" +
 	"\x06app_id\x18\x02 \x01(\tR\x05appId\x12'\n" +
@@ -20936,7 +21526,9 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\n" +
 	"public_key\x18\b \x01(\fR\tpublicKey\x12\x1f\n" +
 	"\vauth_secret\x18\t \x01(\fR\n" +
-	"authSecretB\v\n" +
+	"authSecret\x12 \n" +
+	"\vunencrypted\x18\n" +
+	" \x01(\bR\vunencryptedB\v\n" +
 	"\ttransport\"6\n" +
 	"\x04Apns\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x18\n" +
@@ -20966,7 +21558,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\bREJECTED\x10\x03\x12\x10\n" +
 	"\fUNREGISTERED\x10\x04\"\"\n" +
 	"\bActivity\x12\x16\n" +
-	"\x06active\x18\x01 \x01(\bR\x06active\"\x8f\x05\n" +
+	"\x06active\x18\x01 \x01(\bR\x06active\"\xc5\x05\n" +
 	"\fNotification\x122\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1e.carillon.v1.Notification.KindR\x04kind\x12'\n" +
 	"\x0fconversation_id\x18\x02 \x01(\tR\x0econversationId\x12\x10\n" +
@@ -20984,7 +21576,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x11conversation_kind\x18\f \x01(\x0e2\x1d.carillon.v1.ConversationKindR\x10conversationKind\x12'\n" +
 	"\x0fattachment_kind\x18\r \x01(\tR\x0eattachmentKind\x12'\n" +
 	"\x0fnotification_id\x18\x0e \x01(\tR\x0enotificationId\x12\x12\n" +
-	"\x04data\x18\x0f \x01(\tR\x04data\"g\n" +
+	"\x04data\x18\x0f \x01(\tR\x04data\x12\"\n" +
+	"\rexpires_at_ms\x18\x10 \x01(\x03R\vexpiresAtMs\"y\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\v\n" +
 	"\aMESSAGE\x10\x01\x12\v\n" +
@@ -20993,15 +21586,18 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\aSUPPORT\x10\x04\x12\n" +
 	"\n" +
 	"\x06CUSTOM\x10\x05\x12\t\n" +
-	"\x05CLEAR\x10\x06B\b\n" +
-	"\x06_badge\"\xb9\x01\n" +
+	"\x05CLEAR\x10\x06\x12\x10\n" +
+	"\fJOIN_REQUEST\x10\aB\b\n" +
+	"\x06_badge\"\x9c\x02\n" +
 	"\x13NotificationCreated\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\x12\x1b\n" +
 	"\tdevice_id\x18\x02 \x01(\tR\bdeviceId\x12\x15\n" +
 	"\x06app_id\x18\x03 \x01(\tR\x05appId\x12#\n" +
 	"\rwebhook_token\x18\x04 \x01(\tR\fwebhookToken\x12\x18\n" +
 	"\apayload\x18\x05 \x01(\fR\apayload\x12\x16\n" +
-	"\x06silent\x18\x06 \x01(\bR\x06silent\"/\n" +
+	"\x06silent\x18\x06 \x01(\bR\x06silent\x12=\n" +
+	"\fnotification\x18\a \x01(\v2\x19.carillon.v1.NotificationR\fnotification\x12\"\n" +
+	"\rexpires_at_ms\x18\b \x01(\x03R\vexpiresAtMs\"/\n" +
 	"\x12GetPresenceRequest\x12\x19\n" +
 	"\buser_ids\x18\x01 \x03(\tR\auserIds\"J\n" +
 	"\x13GetPresenceResponse\x123\n" +
@@ -21096,7 +21692,20 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\vinvite_code\x18\x03 \x01(\tR\n" +
 	"inviteCode\"Y\n" +
 	"\x18JoinConversationResponse\x12=\n" +
-	"\fconversation\x18\x01 \x01(\v2\x19.carillon.v1.ConversationR\fconversation\"~\n" +
+	"\fconversation\x18\x01 \x01(\v2\x19.carillon.v1.ConversationR\fconversation\"v\n" +
+	"\x0fListBansRequest\x12'\n" +
+	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\"e\n" +
+	"\x10ListBansResponse\x12)\n" +
+	"\x04bans\x18\x01 \x03(\v2\x15.carillon.v1.GroupBanR\x04bans\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x8b\x01\n" +
+	"\bGroupBan\x12\x17\n" +
+	"\auser_id\x18\x01 \x01(\tR\x06userId\x12\x18\n" +
+	"\aremoved\x18\x02 \x01(\bR\aremoved\x12&\n" +
+	"\x0fbanned_until_ms\x18\x03 \x01(\x03R\rbannedUntilMs\x12$\n" +
+	"\x0emuted_until_ms\x18\x04 \x01(\x03R\fmutedUntilMs\"~\n" +
 	"\x17ListJoinRequestsRequest\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
@@ -21164,16 +21773,26 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\vcustomer_id\x18\x01 \x01(\tR\n" +
 	"customerId\x12'\n" +
 	"\x0fconversation_id\x18\x02 \x01(\tR\x0econversationId\x124\n" +
-	"\asupport\x18\x03 \x01(\v2\x1a.carillon.v1.SupportStatusR\asupport\"l\n" +
+	"\asupport\x18\x03 \x01(\v2\x1a.carillon.v1.SupportStatusR\asupport\"\x91\x01\n" +
 	"\x0fListFeedRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x12\x1d\n" +
 	"\n" +
-	"with_inbox\x18\x03 \x01(\bR\twithInbox\"l\n" +
+	"with_inbox\x18\x03 \x01(\bR\twithInbox\x12#\n" +
+	"\rknown_digests\x18\x04 \x01(\fR\fknownDigests\"\xbc\x01\n" +
 	"\x10ListFeedResponse\x120\n" +
 	"\bmessages\x18\x01 \x03(\v2\x14.carillon.v1.MessageR\bmessages\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xa3\x02\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x18\n" +
+	"\adigests\x18\x03 \x01(\fR\adigests\x124\n" +
+	"\n" +
+	"known_runs\x18\x04 \x03(\v2\x15.carillon.v1.KnownRunR\tknownRuns\"`\n" +
+	"\bKnownRun\x12\x1d\n" +
+	"\n" +
+	"page_index\x18\x01 \x01(\rR\tpageIndex\x12\x1f\n" +
+	"\vknown_index\x18\x02 \x01(\rR\n" +
+	"knownIndex\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\rR\x05count\"\xa3\x02\n" +
 	"\x06Author\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\x12'\n" +
 	"\x0fconversation_id\x18\x02 \x01(\tR\x0econversationId\x122\n" +
@@ -21385,10 +22004,11 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\vFollowState\x12\x1c\n" +
 	"\x18FOLLOW_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16FOLLOW_STATE_REQUESTED\x10\x01\x12\x1a\n" +
-	"\x16FOLLOW_STATE_FOLLOWING\x10\x022\x822\n" +
+	"\x16FOLLOW_STATE_FOLLOWING\x10\x022\xb73\n" +
 	"\x04Chat\x12A\n" +
 	"\aConnect\x12\x18.carillon.v1.ClientFrame\x1a\x18.carillon.v1.ServerFrame(\x010\x01\x12P\n" +
-	"\vSendMessage\x12\x1f.carillon.v1.SendMessageRequest\x1a .carillon.v1.SendMessageResponse\x12P\n" +
+	"\vSendMessage\x12\x1f.carillon.v1.SendMessageRequest\x1a .carillon.v1.SendMessageResponse\x12e\n" +
+	"\x12SendPartialMessage\x12&.carillon.v1.SendPartialMessageRequest\x1a'.carillon.v1.SendPartialMessageResponse\x12P\n" +
 	"\vEditMessage\x12\x1f.carillon.v1.EditMessageRequest\x1a .carillon.v1.EditMessageResponse\x12V\n" +
 	"\rDeleteMessage\x12!.carillon.v1.DeleteMessageRequest\x1a\".carillon.v1.DeleteMessageResponse\x12O\n" +
 	"\tListEdits\x12\x1d.carillon.v1.ListEditsRequest\x1a\x1e.carillon.v1.ListEditsResponse\"\x03\x90\x02\x01\x12P\n" +
@@ -21420,7 +22040,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\fUpdateMember\x12 .carillon.v1.UpdateMemberRequest\x1a!.carillon.v1.UpdateMemberResponse\x12U\n" +
 	"\vListMembers\x12\x1f.carillon.v1.ListMembersRequest\x1a .carillon.v1.ListMembersResponse\"\x03\x90\x02\x01\x12_\n" +
 	"\x10JoinConversation\x12$.carillon.v1.JoinConversationRequest\x1a%.carillon.v1.JoinConversationResponse\x12d\n" +
-	"\x10ListJoinRequests\x12$.carillon.v1.ListJoinRequestsRequest\x1a%.carillon.v1.ListJoinRequestsResponse\"\x03\x90\x02\x01\x12e\n" +
+	"\x10ListJoinRequests\x12$.carillon.v1.ListJoinRequestsRequest\x1a%.carillon.v1.ListJoinRequestsResponse\"\x03\x90\x02\x01\x12L\n" +
+	"\bListBans\x12\x1c.carillon.v1.ListBansRequest\x1a\x1d.carillon.v1.ListBansResponse\"\x03\x90\x02\x01\x12e\n" +
 	"\x12RejectJoinRequests\x12&.carillon.v1.RejectJoinRequestsRequest\x1a'.carillon.v1.RejectJoinRequestsResponse\x12a\n" +
 	"\x0fListInvitations\x12#.carillon.v1.ListInvitationsRequest\x1a$.carillon.v1.ListInvitationsResponse\"\x03\x90\x02\x01\x12_\n" +
 	"\x10CreateInviteCode\x12$.carillon.v1.CreateInviteCodeRequest\x1a%.carillon.v1.CreateInviteCodeResponse\x12_\n" +
@@ -21474,7 +22095,7 @@ func file_carillon_v1_chat_proto_rawDescGZIP() []byte {
 }
 
 var file_carillon_v1_chat_proto_enumTypes = make([]protoimpl.EnumInfo, 24)
-var file_carillon_v1_chat_proto_msgTypes = make([]protoimpl.MessageInfo, 265)
+var file_carillon_v1_chat_proto_msgTypes = make([]protoimpl.MessageInfo, 273)
 var file_carillon_v1_chat_proto_goTypes = []any{
 	(ConversationKind)(0),                     // 0: carillon.v1.ConversationKind
 	(SupportState)(0),                         // 1: carillon.v1.SupportState
@@ -21585,191 +22206,199 @@ var file_carillon_v1_chat_proto_goTypes = []any{
 	(*RequestError)(nil),                      // 106: carillon.v1.RequestError
 	(*SendMessageRequest)(nil),                // 107: carillon.v1.SendMessageRequest
 	(*SendMessageResponse)(nil),               // 108: carillon.v1.SendMessageResponse
-	(*EditMessageRequest)(nil),                // 109: carillon.v1.EditMessageRequest
-	(*EditMessageResponse)(nil),               // 110: carillon.v1.EditMessageResponse
-	(*DeleteMessageRequest)(nil),              // 111: carillon.v1.DeleteMessageRequest
-	(*DeleteMessageResponse)(nil),             // 112: carillon.v1.DeleteMessageResponse
-	(*ListEditsRequest)(nil),                  // 113: carillon.v1.ListEditsRequest
-	(*ListEditsResponse)(nil),                 // 114: carillon.v1.ListEditsResponse
-	(*Edit)(nil),                              // 115: carillon.v1.Edit
-	(*AddReactionRequest)(nil),                // 116: carillon.v1.AddReactionRequest
-	(*AddReactionResponse)(nil),               // 117: carillon.v1.AddReactionResponse
-	(*DeleteReactionRequest)(nil),             // 118: carillon.v1.DeleteReactionRequest
-	(*DeleteReactionResponse)(nil),            // 119: carillon.v1.DeleteReactionResponse
-	(*ListReactionsRequest)(nil),              // 120: carillon.v1.ListReactionsRequest
-	(*ListReactionsResponse)(nil),             // 121: carillon.v1.ListReactionsResponse
-	(*ReactionUser)(nil),                      // 122: carillon.v1.ReactionUser
-	(*PinMessageRequest)(nil),                 // 123: carillon.v1.PinMessageRequest
-	(*PinMessageResponse)(nil),                // 124: carillon.v1.PinMessageResponse
-	(*UnpinMessageRequest)(nil),               // 125: carillon.v1.UnpinMessageRequest
-	(*UnpinMessageResponse)(nil),              // 126: carillon.v1.UnpinMessageResponse
-	(*ListPinsRequest)(nil),                   // 127: carillon.v1.ListPinsRequest
-	(*ListPinsResponse)(nil),                  // 128: carillon.v1.ListPinsResponse
-	(*Pin)(nil),                               // 129: carillon.v1.Pin
-	(*HideMessagesRequest)(nil),               // 130: carillon.v1.HideMessagesRequest
-	(*HideMessagesResponse)(nil),              // 131: carillon.v1.HideMessagesResponse
-	(*HideConversationRequest)(nil),           // 132: carillon.v1.HideConversationRequest
-	(*HideConversationResponse)(nil),          // 133: carillon.v1.HideConversationResponse
-	(*ListReceiptsRequest)(nil),               // 134: carillon.v1.ListReceiptsRequest
-	(*ListReceiptsResponse)(nil),              // 135: carillon.v1.ListReceiptsResponse
-	(*Receipt)(nil),                           // 136: carillon.v1.Receipt
-	(*ListMessagesRequest)(nil),               // 137: carillon.v1.ListMessagesRequest
-	(*Seqs)(nil),                              // 138: carillon.v1.Seqs
-	(*ListMessagesResponse)(nil),              // 139: carillon.v1.ListMessagesResponse
-	(*SyncRequest)(nil),                       // 140: carillon.v1.SyncRequest
-	(*SyncResponse)(nil),                      // 141: carillon.v1.SyncResponse
-	(*ListConversationsRequest)(nil),          // 142: carillon.v1.ListConversationsRequest
-	(*ConversationSummary)(nil),               // 143: carillon.v1.ConversationSummary
-	(*ListConversationsResponse)(nil),         // 144: carillon.v1.ListConversationsResponse
-	(*SearchConversationsRequest)(nil),        // 145: carillon.v1.SearchConversationsRequest
-	(*SearchConversationsResponse)(nil),       // 146: carillon.v1.SearchConversationsResponse
-	(*SearchPublicGroupsRequest)(nil),         // 147: carillon.v1.SearchPublicGroupsRequest
-	(*SearchPublicGroupsResponse)(nil),        // 148: carillon.v1.SearchPublicGroupsResponse
-	(*ConversationMatch)(nil),                 // 149: carillon.v1.ConversationMatch
-	(*SearchRequest)(nil),                     // 150: carillon.v1.SearchRequest
-	(*SearchFilter)(nil),                      // 151: carillon.v1.SearchFilter
-	(*SearchFilters)(nil),                     // 152: carillon.v1.SearchFilters
-	(*AttributeFilter)(nil),                   // 153: carillon.v1.AttributeFilter
-	(*AttributeRange)(nil),                    // 154: carillon.v1.AttributeRange
-	(*SentFilter)(nil),                        // 155: carillon.v1.SentFilter
-	(*SearchResponse)(nil),                    // 156: carillon.v1.SearchResponse
-	(*SearchHit)(nil),                         // 157: carillon.v1.SearchHit
-	(*TextRange)(nil),                         // 158: carillon.v1.TextRange
-	(*ConversationHits)(nil),                  // 159: carillon.v1.ConversationHits
-	(*MarkReadRequest)(nil),                   // 160: carillon.v1.MarkReadRequest
-	(*MarkReadResponse)(nil),                  // 161: carillon.v1.MarkReadResponse
-	(*UpdateConversationStateRequest)(nil),    // 162: carillon.v1.UpdateConversationStateRequest
-	(*UpdateConversationStateResponse)(nil),   // 163: carillon.v1.UpdateConversationStateResponse
-	(*CreateConversationRequest)(nil),         // 164: carillon.v1.CreateConversationRequest
-	(*CreateConversationResponse)(nil),        // 165: carillon.v1.CreateConversationResponse
-	(*GetConversationRequest)(nil),            // 166: carillon.v1.GetConversationRequest
-	(*GetConversationResponse)(nil),           // 167: carillon.v1.GetConversationResponse
-	(*UpdateConversationRequest)(nil),         // 168: carillon.v1.UpdateConversationRequest
-	(*UpdateConversationResponse)(nil),        // 169: carillon.v1.UpdateConversationResponse
-	(*DeleteConversationRequest)(nil),         // 170: carillon.v1.DeleteConversationRequest
-	(*DeleteConversationResponse)(nil),        // 171: carillon.v1.DeleteConversationResponse
-	(*UpdateMemberRequest)(nil),               // 172: carillon.v1.UpdateMemberRequest
-	(*UpdateMemberResponse)(nil),              // 173: carillon.v1.UpdateMemberResponse
-	(*AddMembersRequest)(nil),                 // 174: carillon.v1.AddMembersRequest
-	(*AddMembersResponse)(nil),                // 175: carillon.v1.AddMembersResponse
-	(*RemoveMembersRequest)(nil),              // 176: carillon.v1.RemoveMembersRequest
-	(*RemoveMembersResponse)(nil),             // 177: carillon.v1.RemoveMembersResponse
-	(*ListMembersRequest)(nil),                // 178: carillon.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),               // 179: carillon.v1.ListMembersResponse
-	(*AddContactRequest)(nil),                 // 180: carillon.v1.AddContactRequest
-	(*AddContactResponse)(nil),                // 181: carillon.v1.AddContactResponse
-	(*DeleteContactRequest)(nil),              // 182: carillon.v1.DeleteContactRequest
-	(*DeleteContactResponse)(nil),             // 183: carillon.v1.DeleteContactResponse
-	(*UpdateContactRequest)(nil),              // 184: carillon.v1.UpdateContactRequest
-	(*Tags)(nil),                              // 185: carillon.v1.Tags
-	(*UpdateContactResponse)(nil),             // 186: carillon.v1.UpdateContactResponse
-	(*BlockUserRequest)(nil),                  // 187: carillon.v1.BlockUserRequest
-	(*BlockUserResponse)(nil),                 // 188: carillon.v1.BlockUserResponse
-	(*UnblockUserRequest)(nil),                // 189: carillon.v1.UnblockUserRequest
-	(*UnblockUserResponse)(nil),               // 190: carillon.v1.UnblockUserResponse
-	(*UnverifiedText)(nil),                    // 191: carillon.v1.UnverifiedText
-	(*CreateReportRequest)(nil),               // 192: carillon.v1.CreateReportRequest
-	(*CreateReportResponse)(nil),              // 193: carillon.v1.CreateReportResponse
-	(*ReportCreated)(nil),                     // 194: carillon.v1.ReportCreated
-	(*ListContactsRequest)(nil),               // 195: carillon.v1.ListContactsRequest
-	(*ListContactsResponse)(nil),              // 196: carillon.v1.ListContactsResponse
-	(*ListDevicesRequest)(nil),                // 197: carillon.v1.ListDevicesRequest
-	(*ListDevicesResponse)(nil),               // 198: carillon.v1.ListDevicesResponse
-	(*Device)(nil),                            // 199: carillon.v1.Device
-	(*DeleteDeviceRequest)(nil),               // 200: carillon.v1.DeleteDeviceRequest
-	(*DeleteDeviceResponse)(nil),              // 201: carillon.v1.DeleteDeviceResponse
-	(*SetPushTargetRequest)(nil),              // 202: carillon.v1.SetPushTargetRequest
-	(*Apns)(nil),                              // 203: carillon.v1.Apns
-	(*Fcm)(nil),                               // 204: carillon.v1.Fcm
-	(*SetPushTargetResponse)(nil),             // 205: carillon.v1.SetPushTargetResponse
-	(*PushTarget)(nil),                        // 206: carillon.v1.PushTarget
-	(*PushResult)(nil),                        // 207: carillon.v1.PushResult
-	(*Activity)(nil),                          // 208: carillon.v1.Activity
-	(*Notification)(nil),                      // 209: carillon.v1.Notification
-	(*NotificationCreated)(nil),               // 210: carillon.v1.NotificationCreated
-	(*GetPresenceRequest)(nil),                // 211: carillon.v1.GetPresenceRequest
-	(*GetPresenceResponse)(nil),               // 212: carillon.v1.GetPresenceResponse
-	(*Presence)(nil),                          // 213: carillon.v1.Presence
-	(*UpdateProfileRequest)(nil),              // 214: carillon.v1.UpdateProfileRequest
-	(*UpdateProfileResponse)(nil),             // 215: carillon.v1.UpdateProfileResponse
-	(*GetProfilesRequest)(nil),                // 216: carillon.v1.GetProfilesRequest
-	(*GetProfilesResponse)(nil),               // 217: carillon.v1.GetProfilesResponse
-	(*SearchProfilesRequest)(nil),             // 218: carillon.v1.SearchProfilesRequest
-	(*SearchProfilesResponse)(nil),            // 219: carillon.v1.SearchProfilesResponse
-	(*Profile)(nil),                           // 220: carillon.v1.Profile
-	(*ProfileUpdate)(nil),                     // 221: carillon.v1.ProfileUpdate
-	(*UserStatus)(nil),                        // 222: carillon.v1.UserStatus
-	(*QuietHours)(nil),                        // 223: carillon.v1.QuietHours
-	(*UserSettings)(nil),                      // 224: carillon.v1.UserSettings
-	(*GetSettingsRequest)(nil),                // 225: carillon.v1.GetSettingsRequest
-	(*GetSettingsResponse)(nil),               // 226: carillon.v1.GetSettingsResponse
-	(*UpdateSettingsRequest)(nil),             // 227: carillon.v1.UpdateSettingsRequest
-	(*UpdateSettingsResponse)(nil),            // 228: carillon.v1.UpdateSettingsResponse
-	(*JoinConversationRequest)(nil),           // 229: carillon.v1.JoinConversationRequest
-	(*JoinConversationResponse)(nil),          // 230: carillon.v1.JoinConversationResponse
-	(*ListJoinRequestsRequest)(nil),           // 231: carillon.v1.ListJoinRequestsRequest
-	(*ListJoinRequestsResponse)(nil),          // 232: carillon.v1.ListJoinRequestsResponse
-	(*JoinRequest)(nil),                       // 233: carillon.v1.JoinRequest
-	(*RejectJoinRequestsRequest)(nil),         // 234: carillon.v1.RejectJoinRequestsRequest
-	(*RejectJoinRequestsResponse)(nil),        // 235: carillon.v1.RejectJoinRequestsResponse
-	(*ListInvitationsRequest)(nil),            // 236: carillon.v1.ListInvitationsRequest
-	(*ListInvitationsResponse)(nil),           // 237: carillon.v1.ListInvitationsResponse
-	(*Invitation)(nil),                        // 238: carillon.v1.Invitation
-	(*CreateInviteCodeRequest)(nil),           // 239: carillon.v1.CreateInviteCodeRequest
-	(*CreateInviteCodeResponse)(nil),          // 240: carillon.v1.CreateInviteCodeResponse
-	(*DeleteInviteCodeRequest)(nil),           // 241: carillon.v1.DeleteInviteCodeRequest
-	(*DeleteInviteCodeResponse)(nil),          // 242: carillon.v1.DeleteInviteCodeResponse
-	(*AssignSupportConversationRequest)(nil),  // 243: carillon.v1.AssignSupportConversationRequest
-	(*AssignSupportConversationResponse)(nil), // 244: carillon.v1.AssignSupportConversationResponse
-	(*CloseSupportConversationRequest)(nil),   // 245: carillon.v1.CloseSupportConversationRequest
-	(*CloseSupportConversationResponse)(nil),  // 246: carillon.v1.CloseSupportConversationResponse
-	(*RateSupportConversationRequest)(nil),    // 247: carillon.v1.RateSupportConversationRequest
-	(*RateSupportConversationResponse)(nil),   // 248: carillon.v1.RateSupportConversationResponse
-	(*ListSupportConversationsRequest)(nil),   // 249: carillon.v1.ListSupportConversationsRequest
-	(*ListSupportConversationsResponse)(nil),  // 250: carillon.v1.ListSupportConversationsResponse
-	(*SupportConversation)(nil),               // 251: carillon.v1.SupportConversation
-	(*ListFeedRequest)(nil),                   // 252: carillon.v1.ListFeedRequest
-	(*ListFeedResponse)(nil),                  // 253: carillon.v1.ListFeedResponse
-	(*Author)(nil),                            // 254: carillon.v1.Author
-	(*FollowRequest)(nil),                     // 255: carillon.v1.FollowRequest
-	(*FollowResponse)(nil),                    // 256: carillon.v1.FollowResponse
-	(*UnfollowRequest)(nil),                   // 257: carillon.v1.UnfollowRequest
-	(*UnfollowResponse)(nil),                  // 258: carillon.v1.UnfollowResponse
-	(*AddFollowersRequest)(nil),               // 259: carillon.v1.AddFollowersRequest
-	(*AddFollowersResponse)(nil),              // 260: carillon.v1.AddFollowersResponse
-	(*RemoveFollowersRequest)(nil),            // 261: carillon.v1.RemoveFollowersRequest
-	(*RemoveFollowersResponse)(nil),           // 262: carillon.v1.RemoveFollowersResponse
-	(*ListFollowersRequest)(nil),              // 263: carillon.v1.ListFollowersRequest
-	(*ListFollowersResponse)(nil),             // 264: carillon.v1.ListFollowersResponse
-	(*ListFollowingRequest)(nil),              // 265: carillon.v1.ListFollowingRequest
-	(*ListFollowingResponse)(nil),             // 266: carillon.v1.ListFollowingResponse
-	(*GetAuthorRequest)(nil),                  // 267: carillon.v1.GetAuthorRequest
-	(*GetAuthorResponse)(nil),                 // 268: carillon.v1.GetAuthorResponse
-	(*ScheduleMessageRequest)(nil),            // 269: carillon.v1.ScheduleMessageRequest
-	(*ScheduleMessageResponse)(nil),           // 270: carillon.v1.ScheduleMessageResponse
-	(*ListScheduledMessagesRequest)(nil),      // 271: carillon.v1.ListScheduledMessagesRequest
-	(*ListScheduledMessagesResponse)(nil),     // 272: carillon.v1.ListScheduledMessagesResponse
-	(*ScheduledMessage)(nil),                  // 273: carillon.v1.ScheduledMessage
-	(*CancelScheduledMessageRequest)(nil),     // 274: carillon.v1.CancelScheduledMessageRequest
-	(*CancelScheduledMessageResponse)(nil),    // 275: carillon.v1.CancelScheduledMessageResponse
-	(*CreateUploadRequest)(nil),               // 276: carillon.v1.CreateUploadRequest
-	(*CreateUploadResponse)(nil),              // 277: carillon.v1.CreateUploadResponse
-	(*GetMediaUrlsRequest)(nil),               // 278: carillon.v1.GetMediaUrlsRequest
-	(*GetMediaUrlsResponse)(nil),              // 279: carillon.v1.GetMediaUrlsResponse
-	(*GetServerInfoRequest)(nil),              // 280: carillon.v1.GetServerInfoRequest
-	(*GetServerInfoResponse)(nil),             // 281: carillon.v1.GetServerInfoResponse
-	nil,                                       // 282: carillon.v1.Content.AttributesEntry
-	nil,                                       // 283: carillon.v1.ConversationUpdate.AttributesEntry
-	nil,                                       // 284: carillon.v1.Conversation.AttributesEntry
-	nil,                                       // 285: carillon.v1.RequestError.MetadataEntry
-	nil,                                       // 286: carillon.v1.Profile.AttributesEntry
-	nil,                                       // 287: carillon.v1.ProfileUpdate.AttributesEntry
-	nil,                                       // 288: carillon.v1.CreateUploadResponse.HeadersEntry
+	(*PartialMessage)(nil),                    // 109: carillon.v1.PartialMessage
+	(*SendPartialMessageRequest)(nil),         // 110: carillon.v1.SendPartialMessageRequest
+	(*SendPartialMessageResponse)(nil),        // 111: carillon.v1.SendPartialMessageResponse
+	(*EditMessageRequest)(nil),                // 112: carillon.v1.EditMessageRequest
+	(*EditMessageResponse)(nil),               // 113: carillon.v1.EditMessageResponse
+	(*DeleteMessageRequest)(nil),              // 114: carillon.v1.DeleteMessageRequest
+	(*DeleteMessageResponse)(nil),             // 115: carillon.v1.DeleteMessageResponse
+	(*ListEditsRequest)(nil),                  // 116: carillon.v1.ListEditsRequest
+	(*ListEditsResponse)(nil),                 // 117: carillon.v1.ListEditsResponse
+	(*Edit)(nil),                              // 118: carillon.v1.Edit
+	(*AddReactionRequest)(nil),                // 119: carillon.v1.AddReactionRequest
+	(*AddReactionResponse)(nil),               // 120: carillon.v1.AddReactionResponse
+	(*DeleteReactionRequest)(nil),             // 121: carillon.v1.DeleteReactionRequest
+	(*DeleteReactionResponse)(nil),            // 122: carillon.v1.DeleteReactionResponse
+	(*ListReactionsRequest)(nil),              // 123: carillon.v1.ListReactionsRequest
+	(*ListReactionsResponse)(nil),             // 124: carillon.v1.ListReactionsResponse
+	(*ReactionUser)(nil),                      // 125: carillon.v1.ReactionUser
+	(*PinMessageRequest)(nil),                 // 126: carillon.v1.PinMessageRequest
+	(*PinMessageResponse)(nil),                // 127: carillon.v1.PinMessageResponse
+	(*UnpinMessageRequest)(nil),               // 128: carillon.v1.UnpinMessageRequest
+	(*UnpinMessageResponse)(nil),              // 129: carillon.v1.UnpinMessageResponse
+	(*ListPinsRequest)(nil),                   // 130: carillon.v1.ListPinsRequest
+	(*ListPinsResponse)(nil),                  // 131: carillon.v1.ListPinsResponse
+	(*Pin)(nil),                               // 132: carillon.v1.Pin
+	(*HideMessagesRequest)(nil),               // 133: carillon.v1.HideMessagesRequest
+	(*HideMessagesResponse)(nil),              // 134: carillon.v1.HideMessagesResponse
+	(*HideConversationRequest)(nil),           // 135: carillon.v1.HideConversationRequest
+	(*HideConversationResponse)(nil),          // 136: carillon.v1.HideConversationResponse
+	(*ListReceiptsRequest)(nil),               // 137: carillon.v1.ListReceiptsRequest
+	(*ListReceiptsResponse)(nil),              // 138: carillon.v1.ListReceiptsResponse
+	(*Receipt)(nil),                           // 139: carillon.v1.Receipt
+	(*ListMessagesRequest)(nil),               // 140: carillon.v1.ListMessagesRequest
+	(*Seqs)(nil),                              // 141: carillon.v1.Seqs
+	(*ListMessagesResponse)(nil),              // 142: carillon.v1.ListMessagesResponse
+	(*SyncRequest)(nil),                       // 143: carillon.v1.SyncRequest
+	(*SyncResponse)(nil),                      // 144: carillon.v1.SyncResponse
+	(*ListConversationsRequest)(nil),          // 145: carillon.v1.ListConversationsRequest
+	(*ConversationSummary)(nil),               // 146: carillon.v1.ConversationSummary
+	(*ListConversationsResponse)(nil),         // 147: carillon.v1.ListConversationsResponse
+	(*SearchConversationsRequest)(nil),        // 148: carillon.v1.SearchConversationsRequest
+	(*SearchConversationsResponse)(nil),       // 149: carillon.v1.SearchConversationsResponse
+	(*SearchPublicGroupsRequest)(nil),         // 150: carillon.v1.SearchPublicGroupsRequest
+	(*SearchPublicGroupsResponse)(nil),        // 151: carillon.v1.SearchPublicGroupsResponse
+	(*ConversationMatch)(nil),                 // 152: carillon.v1.ConversationMatch
+	(*SearchRequest)(nil),                     // 153: carillon.v1.SearchRequest
+	(*SearchFilter)(nil),                      // 154: carillon.v1.SearchFilter
+	(*SearchFilters)(nil),                     // 155: carillon.v1.SearchFilters
+	(*AttributeFilter)(nil),                   // 156: carillon.v1.AttributeFilter
+	(*AttributeRange)(nil),                    // 157: carillon.v1.AttributeRange
+	(*SentFilter)(nil),                        // 158: carillon.v1.SentFilter
+	(*SearchResponse)(nil),                    // 159: carillon.v1.SearchResponse
+	(*SearchHit)(nil),                         // 160: carillon.v1.SearchHit
+	(*TextRange)(nil),                         // 161: carillon.v1.TextRange
+	(*ConversationHits)(nil),                  // 162: carillon.v1.ConversationHits
+	(*MarkReadRequest)(nil),                   // 163: carillon.v1.MarkReadRequest
+	(*MarkReadResponse)(nil),                  // 164: carillon.v1.MarkReadResponse
+	(*UpdateConversationStateRequest)(nil),    // 165: carillon.v1.UpdateConversationStateRequest
+	(*UpdateConversationStateResponse)(nil),   // 166: carillon.v1.UpdateConversationStateResponse
+	(*CreateConversationRequest)(nil),         // 167: carillon.v1.CreateConversationRequest
+	(*CreateConversationResponse)(nil),        // 168: carillon.v1.CreateConversationResponse
+	(*GetConversationRequest)(nil),            // 169: carillon.v1.GetConversationRequest
+	(*GetConversationResponse)(nil),           // 170: carillon.v1.GetConversationResponse
+	(*UpdateConversationRequest)(nil),         // 171: carillon.v1.UpdateConversationRequest
+	(*UpdateConversationResponse)(nil),        // 172: carillon.v1.UpdateConversationResponse
+	(*DeleteConversationRequest)(nil),         // 173: carillon.v1.DeleteConversationRequest
+	(*DeleteConversationResponse)(nil),        // 174: carillon.v1.DeleteConversationResponse
+	(*UpdateMemberRequest)(nil),               // 175: carillon.v1.UpdateMemberRequest
+	(*UpdateMemberResponse)(nil),              // 176: carillon.v1.UpdateMemberResponse
+	(*AddMembersRequest)(nil),                 // 177: carillon.v1.AddMembersRequest
+	(*AddMembersResponse)(nil),                // 178: carillon.v1.AddMembersResponse
+	(*RemoveMembersRequest)(nil),              // 179: carillon.v1.RemoveMembersRequest
+	(*RemoveMembersResponse)(nil),             // 180: carillon.v1.RemoveMembersResponse
+	(*ListMembersRequest)(nil),                // 181: carillon.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),               // 182: carillon.v1.ListMembersResponse
+	(*AddContactRequest)(nil),                 // 183: carillon.v1.AddContactRequest
+	(*AddContactResponse)(nil),                // 184: carillon.v1.AddContactResponse
+	(*DeleteContactRequest)(nil),              // 185: carillon.v1.DeleteContactRequest
+	(*DeleteContactResponse)(nil),             // 186: carillon.v1.DeleteContactResponse
+	(*UpdateContactRequest)(nil),              // 187: carillon.v1.UpdateContactRequest
+	(*Tags)(nil),                              // 188: carillon.v1.Tags
+	(*UpdateContactResponse)(nil),             // 189: carillon.v1.UpdateContactResponse
+	(*BlockUserRequest)(nil),                  // 190: carillon.v1.BlockUserRequest
+	(*BlockUserResponse)(nil),                 // 191: carillon.v1.BlockUserResponse
+	(*UnblockUserRequest)(nil),                // 192: carillon.v1.UnblockUserRequest
+	(*UnblockUserResponse)(nil),               // 193: carillon.v1.UnblockUserResponse
+	(*UnverifiedText)(nil),                    // 194: carillon.v1.UnverifiedText
+	(*CreateReportRequest)(nil),               // 195: carillon.v1.CreateReportRequest
+	(*CreateReportResponse)(nil),              // 196: carillon.v1.CreateReportResponse
+	(*ReportCreated)(nil),                     // 197: carillon.v1.ReportCreated
+	(*ListContactsRequest)(nil),               // 198: carillon.v1.ListContactsRequest
+	(*ListContactsResponse)(nil),              // 199: carillon.v1.ListContactsResponse
+	(*ListDevicesRequest)(nil),                // 200: carillon.v1.ListDevicesRequest
+	(*ListDevicesResponse)(nil),               // 201: carillon.v1.ListDevicesResponse
+	(*Device)(nil),                            // 202: carillon.v1.Device
+	(*DeleteDeviceRequest)(nil),               // 203: carillon.v1.DeleteDeviceRequest
+	(*DeleteDeviceResponse)(nil),              // 204: carillon.v1.DeleteDeviceResponse
+	(*SetPushTargetRequest)(nil),              // 205: carillon.v1.SetPushTargetRequest
+	(*Apns)(nil),                              // 206: carillon.v1.Apns
+	(*Fcm)(nil),                               // 207: carillon.v1.Fcm
+	(*SetPushTargetResponse)(nil),             // 208: carillon.v1.SetPushTargetResponse
+	(*PushTarget)(nil),                        // 209: carillon.v1.PushTarget
+	(*PushResult)(nil),                        // 210: carillon.v1.PushResult
+	(*Activity)(nil),                          // 211: carillon.v1.Activity
+	(*Notification)(nil),                      // 212: carillon.v1.Notification
+	(*NotificationCreated)(nil),               // 213: carillon.v1.NotificationCreated
+	(*GetPresenceRequest)(nil),                // 214: carillon.v1.GetPresenceRequest
+	(*GetPresenceResponse)(nil),               // 215: carillon.v1.GetPresenceResponse
+	(*Presence)(nil),                          // 216: carillon.v1.Presence
+	(*UpdateProfileRequest)(nil),              // 217: carillon.v1.UpdateProfileRequest
+	(*UpdateProfileResponse)(nil),             // 218: carillon.v1.UpdateProfileResponse
+	(*GetProfilesRequest)(nil),                // 219: carillon.v1.GetProfilesRequest
+	(*GetProfilesResponse)(nil),               // 220: carillon.v1.GetProfilesResponse
+	(*SearchProfilesRequest)(nil),             // 221: carillon.v1.SearchProfilesRequest
+	(*SearchProfilesResponse)(nil),            // 222: carillon.v1.SearchProfilesResponse
+	(*Profile)(nil),                           // 223: carillon.v1.Profile
+	(*ProfileUpdate)(nil),                     // 224: carillon.v1.ProfileUpdate
+	(*UserStatus)(nil),                        // 225: carillon.v1.UserStatus
+	(*QuietHours)(nil),                        // 226: carillon.v1.QuietHours
+	(*UserSettings)(nil),                      // 227: carillon.v1.UserSettings
+	(*GetSettingsRequest)(nil),                // 228: carillon.v1.GetSettingsRequest
+	(*GetSettingsResponse)(nil),               // 229: carillon.v1.GetSettingsResponse
+	(*UpdateSettingsRequest)(nil),             // 230: carillon.v1.UpdateSettingsRequest
+	(*UpdateSettingsResponse)(nil),            // 231: carillon.v1.UpdateSettingsResponse
+	(*JoinConversationRequest)(nil),           // 232: carillon.v1.JoinConversationRequest
+	(*JoinConversationResponse)(nil),          // 233: carillon.v1.JoinConversationResponse
+	(*ListBansRequest)(nil),                   // 234: carillon.v1.ListBansRequest
+	(*ListBansResponse)(nil),                  // 235: carillon.v1.ListBansResponse
+	(*GroupBan)(nil),                          // 236: carillon.v1.GroupBan
+	(*ListJoinRequestsRequest)(nil),           // 237: carillon.v1.ListJoinRequestsRequest
+	(*ListJoinRequestsResponse)(nil),          // 238: carillon.v1.ListJoinRequestsResponse
+	(*JoinRequest)(nil),                       // 239: carillon.v1.JoinRequest
+	(*RejectJoinRequestsRequest)(nil),         // 240: carillon.v1.RejectJoinRequestsRequest
+	(*RejectJoinRequestsResponse)(nil),        // 241: carillon.v1.RejectJoinRequestsResponse
+	(*ListInvitationsRequest)(nil),            // 242: carillon.v1.ListInvitationsRequest
+	(*ListInvitationsResponse)(nil),           // 243: carillon.v1.ListInvitationsResponse
+	(*Invitation)(nil),                        // 244: carillon.v1.Invitation
+	(*CreateInviteCodeRequest)(nil),           // 245: carillon.v1.CreateInviteCodeRequest
+	(*CreateInviteCodeResponse)(nil),          // 246: carillon.v1.CreateInviteCodeResponse
+	(*DeleteInviteCodeRequest)(nil),           // 247: carillon.v1.DeleteInviteCodeRequest
+	(*DeleteInviteCodeResponse)(nil),          // 248: carillon.v1.DeleteInviteCodeResponse
+	(*AssignSupportConversationRequest)(nil),  // 249: carillon.v1.AssignSupportConversationRequest
+	(*AssignSupportConversationResponse)(nil), // 250: carillon.v1.AssignSupportConversationResponse
+	(*CloseSupportConversationRequest)(nil),   // 251: carillon.v1.CloseSupportConversationRequest
+	(*CloseSupportConversationResponse)(nil),  // 252: carillon.v1.CloseSupportConversationResponse
+	(*RateSupportConversationRequest)(nil),    // 253: carillon.v1.RateSupportConversationRequest
+	(*RateSupportConversationResponse)(nil),   // 254: carillon.v1.RateSupportConversationResponse
+	(*ListSupportConversationsRequest)(nil),   // 255: carillon.v1.ListSupportConversationsRequest
+	(*ListSupportConversationsResponse)(nil),  // 256: carillon.v1.ListSupportConversationsResponse
+	(*SupportConversation)(nil),               // 257: carillon.v1.SupportConversation
+	(*ListFeedRequest)(nil),                   // 258: carillon.v1.ListFeedRequest
+	(*ListFeedResponse)(nil),                  // 259: carillon.v1.ListFeedResponse
+	(*KnownRun)(nil),                          // 260: carillon.v1.KnownRun
+	(*Author)(nil),                            // 261: carillon.v1.Author
+	(*FollowRequest)(nil),                     // 262: carillon.v1.FollowRequest
+	(*FollowResponse)(nil),                    // 263: carillon.v1.FollowResponse
+	(*UnfollowRequest)(nil),                   // 264: carillon.v1.UnfollowRequest
+	(*UnfollowResponse)(nil),                  // 265: carillon.v1.UnfollowResponse
+	(*AddFollowersRequest)(nil),               // 266: carillon.v1.AddFollowersRequest
+	(*AddFollowersResponse)(nil),              // 267: carillon.v1.AddFollowersResponse
+	(*RemoveFollowersRequest)(nil),            // 268: carillon.v1.RemoveFollowersRequest
+	(*RemoveFollowersResponse)(nil),           // 269: carillon.v1.RemoveFollowersResponse
+	(*ListFollowersRequest)(nil),              // 270: carillon.v1.ListFollowersRequest
+	(*ListFollowersResponse)(nil),             // 271: carillon.v1.ListFollowersResponse
+	(*ListFollowingRequest)(nil),              // 272: carillon.v1.ListFollowingRequest
+	(*ListFollowingResponse)(nil),             // 273: carillon.v1.ListFollowingResponse
+	(*GetAuthorRequest)(nil),                  // 274: carillon.v1.GetAuthorRequest
+	(*GetAuthorResponse)(nil),                 // 275: carillon.v1.GetAuthorResponse
+	(*ScheduleMessageRequest)(nil),            // 276: carillon.v1.ScheduleMessageRequest
+	(*ScheduleMessageResponse)(nil),           // 277: carillon.v1.ScheduleMessageResponse
+	(*ListScheduledMessagesRequest)(nil),      // 278: carillon.v1.ListScheduledMessagesRequest
+	(*ListScheduledMessagesResponse)(nil),     // 279: carillon.v1.ListScheduledMessagesResponse
+	(*ScheduledMessage)(nil),                  // 280: carillon.v1.ScheduledMessage
+	(*CancelScheduledMessageRequest)(nil),     // 281: carillon.v1.CancelScheduledMessageRequest
+	(*CancelScheduledMessageResponse)(nil),    // 282: carillon.v1.CancelScheduledMessageResponse
+	(*CreateUploadRequest)(nil),               // 283: carillon.v1.CreateUploadRequest
+	(*CreateUploadResponse)(nil),              // 284: carillon.v1.CreateUploadResponse
+	(*GetMediaUrlsRequest)(nil),               // 285: carillon.v1.GetMediaUrlsRequest
+	(*GetMediaUrlsResponse)(nil),              // 286: carillon.v1.GetMediaUrlsResponse
+	(*GetServerInfoRequest)(nil),              // 287: carillon.v1.GetServerInfoRequest
+	(*GetServerInfoResponse)(nil),             // 288: carillon.v1.GetServerInfoResponse
+	nil,                                       // 289: carillon.v1.Content.AttributesEntry
+	nil,                                       // 290: carillon.v1.ConversationUpdate.AttributesEntry
+	nil,                                       // 291: carillon.v1.Conversation.AttributesEntry
+	nil,                                       // 292: carillon.v1.RequestError.MetadataEntry
+	nil,                                       // 293: carillon.v1.ConversationSummary.AttributesEntry
+	nil,                                       // 294: carillon.v1.Profile.AttributesEntry
+	nil,                                       // 295: carillon.v1.ProfileUpdate.AttributesEntry
+	nil,                                       // 296: carillon.v1.CreateUploadResponse.HeadersEntry
 }
 var file_carillon_v1_chat_proto_depIdxs = []int32{
 	25,  // 0: carillon.v1.Content.styles:type_name -> carillon.v1.TextStyle
 	26,  // 1: carillon.v1.Content.attachments:type_name -> carillon.v1.Attachment
-	282, // 2: carillon.v1.Content.attributes:type_name -> carillon.v1.Content.AttributesEntry
+	289, // 2: carillon.v1.Content.attributes:type_name -> carillon.v1.Content.AttributesEntry
 	7,   // 3: carillon.v1.TextStyle.emphasis:type_name -> carillon.v1.Emphasis
 	29,  // 4: carillon.v1.Attachment.image:type_name -> carillon.v1.Image
 	32,  // 5: carillon.v1.Attachment.file:type_name -> carillon.v1.File
@@ -21812,7 +22441,7 @@ var file_carillon_v1_chat_proto_depIdxs = []int32{
 	59,  // 42: carillon.v1.MessageDeleted.message:type_name -> carillon.v1.Message
 	59,  // 43: carillon.v1.MessageEdited.message:type_name -> carillon.v1.Message
 	1,   // 44: carillon.v1.SupportChanged.state:type_name -> carillon.v1.SupportState
-	283, // 45: carillon.v1.ConversationUpdate.attributes:type_name -> carillon.v1.ConversationUpdate.AttributesEntry
+	290, // 45: carillon.v1.ConversationUpdate.attributes:type_name -> carillon.v1.ConversationUpdate.AttributesEntry
 	3,   // 46: carillon.v1.ConversationUpdate.send_permission:type_name -> carillon.v1.GroupPermission
 	3,   // 47: carillon.v1.ConversationUpdate.add_members_permission:type_name -> carillon.v1.GroupPermission
 	4,   // 48: carillon.v1.ConversationUpdate.history_visibility:type_name -> carillon.v1.HistoryVisibility
@@ -21834,7 +22463,7 @@ var file_carillon_v1_chat_proto_depIdxs = []int32{
 	67,  // 64: carillon.v1.ConversationState.draft:type_name -> carillon.v1.Draft
 	10,  // 65: carillon.v1.NotificationSetting.level:type_name -> carillon.v1.NotificationLevel
 	0,   // 66: carillon.v1.Conversation.kind:type_name -> carillon.v1.ConversationKind
-	284, // 67: carillon.v1.Conversation.attributes:type_name -> carillon.v1.Conversation.AttributesEntry
+	291, // 67: carillon.v1.Conversation.attributes:type_name -> carillon.v1.Conversation.AttributesEntry
 	3,   // 68: carillon.v1.Conversation.send_permission:type_name -> carillon.v1.GroupPermission
 	3,   // 69: carillon.v1.Conversation.add_members_permission:type_name -> carillon.v1.GroupPermission
 	4,   // 70: carillon.v1.Conversation.history_visibility:type_name -> carillon.v1.HistoryVisibility
@@ -21850,8 +22479,8 @@ var file_carillon_v1_chat_proto_depIdxs = []int32{
 	75,  // 80: carillon.v1.WebhookEvent.message_read:type_name -> carillon.v1.ReadPosition
 	76,  // 81: carillon.v1.WebhookEvent.presence_changed:type_name -> carillon.v1.DevicePresence
 	74,  // 82: carillon.v1.WebhookEvent.message_annotated:type_name -> carillon.v1.AnnotationChange
-	210, // 83: carillon.v1.WebhookEvent.notification_created:type_name -> carillon.v1.NotificationCreated
-	194, // 84: carillon.v1.WebhookEvent.report_created:type_name -> carillon.v1.ReportCreated
+	213, // 83: carillon.v1.WebhookEvent.notification_created:type_name -> carillon.v1.NotificationCreated
+	197, // 84: carillon.v1.WebhookEvent.report_created:type_name -> carillon.v1.ReportCreated
 	73,  // 85: carillon.v1.WebhookEvent.test:type_name -> carillon.v1.WebhookTest
 	59,  // 86: carillon.v1.MissedMessage.message:type_name -> carillon.v1.Message
 	68,  // 87: carillon.v1.MissedMessage.conversation:type_name -> carillon.v1.Conversation
@@ -21862,12 +22491,12 @@ var file_carillon_v1_chat_proto_depIdxs = []int32{
 	83,  // 92: carillon.v1.ClientFrame.hello:type_name -> carillon.v1.Hello
 	107, // 93: carillon.v1.ClientFrame.send:type_name -> carillon.v1.SendMessageRequest
 	82,  // 94: carillon.v1.ClientFrame.watch:type_name -> carillon.v1.Watch
-	208, // 95: carillon.v1.ClientFrame.activity:type_name -> carillon.v1.Activity
+	211, // 95: carillon.v1.ClientFrame.activity:type_name -> carillon.v1.Activity
 	95,  // 96: carillon.v1.ClientFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
 	85,  // 97: carillon.v1.ClientFrame.cursor_ack:type_name -> carillon.v1.CursorAck
 	87,  // 98: carillon.v1.ClientFrame.heartbeat:type_name -> carillon.v1.Heartbeat
 	99,  // 99: carillon.v1.ClientFrame.round_trips:type_name -> carillon.v1.RoundTrips
-	160, // 100: carillon.v1.ClientFrame.mark_read:type_name -> carillon.v1.MarkReadRequest
+	163, // 100: carillon.v1.ClientFrame.mark_read:type_name -> carillon.v1.MarkReadRequest
 	97,  // 101: carillon.v1.ServerFrame.welcome:type_name -> carillon.v1.Welcome
 	102, // 102: carillon.v1.ServerFrame.send_ack:type_name -> carillon.v1.SendAck
 	63,  // 103: carillon.v1.ServerFrame.inbox_entry:type_name -> carillon.v1.InboxEntry
@@ -21880,7 +22509,7 @@ var file_carillon_v1_chat_proto_depIdxs = []int32{
 	94,  // 110: carillon.v1.ServerFrame.timeline_head:type_name -> carillon.v1.TimelineHead
 	91,  // 111: carillon.v1.ServerFrame.watch_ack:type_name -> carillon.v1.WatchAck
 	93,  // 112: carillon.v1.ServerFrame.room_messages_skipped:type_name -> carillon.v1.RoomMessagesSkipped
-	213, // 113: carillon.v1.ServerFrame.presence:type_name -> carillon.v1.Presence
+	216, // 113: carillon.v1.ServerFrame.presence:type_name -> carillon.v1.Presence
 	92,  // 114: carillon.v1.ServerFrame.messages_updated:type_name -> carillon.v1.MessagesUpdated
 	59,  // 115: carillon.v1.ServerFrame.live_message:type_name -> carillon.v1.Message
 	86,  // 116: carillon.v1.ServerFrame.mark_read_ack:type_name -> carillon.v1.MarkReadAck
@@ -21890,274 +22519,284 @@ var file_carillon_v1_chat_proto_depIdxs = []int32{
 	59,  // 120: carillon.v1.MessagesUpdated.messages:type_name -> carillon.v1.Message
 	96,  // 121: carillon.v1.EphemeralEvent.typing:type_name -> carillon.v1.Typing
 	40,  // 122: carillon.v1.EphemeralEvent.custom:type_name -> carillon.v1.Custom
-	101, // 123: carillon.v1.Welcome.limits:type_name -> carillon.v1.Limits
-	98,  // 124: carillon.v1.Welcome.nodes:type_name -> carillon.v1.NodeAddress
-	100, // 125: carillon.v1.RoundTrips.zones:type_name -> carillon.v1.RoundTrip
-	20,  // 126: carillon.v1.Resync.reason:type_name -> carillon.v1.Resync.Reason
-	21,  // 127: carillon.v1.Disconnect.reason:type_name -> carillon.v1.Disconnect.Reason
-	98,  // 128: carillon.v1.Disconnect.next_node:type_name -> carillon.v1.NodeAddress
-	285, // 129: carillon.v1.RequestError.metadata:type_name -> carillon.v1.RequestError.MetadataEntry
-	24,  // 130: carillon.v1.SendMessageRequest.content:type_name -> carillon.v1.Content
-	84,  // 131: carillon.v1.SendMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	24,  // 132: carillon.v1.EditMessageRequest.content:type_name -> carillon.v1.Content
-	115, // 133: carillon.v1.ListEditsResponse.edits:type_name -> carillon.v1.Edit
-	24,  // 134: carillon.v1.Edit.content:type_name -> carillon.v1.Content
-	122, // 135: carillon.v1.ListReactionsResponse.users:type_name -> carillon.v1.ReactionUser
-	129, // 136: carillon.v1.ListPinsResponse.pins:type_name -> carillon.v1.Pin
-	59,  // 137: carillon.v1.Pin.message:type_name -> carillon.v1.Message
-	65,  // 138: carillon.v1.HideMessagesResponse.state:type_name -> carillon.v1.ConversationState
-	65,  // 139: carillon.v1.HideConversationResponse.state:type_name -> carillon.v1.ConversationState
-	136, // 140: carillon.v1.ListReceiptsResponse.receipts:type_name -> carillon.v1.Receipt
-	138, // 141: carillon.v1.ListMessagesRequest.seqs:type_name -> carillon.v1.Seqs
-	59,  // 142: carillon.v1.ListMessagesResponse.messages:type_name -> carillon.v1.Message
-	220, // 143: carillon.v1.ListMessagesResponse.profiles:type_name -> carillon.v1.Profile
-	63,  // 144: carillon.v1.SyncResponse.entries:type_name -> carillon.v1.InboxEntry
-	65,  // 145: carillon.v1.SyncResponse.large_groups:type_name -> carillon.v1.ConversationState
-	12,  // 146: carillon.v1.ListConversationsRequest.filter:type_name -> carillon.v1.ConversationFilter
-	0,   // 147: carillon.v1.ConversationSummary.kind:type_name -> carillon.v1.ConversationKind
-	220, // 148: carillon.v1.ConversationSummary.other_user:type_name -> carillon.v1.Profile
-	59,  // 149: carillon.v1.ConversationSummary.last_message:type_name -> carillon.v1.Message
-	220, // 150: carillon.v1.ConversationSummary.last_sender:type_name -> carillon.v1.Profile
-	65,  // 151: carillon.v1.ConversationSummary.state:type_name -> carillon.v1.ConversationState
-	220, // 152: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
-	143, // 153: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
-	149, // 154: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
-	68,  // 155: carillon.v1.SearchPublicGroupsResponse.groups:type_name -> carillon.v1.Conversation
-	68,  // 156: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
-	220, // 157: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
-	13,  // 158: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
-	151, // 159: carillon.v1.SearchRequest.filter:type_name -> carillon.v1.SearchFilter
-	152, // 160: carillon.v1.SearchFilter.all_of:type_name -> carillon.v1.SearchFilters
-	152, // 161: carillon.v1.SearchFilter.any_of:type_name -> carillon.v1.SearchFilters
-	152, // 162: carillon.v1.SearchFilter.none_of:type_name -> carillon.v1.SearchFilters
-	153, // 163: carillon.v1.SearchFilter.attribute:type_name -> carillon.v1.AttributeFilter
-	155, // 164: carillon.v1.SearchFilter.sent:type_name -> carillon.v1.SentFilter
-	151, // 165: carillon.v1.SearchFilters.filters:type_name -> carillon.v1.SearchFilter
-	154, // 166: carillon.v1.AttributeFilter.range:type_name -> carillon.v1.AttributeRange
-	157, // 167: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
-	159, // 168: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
-	59,  // 169: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
-	158, // 170: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
-	66,  // 171: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
-	67,  // 172: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
-	65,  // 173: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
-	0,   // 174: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
-	58,  // 175: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	68,  // 176: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	68,  // 177: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	58,  // 178: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	68,  // 179: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	2,   // 180: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
-	68,  // 181: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
-	68,  // 182: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	68,  // 183: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	70,  // 184: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
-	220, // 185: carillon.v1.ListMembersResponse.profiles:type_name -> carillon.v1.Profile
-	64,  // 186: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
-	64,  // 187: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
-	185, // 188: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
-	64,  // 189: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
-	9,   // 190: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
-	64,  // 191: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
-	64,  // 192: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
-	14,  // 193: carillon.v1.CreateReportRequest.reason:type_name -> carillon.v1.ReportReason
-	191, // 194: carillon.v1.CreateReportRequest.unverified_texts:type_name -> carillon.v1.UnverifiedText
-	14,  // 195: carillon.v1.ReportCreated.reason:type_name -> carillon.v1.ReportReason
-	15,  // 196: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
-	64,  // 197: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
-	199, // 198: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
-	206, // 199: carillon.v1.Device.push_target:type_name -> carillon.v1.PushTarget
-	203, // 200: carillon.v1.SetPushTargetRequest.apns:type_name -> carillon.v1.Apns
-	204, // 201: carillon.v1.SetPushTargetRequest.fcm:type_name -> carillon.v1.Fcm
-	16,  // 202: carillon.v1.PushTarget.transport:type_name -> carillon.v1.PushTransport
-	207, // 203: carillon.v1.PushTarget.last_result:type_name -> carillon.v1.PushResult
-	22,  // 204: carillon.v1.PushResult.outcome:type_name -> carillon.v1.PushResult.Outcome
-	23,  // 205: carillon.v1.Notification.kind:type_name -> carillon.v1.Notification.Kind
-	0,   // 206: carillon.v1.Notification.conversation_kind:type_name -> carillon.v1.ConversationKind
-	213, // 207: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
-	221, // 208: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
-	220, // 209: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
-	220, // 210: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
-	220, // 211: carillon.v1.SearchProfilesResponse.profiles:type_name -> carillon.v1.Profile
-	222, // 212: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
-	286, // 213: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
-	222, // 214: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
-	287, // 215: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
-	17,  // 216: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
-	17,  // 217: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
-	66,  // 218: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
-	223, // 219: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
-	224, // 220: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	224, // 221: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
-	224, // 222: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	68,  // 223: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	233, // 224: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
-	238, // 225: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
-	69,  // 226: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	69,  // 227: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	69,  // 228: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	1,   // 229: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
-	251, // 230: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
-	69,  // 231: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
-	59,  // 232: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
-	5,   // 233: carillon.v1.Author.join_rule:type_name -> carillon.v1.JoinRule
-	18,  // 234: carillon.v1.Author.state:type_name -> carillon.v1.FollowState
-	254, // 235: carillon.v1.FollowResponse.author:type_name -> carillon.v1.Author
-	254, // 236: carillon.v1.UnfollowResponse.author:type_name -> carillon.v1.Author
-	254, // 237: carillon.v1.GetAuthorResponse.author:type_name -> carillon.v1.Author
-	24,  // 238: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
-	84,  // 239: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	273, // 240: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
-	24,  // 241: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
-	84,  // 242: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
-	288, // 243: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
-	101, // 244: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
-	0,   // 245: carillon.v1.GetServerInfoResponse.reserved_kinds:type_name -> carillon.v1.ConversationKind
-	81,  // 246: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
-	107, // 247: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
-	109, // 248: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
-	111, // 249: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
-	113, // 250: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
-	116, // 251: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
-	118, // 252: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
-	120, // 253: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
-	123, // 254: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
-	125, // 255: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
-	127, // 256: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
-	130, // 257: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
-	132, // 258: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
-	134, // 259: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
-	137, // 260: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
-	150, // 261: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
-	145, // 262: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
-	147, // 263: carillon.v1.Chat.SearchPublicGroups:input_type -> carillon.v1.SearchPublicGroupsRequest
-	140, // 264: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
-	142, // 265: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
-	160, // 266: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
-	162, // 267: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
-	164, // 268: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
-	166, // 269: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
-	168, // 270: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
-	170, // 271: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
-	174, // 272: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
-	176, // 273: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
-	172, // 274: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
-	178, // 275: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
-	229, // 276: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
-	231, // 277: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
-	234, // 278: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
-	236, // 279: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
-	239, // 280: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
-	241, // 281: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
-	243, // 282: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
-	245, // 283: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
-	247, // 284: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
-	249, // 285: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
-	252, // 286: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
-	255, // 287: carillon.v1.Chat.Follow:input_type -> carillon.v1.FollowRequest
-	257, // 288: carillon.v1.Chat.Unfollow:input_type -> carillon.v1.UnfollowRequest
-	259, // 289: carillon.v1.Chat.AddFollowers:input_type -> carillon.v1.AddFollowersRequest
-	261, // 290: carillon.v1.Chat.RemoveFollowers:input_type -> carillon.v1.RemoveFollowersRequest
-	263, // 291: carillon.v1.Chat.ListFollowers:input_type -> carillon.v1.ListFollowersRequest
-	265, // 292: carillon.v1.Chat.ListFollowing:input_type -> carillon.v1.ListFollowingRequest
-	267, // 293: carillon.v1.Chat.GetAuthor:input_type -> carillon.v1.GetAuthorRequest
-	269, // 294: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
-	271, // 295: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
-	274, // 296: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
-	180, // 297: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
-	182, // 298: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
-	184, // 299: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
-	187, // 300: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
-	189, // 301: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
-	192, // 302: carillon.v1.Chat.CreateReport:input_type -> carillon.v1.CreateReportRequest
-	195, // 303: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
-	197, // 304: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
-	200, // 305: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
-	202, // 306: carillon.v1.Chat.SetPushTarget:input_type -> carillon.v1.SetPushTargetRequest
-	211, // 307: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
-	214, // 308: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
-	225, // 309: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
-	227, // 310: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
-	216, // 311: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
-	218, // 312: carillon.v1.Chat.SearchProfiles:input_type -> carillon.v1.SearchProfilesRequest
-	276, // 313: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
-	278, // 314: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
-	280, // 315: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
-	88,  // 316: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
-	108, // 317: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
-	110, // 318: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
-	112, // 319: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
-	114, // 320: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
-	117, // 321: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
-	119, // 322: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
-	121, // 323: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
-	124, // 324: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
-	126, // 325: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
-	128, // 326: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
-	131, // 327: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
-	133, // 328: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
-	135, // 329: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
-	139, // 330: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
-	156, // 331: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
-	146, // 332: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
-	148, // 333: carillon.v1.Chat.SearchPublicGroups:output_type -> carillon.v1.SearchPublicGroupsResponse
-	141, // 334: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
-	144, // 335: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
-	161, // 336: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
-	163, // 337: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
-	165, // 338: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
-	167, // 339: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
-	169, // 340: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
-	171, // 341: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
-	175, // 342: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
-	177, // 343: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
-	173, // 344: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
-	179, // 345: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
-	230, // 346: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
-	232, // 347: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
-	235, // 348: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
-	237, // 349: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
-	240, // 350: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
-	242, // 351: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
-	244, // 352: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
-	246, // 353: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
-	248, // 354: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
-	250, // 355: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
-	253, // 356: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
-	256, // 357: carillon.v1.Chat.Follow:output_type -> carillon.v1.FollowResponse
-	258, // 358: carillon.v1.Chat.Unfollow:output_type -> carillon.v1.UnfollowResponse
-	260, // 359: carillon.v1.Chat.AddFollowers:output_type -> carillon.v1.AddFollowersResponse
-	262, // 360: carillon.v1.Chat.RemoveFollowers:output_type -> carillon.v1.RemoveFollowersResponse
-	264, // 361: carillon.v1.Chat.ListFollowers:output_type -> carillon.v1.ListFollowersResponse
-	266, // 362: carillon.v1.Chat.ListFollowing:output_type -> carillon.v1.ListFollowingResponse
-	268, // 363: carillon.v1.Chat.GetAuthor:output_type -> carillon.v1.GetAuthorResponse
-	270, // 364: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
-	272, // 365: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
-	275, // 366: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
-	181, // 367: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
-	183, // 368: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
-	186, // 369: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
-	188, // 370: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
-	190, // 371: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
-	193, // 372: carillon.v1.Chat.CreateReport:output_type -> carillon.v1.CreateReportResponse
-	196, // 373: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
-	198, // 374: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
-	201, // 375: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
-	205, // 376: carillon.v1.Chat.SetPushTarget:output_type -> carillon.v1.SetPushTargetResponse
-	212, // 377: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
-	215, // 378: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
-	226, // 379: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
-	228, // 380: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
-	217, // 381: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
-	219, // 382: carillon.v1.Chat.SearchProfiles:output_type -> carillon.v1.SearchProfilesResponse
-	277, // 383: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
-	279, // 384: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
-	281, // 385: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
-	316, // [316:386] is the sub-list for method output_type
-	246, // [246:316] is the sub-list for method input_type
-	246, // [246:246] is the sub-list for extension type_name
-	246, // [246:246] is the sub-list for extension extendee
-	0,   // [0:246] is the sub-list for field type_name
+	109, // 123: carillon.v1.EphemeralEvent.partial:type_name -> carillon.v1.PartialMessage
+	101, // 124: carillon.v1.Welcome.limits:type_name -> carillon.v1.Limits
+	98,  // 125: carillon.v1.Welcome.nodes:type_name -> carillon.v1.NodeAddress
+	100, // 126: carillon.v1.RoundTrips.zones:type_name -> carillon.v1.RoundTrip
+	20,  // 127: carillon.v1.Resync.reason:type_name -> carillon.v1.Resync.Reason
+	21,  // 128: carillon.v1.Disconnect.reason:type_name -> carillon.v1.Disconnect.Reason
+	98,  // 129: carillon.v1.Disconnect.next_node:type_name -> carillon.v1.NodeAddress
+	292, // 130: carillon.v1.RequestError.metadata:type_name -> carillon.v1.RequestError.MetadataEntry
+	24,  // 131: carillon.v1.SendMessageRequest.content:type_name -> carillon.v1.Content
+	84,  // 132: carillon.v1.SendMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	109, // 133: carillon.v1.SendPartialMessageRequest.partial:type_name -> carillon.v1.PartialMessage
+	24,  // 134: carillon.v1.EditMessageRequest.content:type_name -> carillon.v1.Content
+	118, // 135: carillon.v1.ListEditsResponse.edits:type_name -> carillon.v1.Edit
+	24,  // 136: carillon.v1.Edit.content:type_name -> carillon.v1.Content
+	125, // 137: carillon.v1.ListReactionsResponse.users:type_name -> carillon.v1.ReactionUser
+	132, // 138: carillon.v1.ListPinsResponse.pins:type_name -> carillon.v1.Pin
+	59,  // 139: carillon.v1.Pin.message:type_name -> carillon.v1.Message
+	65,  // 140: carillon.v1.HideMessagesResponse.state:type_name -> carillon.v1.ConversationState
+	65,  // 141: carillon.v1.HideConversationResponse.state:type_name -> carillon.v1.ConversationState
+	139, // 142: carillon.v1.ListReceiptsResponse.receipts:type_name -> carillon.v1.Receipt
+	141, // 143: carillon.v1.ListMessagesRequest.seqs:type_name -> carillon.v1.Seqs
+	59,  // 144: carillon.v1.ListMessagesResponse.messages:type_name -> carillon.v1.Message
+	223, // 145: carillon.v1.ListMessagesResponse.profiles:type_name -> carillon.v1.Profile
+	63,  // 146: carillon.v1.SyncResponse.entries:type_name -> carillon.v1.InboxEntry
+	65,  // 147: carillon.v1.SyncResponse.large_groups:type_name -> carillon.v1.ConversationState
+	12,  // 148: carillon.v1.ListConversationsRequest.filter:type_name -> carillon.v1.ConversationFilter
+	0,   // 149: carillon.v1.ConversationSummary.kind:type_name -> carillon.v1.ConversationKind
+	223, // 150: carillon.v1.ConversationSummary.other_user:type_name -> carillon.v1.Profile
+	59,  // 151: carillon.v1.ConversationSummary.last_message:type_name -> carillon.v1.Message
+	223, // 152: carillon.v1.ConversationSummary.last_sender:type_name -> carillon.v1.Profile
+	65,  // 153: carillon.v1.ConversationSummary.state:type_name -> carillon.v1.ConversationState
+	223, // 154: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
+	293, // 155: carillon.v1.ConversationSummary.attributes:type_name -> carillon.v1.ConversationSummary.AttributesEntry
+	146, // 156: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
+	152, // 157: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
+	68,  // 158: carillon.v1.SearchPublicGroupsResponse.groups:type_name -> carillon.v1.Conversation
+	68,  // 159: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
+	223, // 160: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
+	13,  // 161: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
+	154, // 162: carillon.v1.SearchRequest.filter:type_name -> carillon.v1.SearchFilter
+	155, // 163: carillon.v1.SearchFilter.all_of:type_name -> carillon.v1.SearchFilters
+	155, // 164: carillon.v1.SearchFilter.any_of:type_name -> carillon.v1.SearchFilters
+	155, // 165: carillon.v1.SearchFilter.none_of:type_name -> carillon.v1.SearchFilters
+	156, // 166: carillon.v1.SearchFilter.attribute:type_name -> carillon.v1.AttributeFilter
+	158, // 167: carillon.v1.SearchFilter.sent:type_name -> carillon.v1.SentFilter
+	154, // 168: carillon.v1.SearchFilters.filters:type_name -> carillon.v1.SearchFilter
+	157, // 169: carillon.v1.AttributeFilter.range:type_name -> carillon.v1.AttributeRange
+	160, // 170: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
+	162, // 171: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
+	59,  // 172: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
+	161, // 173: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
+	66,  // 174: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
+	67,  // 175: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
+	65,  // 176: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
+	0,   // 177: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
+	58,  // 178: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	68,  // 179: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	68,  // 180: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	58,  // 181: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	68,  // 182: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	2,   // 183: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
+	68,  // 184: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
+	68,  // 185: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	68,  // 186: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	70,  // 187: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
+	223, // 188: carillon.v1.ListMembersResponse.profiles:type_name -> carillon.v1.Profile
+	64,  // 189: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
+	64,  // 190: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
+	188, // 191: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
+	64,  // 192: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
+	9,   // 193: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
+	64,  // 194: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
+	64,  // 195: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
+	14,  // 196: carillon.v1.CreateReportRequest.reason:type_name -> carillon.v1.ReportReason
+	194, // 197: carillon.v1.CreateReportRequest.unverified_texts:type_name -> carillon.v1.UnverifiedText
+	14,  // 198: carillon.v1.ReportCreated.reason:type_name -> carillon.v1.ReportReason
+	15,  // 199: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
+	64,  // 200: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
+	202, // 201: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
+	209, // 202: carillon.v1.Device.push_target:type_name -> carillon.v1.PushTarget
+	206, // 203: carillon.v1.SetPushTargetRequest.apns:type_name -> carillon.v1.Apns
+	207, // 204: carillon.v1.SetPushTargetRequest.fcm:type_name -> carillon.v1.Fcm
+	16,  // 205: carillon.v1.PushTarget.transport:type_name -> carillon.v1.PushTransport
+	210, // 206: carillon.v1.PushTarget.last_result:type_name -> carillon.v1.PushResult
+	22,  // 207: carillon.v1.PushResult.outcome:type_name -> carillon.v1.PushResult.Outcome
+	23,  // 208: carillon.v1.Notification.kind:type_name -> carillon.v1.Notification.Kind
+	0,   // 209: carillon.v1.Notification.conversation_kind:type_name -> carillon.v1.ConversationKind
+	212, // 210: carillon.v1.NotificationCreated.notification:type_name -> carillon.v1.Notification
+	216, // 211: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
+	224, // 212: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
+	223, // 213: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
+	223, // 214: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
+	223, // 215: carillon.v1.SearchProfilesResponse.profiles:type_name -> carillon.v1.Profile
+	225, // 216: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
+	294, // 217: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
+	225, // 218: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
+	295, // 219: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
+	17,  // 220: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
+	17,  // 221: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
+	66,  // 222: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
+	226, // 223: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
+	227, // 224: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	227, // 225: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
+	227, // 226: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	68,  // 227: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	236, // 228: carillon.v1.ListBansResponse.bans:type_name -> carillon.v1.GroupBan
+	239, // 229: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
+	244, // 230: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
+	69,  // 231: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	69,  // 232: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	69,  // 233: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	1,   // 234: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
+	257, // 235: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
+	69,  // 236: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
+	59,  // 237: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
+	260, // 238: carillon.v1.ListFeedResponse.known_runs:type_name -> carillon.v1.KnownRun
+	5,   // 239: carillon.v1.Author.join_rule:type_name -> carillon.v1.JoinRule
+	18,  // 240: carillon.v1.Author.state:type_name -> carillon.v1.FollowState
+	261, // 241: carillon.v1.FollowResponse.author:type_name -> carillon.v1.Author
+	261, // 242: carillon.v1.UnfollowResponse.author:type_name -> carillon.v1.Author
+	261, // 243: carillon.v1.GetAuthorResponse.author:type_name -> carillon.v1.Author
+	24,  // 244: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
+	84,  // 245: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	280, // 246: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
+	24,  // 247: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
+	84,  // 248: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
+	296, // 249: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
+	101, // 250: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
+	0,   // 251: carillon.v1.GetServerInfoResponse.reserved_kinds:type_name -> carillon.v1.ConversationKind
+	81,  // 252: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
+	107, // 253: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
+	110, // 254: carillon.v1.Chat.SendPartialMessage:input_type -> carillon.v1.SendPartialMessageRequest
+	112, // 255: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
+	114, // 256: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
+	116, // 257: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
+	119, // 258: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
+	121, // 259: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
+	123, // 260: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
+	126, // 261: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
+	128, // 262: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
+	130, // 263: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
+	133, // 264: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
+	135, // 265: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
+	137, // 266: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
+	140, // 267: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
+	153, // 268: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
+	148, // 269: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
+	150, // 270: carillon.v1.Chat.SearchPublicGroups:input_type -> carillon.v1.SearchPublicGroupsRequest
+	143, // 271: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
+	145, // 272: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
+	163, // 273: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
+	165, // 274: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
+	167, // 275: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
+	169, // 276: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
+	171, // 277: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
+	173, // 278: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
+	177, // 279: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
+	179, // 280: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
+	175, // 281: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
+	181, // 282: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
+	232, // 283: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
+	237, // 284: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
+	234, // 285: carillon.v1.Chat.ListBans:input_type -> carillon.v1.ListBansRequest
+	240, // 286: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
+	242, // 287: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
+	245, // 288: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
+	247, // 289: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
+	249, // 290: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
+	251, // 291: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
+	253, // 292: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
+	255, // 293: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
+	258, // 294: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
+	262, // 295: carillon.v1.Chat.Follow:input_type -> carillon.v1.FollowRequest
+	264, // 296: carillon.v1.Chat.Unfollow:input_type -> carillon.v1.UnfollowRequest
+	266, // 297: carillon.v1.Chat.AddFollowers:input_type -> carillon.v1.AddFollowersRequest
+	268, // 298: carillon.v1.Chat.RemoveFollowers:input_type -> carillon.v1.RemoveFollowersRequest
+	270, // 299: carillon.v1.Chat.ListFollowers:input_type -> carillon.v1.ListFollowersRequest
+	272, // 300: carillon.v1.Chat.ListFollowing:input_type -> carillon.v1.ListFollowingRequest
+	274, // 301: carillon.v1.Chat.GetAuthor:input_type -> carillon.v1.GetAuthorRequest
+	276, // 302: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
+	278, // 303: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
+	281, // 304: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
+	183, // 305: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
+	185, // 306: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
+	187, // 307: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
+	190, // 308: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
+	192, // 309: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
+	195, // 310: carillon.v1.Chat.CreateReport:input_type -> carillon.v1.CreateReportRequest
+	198, // 311: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
+	200, // 312: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
+	203, // 313: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
+	205, // 314: carillon.v1.Chat.SetPushTarget:input_type -> carillon.v1.SetPushTargetRequest
+	214, // 315: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
+	217, // 316: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
+	228, // 317: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
+	230, // 318: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
+	219, // 319: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
+	221, // 320: carillon.v1.Chat.SearchProfiles:input_type -> carillon.v1.SearchProfilesRequest
+	283, // 321: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
+	285, // 322: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
+	287, // 323: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
+	88,  // 324: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
+	108, // 325: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
+	111, // 326: carillon.v1.Chat.SendPartialMessage:output_type -> carillon.v1.SendPartialMessageResponse
+	113, // 327: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
+	115, // 328: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
+	117, // 329: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
+	120, // 330: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
+	122, // 331: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
+	124, // 332: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
+	127, // 333: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
+	129, // 334: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
+	131, // 335: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
+	134, // 336: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
+	136, // 337: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
+	138, // 338: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
+	142, // 339: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
+	159, // 340: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
+	149, // 341: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
+	151, // 342: carillon.v1.Chat.SearchPublicGroups:output_type -> carillon.v1.SearchPublicGroupsResponse
+	144, // 343: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
+	147, // 344: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
+	164, // 345: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
+	166, // 346: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
+	168, // 347: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
+	170, // 348: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
+	172, // 349: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
+	174, // 350: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
+	178, // 351: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
+	180, // 352: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
+	176, // 353: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
+	182, // 354: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
+	233, // 355: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
+	238, // 356: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
+	235, // 357: carillon.v1.Chat.ListBans:output_type -> carillon.v1.ListBansResponse
+	241, // 358: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
+	243, // 359: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
+	246, // 360: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
+	248, // 361: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
+	250, // 362: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
+	252, // 363: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
+	254, // 364: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
+	256, // 365: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
+	259, // 366: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
+	263, // 367: carillon.v1.Chat.Follow:output_type -> carillon.v1.FollowResponse
+	265, // 368: carillon.v1.Chat.Unfollow:output_type -> carillon.v1.UnfollowResponse
+	267, // 369: carillon.v1.Chat.AddFollowers:output_type -> carillon.v1.AddFollowersResponse
+	269, // 370: carillon.v1.Chat.RemoveFollowers:output_type -> carillon.v1.RemoveFollowersResponse
+	271, // 371: carillon.v1.Chat.ListFollowers:output_type -> carillon.v1.ListFollowersResponse
+	273, // 372: carillon.v1.Chat.ListFollowing:output_type -> carillon.v1.ListFollowingResponse
+	275, // 373: carillon.v1.Chat.GetAuthor:output_type -> carillon.v1.GetAuthorResponse
+	277, // 374: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
+	279, // 375: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
+	282, // 376: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
+	184, // 377: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
+	186, // 378: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
+	189, // 379: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
+	191, // 380: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
+	193, // 381: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
+	196, // 382: carillon.v1.Chat.CreateReport:output_type -> carillon.v1.CreateReportResponse
+	199, // 383: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
+	201, // 384: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
+	204, // 385: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
+	208, // 386: carillon.v1.Chat.SetPushTarget:output_type -> carillon.v1.SetPushTargetResponse
+	215, // 387: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
+	218, // 388: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
+	229, // 389: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
+	231, // 390: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
+	220, // 391: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
+	222, // 392: carillon.v1.Chat.SearchProfiles:output_type -> carillon.v1.SearchProfilesResponse
+	284, // 393: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
+	286, // 394: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
+	288, // 395: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
+	324, // [324:396] is the sub-list for method output_type
+	252, // [252:324] is the sub-list for method input_type
+	252, // [252:252] is the sub-list for extension type_name
+	252, // [252:252] is the sub-list for extension extendee
+	0,   // [0:252] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_chat_proto_init() }
@@ -22261,20 +22900,22 @@ func file_carillon_v1_chat_proto_init() {
 		(*EphemeralEvent_ReadSeq)(nil),
 		(*EphemeralEvent_Custom)(nil),
 		(*EphemeralEvent_DeliveredSeq)(nil),
+		(*EphemeralEvent_Partial)(nil),
+		(*EphemeralEvent_StopClientMessageId)(nil),
 	}
 	file_carillon_v1_chat_proto_msgTypes[82].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[113].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[116].OneofWrappers = []any{
 		(*ListMessagesRequest_BeforeSeq)(nil),
 		(*ListMessagesRequest_AfterSeq)(nil),
 		(*ListMessagesRequest_AroundSeq)(nil),
 		(*ListMessagesRequest_ChangedAfterRevision)(nil),
 		(*ListMessagesRequest_Seqs)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[118].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[121].OneofWrappers = []any{
 		(*ListConversationsRequest_Filter)(nil),
 		(*ListConversationsRequest_ChangedAfter)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[127].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[130].OneofWrappers = []any{
 		(*SearchFilter_AllOf)(nil),
 		(*SearchFilter_AnyOf)(nil),
 		(*SearchFilter_NoneOf)(nil),
@@ -22283,40 +22924,40 @@ func file_carillon_v1_chat_proto_init() {
 		(*SearchFilter_SenderId)(nil),
 		(*SearchFilter_Sent)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[129].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[132].OneofWrappers = []any{
 		(*AttributeFilter_Equals)(nil),
 		(*AttributeFilter_Prefix)(nil),
 		(*AttributeFilter_Range)(nil),
 		(*AttributeFilter_Words)(nil),
 		(*AttributeFilter_Exists)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[138].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[143].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[148].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[141].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[146].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[151].OneofWrappers = []any{
 		(*UpdateMemberRequest_Role)(nil),
 		(*UpdateMemberRequest_MuteSeconds)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[160].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[178].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[163].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[181].OneofWrappers = []any{
 		(*SetPushTargetRequest_Apns)(nil),
 		(*SetPushTargetRequest_Fcm)(nil),
 		(*SetPushTargetRequest_WebPushUrl)(nil),
 		(*SetPushTargetRequest_WebhookToken)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[180].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[183].OneofWrappers = []any{
 		(*Fcm_Fid)(nil),
 		(*Fcm_Token)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[185].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[197].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[188].OneofWrappers = []any{}
 	file_carillon_v1_chat_proto_msgTypes[200].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[203].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_chat_proto_rawDesc), len(file_carillon_v1_chat_proto_rawDesc)),
 			NumEnums:      24,
-			NumMessages:   265,
+			NumMessages:   273,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -49,6 +49,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Chat_Connect_FullMethodName                   = "/carillon.v1.Chat/Connect"
 	Chat_SendMessage_FullMethodName               = "/carillon.v1.Chat/SendMessage"
+	Chat_SendPartialMessage_FullMethodName        = "/carillon.v1.Chat/SendPartialMessage"
 	Chat_EditMessage_FullMethodName               = "/carillon.v1.Chat/EditMessage"
 	Chat_DeleteMessage_FullMethodName             = "/carillon.v1.Chat/DeleteMessage"
 	Chat_ListEdits_FullMethodName                 = "/carillon.v1.Chat/ListEdits"
@@ -79,6 +80,7 @@ const (
 	Chat_ListMembers_FullMethodName               = "/carillon.v1.Chat/ListMembers"
 	Chat_JoinConversation_FullMethodName          = "/carillon.v1.Chat/JoinConversation"
 	Chat_ListJoinRequests_FullMethodName          = "/carillon.v1.Chat/ListJoinRequests"
+	Chat_ListBans_FullMethodName                  = "/carillon.v1.Chat/ListBans"
 	Chat_RejectJoinRequests_FullMethodName        = "/carillon.v1.Chat/RejectJoinRequests"
 	Chat_ListInvitations_FullMethodName           = "/carillon.v1.Chat/ListInvitations"
 	Chat_CreateInviteCode_FullMethodName          = "/carillon.v1.Chat/CreateInviteCode"
@@ -130,8 +132,13 @@ type ChatClient interface {
 	// retry with the same sender, conversation and client_message_id returns the first response, for
 	// 7 days or as long as the conversation keeps its entries.
 	SendMessage(ctx context.Context, in *SendMessageRequest, opts ...grpc.CallOption) (*SendMessageResponse, error)
-	// Replaces the content of a message. Only its sender may, and only for a limited time. ListEdits
-	// returns the earlier contents until the message is deleted.
+	// Shows a piece of an unfinished message to the users who watch the conversation, and stores
+	// nothing. Finish the message with SendMessage and the same client_message_id. The call needs an
+	// API key (PERMISSION_DENIED, reason NOT_ALLOWED), and fails like SendMessage if the user may not
+	// write. Needs the feature `partial_messages`.
+	SendPartialMessage(ctx context.Context, in *SendPartialMessageRequest, opts ...grpc.CallOption) (*SendPartialMessageResponse, error)
+	// Replaces the content of a message. Only its sender may, and without an API key only for a
+	// limited time. ListEdits returns the earlier contents until the message is deleted.
 	EditMessage(ctx context.Context, in *EditMessageRequest, opts ...grpc.CallOption) (*EditMessageResponse, error)
 	// Deletes a message for all members. Its content is deleted, and it no longer counts as unread.
 	// The sender may do this for a limited time, a group's owner and admins at any time.
@@ -217,6 +224,9 @@ type ChatClient interface {
 	// Lists the open join requests of a group, sorted by user id. Only members who may add members
 	// may call it. AddMembers approves a request.
 	ListJoinRequests(ctx context.Context, in *ListJoinRequestsRequest, opts ...grpc.CallOption) (*ListJoinRequestsResponse, error)
+	// Lists the users outside a group who were removed from it or are muted in it, sorted by user id.
+	// Only the owner and admins may call it.
+	ListBans(ctx context.Context, in *ListBansRequest, opts ...grpc.CallOption) (*ListBansResponse, error)
 	// Rejects join requests. The users are not notified, and can ask again after one day.
 	RejectJoinRequests(ctx context.Context, in *RejectJoinRequestsRequest, opts ...grpc.CallOption) (*RejectJoinRequestsResponse, error)
 	// Lists the pending invitations of a group, sorted by user id. Only members who may add members
@@ -340,6 +350,16 @@ func (c *chatClient) SendMessage(ctx context.Context, in *SendMessageRequest, op
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SendMessageResponse)
 	err := c.cc.Invoke(ctx, Chat_SendMessage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *chatClient) SendPartialMessage(ctx context.Context, in *SendPartialMessageRequest, opts ...grpc.CallOption) (*SendPartialMessageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SendPartialMessageResponse)
+	err := c.cc.Invoke(ctx, Chat_SendPartialMessage_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -640,6 +660,16 @@ func (c *chatClient) ListJoinRequests(ctx context.Context, in *ListJoinRequestsR
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListJoinRequestsResponse)
 	err := c.cc.Invoke(ctx, Chat_ListJoinRequests_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *chatClient) ListBans(ctx context.Context, in *ListBansRequest, opts ...grpc.CallOption) (*ListBansResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListBansResponse)
+	err := c.cc.Invoke(ctx, Chat_ListBans_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1037,8 +1067,13 @@ type ChatServer interface {
 	// retry with the same sender, conversation and client_message_id returns the first response, for
 	// 7 days or as long as the conversation keeps its entries.
 	SendMessage(context.Context, *SendMessageRequest) (*SendMessageResponse, error)
-	// Replaces the content of a message. Only its sender may, and only for a limited time. ListEdits
-	// returns the earlier contents until the message is deleted.
+	// Shows a piece of an unfinished message to the users who watch the conversation, and stores
+	// nothing. Finish the message with SendMessage and the same client_message_id. The call needs an
+	// API key (PERMISSION_DENIED, reason NOT_ALLOWED), and fails like SendMessage if the user may not
+	// write. Needs the feature `partial_messages`.
+	SendPartialMessage(context.Context, *SendPartialMessageRequest) (*SendPartialMessageResponse, error)
+	// Replaces the content of a message. Only its sender may, and without an API key only for a
+	// limited time. ListEdits returns the earlier contents until the message is deleted.
 	EditMessage(context.Context, *EditMessageRequest) (*EditMessageResponse, error)
 	// Deletes a message for all members. Its content is deleted, and it no longer counts as unread.
 	// The sender may do this for a limited time, a group's owner and admins at any time.
@@ -1124,6 +1159,9 @@ type ChatServer interface {
 	// Lists the open join requests of a group, sorted by user id. Only members who may add members
 	// may call it. AddMembers approves a request.
 	ListJoinRequests(context.Context, *ListJoinRequestsRequest) (*ListJoinRequestsResponse, error)
+	// Lists the users outside a group who were removed from it or are muted in it, sorted by user id.
+	// Only the owner and admins may call it.
+	ListBans(context.Context, *ListBansRequest) (*ListBansResponse, error)
 	// Rejects join requests. The users are not notified, and can ask again after one day.
 	RejectJoinRequests(context.Context, *RejectJoinRequestsRequest) (*RejectJoinRequestsResponse, error)
 	// Lists the pending invitations of a group, sorted by user id. Only members who may add members
@@ -1236,6 +1274,9 @@ func (UnimplementedChatServer) Connect(grpc.BidiStreamingServer[ClientFrame, Ser
 func (UnimplementedChatServer) SendMessage(context.Context, *SendMessageRequest) (*SendMessageResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SendMessage not implemented")
 }
+func (UnimplementedChatServer) SendPartialMessage(context.Context, *SendPartialMessageRequest) (*SendPartialMessageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SendPartialMessage not implemented")
+}
 func (UnimplementedChatServer) EditMessage(context.Context, *EditMessageRequest) (*EditMessageResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method EditMessage not implemented")
 }
@@ -1325,6 +1366,9 @@ func (UnimplementedChatServer) JoinConversation(context.Context, *JoinConversati
 }
 func (UnimplementedChatServer) ListJoinRequests(context.Context, *ListJoinRequestsRequest) (*ListJoinRequestsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListJoinRequests not implemented")
+}
+func (UnimplementedChatServer) ListBans(context.Context, *ListBansRequest) (*ListBansResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListBans not implemented")
 }
 func (UnimplementedChatServer) RejectJoinRequests(context.Context, *RejectJoinRequestsRequest) (*RejectJoinRequestsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RejectJoinRequests not implemented")
@@ -1482,6 +1526,24 @@ func _Chat_SendMessage_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ChatServer).SendMessage(ctx, req.(*SendMessageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Chat_SendPartialMessage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SendPartialMessageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ChatServer).SendPartialMessage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Chat_SendPartialMessage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ChatServer).SendPartialMessage(ctx, req.(*SendPartialMessageRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2022,6 +2084,24 @@ func _Chat_ListJoinRequests_Handler(srv interface{}, ctx context.Context, dec fu
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ChatServer).ListJoinRequests(ctx, req.(*ListJoinRequestsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Chat_ListBans_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListBansRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ChatServer).ListBans(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Chat_ListBans_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ChatServer).ListBans(ctx, req.(*ListBansRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2722,6 +2802,10 @@ var Chat_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Chat_SendMessage_Handler,
 		},
 		{
+			MethodName: "SendPartialMessage",
+			Handler:    _Chat_SendPartialMessage_Handler,
+		},
+		{
 			MethodName: "EditMessage",
 			Handler:    _Chat_EditMessage_Handler,
 		},
@@ -2840,6 +2924,10 @@ var Chat_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListJoinRequests",
 			Handler:    _Chat_ListJoinRequests_Handler,
+		},
+		{
+			MethodName: "ListBans",
+			Handler:    _Chat_ListBans_Handler,
 		},
 		{
 			MethodName: "RejectJoinRequests",

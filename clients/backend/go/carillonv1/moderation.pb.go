@@ -292,7 +292,7 @@ type MemberRemoval struct {
 	// The user, who may be the owner. A large group needs a new owner first (FAILED_PRECONDITION,
 	// reason OWNER_REQUIRED).
 	MemberId string `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
-	// As in RemoveMembersRequest.
+	// As in RemoveMembersRequest. It also applies to a user whom the group has never seen.
 	BanSeconds    uint32 `protobuf:"varint,2,opt,name=ban_seconds,json=banSeconds,proto3" json:"ban_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
