@@ -84,6 +84,12 @@ impl Apply for ImportMessage {
             None if is_new => create_direct(view, cx, &keys, &conversation, message.at),
             _ => {}
         }
+        // A block may be older than the conversation.
+        if is_new && let Some(mut relation) = keys.relation().get(view) {
+            relation.is_open |= !message.is_withheld;
+            head.is_guarded = relation.guards();
+            cx.save(view, &keys.relation(), &relation);
+        }
         head.imported_through = seq;
         cx.save(view, &keys.head(), &head);
         let sent = MessageSent {
