@@ -86,8 +86,11 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
     else {
       virtualizer.scrollToEnd({
         onSettled() {
+          // The list may know of unread messages before the window has them. They must not scroll by.
+          const { hasNewer, row } = latest.current;
+          const awaitsUnread = target.place === "unread" && hasNewer && row?.unread;
           // In a busy room, the end has moved on before the next render.
-          if (!replaced) following.current = true;
+          if (!replaced) following.current = !awaitsUnread;
           onSettled();
         },
       });
