@@ -9,7 +9,7 @@ use carillon_tests::eventually;
 use carillon_tests::rpc;
 use carillon_tests::session::Session;
 use futures_util::future::try_join_all;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tonic::Code;
 
 use crate::fixtures::{Cast, body, change, mentioning, state};
@@ -108,6 +108,30 @@ async fn large_group_unread_counts_and_sync_summaries_are_exact() -> Result<()> 
     };
     assert_eq!((stands.last_seq, stands.read_seq), (7, 4));
     assert_eq!((stands.unread, stands.mentions), (1, 0));
+    Ok(())
+}
+
+#[tokio::test]
+async fn long_poll_returns_large_groups_when_an_entry_ends_its_wait() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [alice, bob, carol] = ["alice", "bob", "carol"].map(|name| cast.id(name));
+    let group = cast.large_group(&alice, &[&bob, &carol]).await?;
+    let request = v1::SyncRequest {
+        inbox_cursor: cast.inbox(&bob, 2).await?.len() as u64,
+        wait_ms: 30_000,
+        large_groups: true,
+        ..Default::default()
+    };
+    let mut chat = cast.chat(2)?;
+    let mut poll = Box::pin(chat.sync(rpc::as_user(&bob, request)));
+    let early = timeout(Duration::from_millis(300), &mut poll).await;
+    assert!(early.is_err(), "the call has not waited");
+    let sent = cast.say(&alice, &group, "m1", "hello").await?;
+    cast.say(&alice, &rpc::direct_id(&alice, &bob), "m2", "hi")
+        .await?;
+    let groups = poll.await?.into_inner().large_groups;
+    let last_seqs: Vec<u64> = groups.iter().map(|state| state.last_seq).collect();
+    assert_eq!(last_seqs, [sent.seq]);
     Ok(())
 }
 

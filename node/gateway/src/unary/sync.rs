@@ -115,10 +115,7 @@ impl Call {
             return Err(Failure::argument_limit("sync_wait_ms_max", max, actual));
         }
         let began = Instant::now();
-        let mut page = self.inbox_page(&request, limit).await?;
-        if request.large_groups {
-            page.large_groups = self.large_groups().await?;
-        }
+        let page = self.inbox_page(&request, limit).await?;
         self.gateway.metrics.call_took(SYNC_METHOD, began.elapsed());
         let is_stale = is_stale(&request, &page.history_generation);
         if page.inbox_cursor > request.inbox_cursor || request.wait_ms == 0 || is_stale {
@@ -229,6 +226,11 @@ impl Call {
             .iter_mut()
             .filter_map(|entry| entry.state.as_deref_mut());
         self.complete(states.filter(|state| state.large)).await?;
+        let large_groups = if request.large_groups {
+            self.large_groups().await?
+        } else {
+            Vec::new()
+        };
         let mut reported = HashSet::new();
         for message in entries
             .iter()
@@ -250,7 +252,7 @@ impl Call {
                 .map_or(cursor.max(inbox.expired_through), |entry| entry.inbox_seq),
             entries,
             inbox_head: inbox.inbox_head,
-            large_groups: Vec::new(),
+            large_groups,
             expired_through: inbox.expired_through,
             history_generation,
         })
