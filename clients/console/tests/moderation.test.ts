@@ -302,6 +302,8 @@ test("an agent sees a customer arrive, takes, answers and closes the conversatio
   await expect
     .poll(() => page.locator(".picture img").evaluate((image: HTMLImageElement) => image.naturalWidth))
     .toBe(320);
+  // The console lacks the code of the SDK's dialogs, so nothing may ask for it.
+  expect(await page.locator(".carillon-toast, button.carillon-sender").count()).toBe(0);
   await checkScreen(page, "support");
   await button(page, "Close").click();
   await see(page, "cleo · closed");

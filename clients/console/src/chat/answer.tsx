@@ -1,7 +1,7 @@
 // An agent's conversation, in the SDK's components. The parts here leave out what an agent may not do.
 import type { Chat, contract } from "@carillon/client";
 import { useMediaUrl } from "@carillon/client/react";
-import { ChatProvider } from "@carillon/client/react/components";
+import { ChatProvider, DefaultMessage, type MessageProps } from "@carillon/client/react/components";
 import { Pencil, Reply } from "lucide-react";
 import { useMemo, type ReactNode } from "react";
 import { AttachmentView, UploadsContext, type Uploads } from "./content.tsx";
@@ -16,6 +16,9 @@ const PRESENTATION = {
   renderAttachment: (attachment: contract.Attachment) => <AttachmentView attachment={attachment} />,
   parts: {
     ComposerButtons: () => null,
+    Message: (props: MessageProps) => (
+      <DefaultMessage {...props} commands={{ ...props.commands, showSender: undefined }} />
+    ),
     MessageActions: ({ commands: { reply, edit } }: { commands: Commands }) => (
       <>
         {reply && (

@@ -56,7 +56,7 @@ function OpenConversation({ id, around, renderHeader, autoFocus, className = "" 
     >
       {renderHeader?.(timeline, scrollTo)}
       <TimelineView ref={messages} timeline={timeline} around={around} onReply={onReply} onEdit={onEdit} />
-      {id.startsWith("support:") && <SupportRating id={id} />}
+      {id.startsWith("support:") && id.endsWith(`,${chat.user}`) && <SupportRating id={id} />}
       <Composer
         ref={composer}
         timeline={timeline}

@@ -114,15 +114,16 @@ export function BubbleContent({ item, commands, first, withSender, readCount }: 
   const { texts, formats } = useEnvironment();
   const { content, own } = item;
   const name = useDistinctName(item.sender, item.senderName);
+  const showsName = withSender && !own && first;
   return (
     <>
       <div className="carillon-bubble-content">
-        {withSender && !own && first ? (
+        {showsName && commands.showSender ? (
           <button type="button" className="carillon-sender" dir="auto" onClick={commands.showSender}>
             {name}
           </button>
         ) : (
-          <bdi className="carillon-hidden">{own ? texts.you : name}</bdi>
+          <bdi className={showsName ? "carillon-sender" : "carillon-hidden"}>{own ? texts.you : name}</bdi>
         )}
         {content?.reply_to_seq ? <Quotation item={item} commands={commands} /> : null}
         <MessageContent item={item} />
