@@ -36,6 +36,11 @@ test.each([
   expect(shown.split("<").length).toBeLessThan(100);
 });
 
+test("references do not multiply a long address", () => {
+  const text = `${"![][a] ".repeat(700)}\n\n[a]: https://a.example/${"b".repeat(5_000)}`;
+  expect(markdown(text).length).toBeLessThan(text.length);
+});
+
 test("a preview has the words of Markdown", () => {
   const text = "# Build\n**fail**ed\n- a\n  - [b](https://c.example)\n\n|d|e|\n|-|-|\n|f|`g`|";
   expect(plainText(text)).toBe("Build failed a b d e f g");

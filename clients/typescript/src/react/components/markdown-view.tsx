@@ -1,12 +1,14 @@
 // Shows a text with the flag `markdown`. It builds elements from the parser's tokens, and never sets HTML.
 import { Lexer, Marked, type MarkedToken, type Token, type Tokens } from "marked";
 import { createElement, Fragment, memo, type ReactNode } from "react";
-import { limitClusters, safeLink } from "./markup.ts";
+import { cut, limitClusters, safeLink } from "./markup.ts";
 
 /** Deeper parts show their marks. */
 const DEPTH_MAX = 16;
 /** The parser fills each short row with empty cells, so a small text could make millions. */
 const COLUMNS_MAX = 30;
+/** Thousands of short references can repeat the address of one definition. */
+const ADDRESS_LENGTH_MAX = 4_000;
 const WIDE_ROW = new RegExp(`^([^|\\n]*\\|){${COLUMNS_MAX + 2}}`);
 const ENTITIES: Record<string, string> = { amp: "&", lt: "<", gt: ">", quot: '"', nbsp: "\u00a0" };
 const ELEMENTS = { paragraph: "p", strong: "strong", em: "em", del: "s" };
@@ -91,8 +93,8 @@ function render(token: MarkedToken, withLinks: boolean, depth: number): ReactNod
     // A picture becomes a link: its address could carry the conversation to another host without a click.
     case "image":
     case "link": {
-      const href = withLinks && safeLink(decode(token.href));
-      const label = token.text ? all(token.tokens, false) : token.href;
+      const href = withLinks && token.href.length <= ADDRESS_LENGTH_MAX && safeLink(decode(token.href));
+      const label = token.text ? all(token.tokens, false) : cut(token.href, token.raw.length);
       return href
         ? createElement("a", { href, title: href, target: "_blank", rel: "noreferrer" }, label)
         : label;
