@@ -84,6 +84,17 @@ def test_timeline_opens_at_first_unread_message(alice, bob, visit):
     page.shows(".carillon-badge")
 
 
+def test_touch_while_timeline_loads_skips_no_unread_message(alice, bob, visit):
+    bob.say_many((f"@{alice.id}", f"message {number}.") for number in range(80))
+    page = visit(f"{alice.url}#none")
+    page.sees(labelled("80 unread"))
+    page.run(f"""void setInterval(() => {{
+        if (!document.querySelector(".carillon-item")) {TIMELINE}?.dispatchEvent(new Event("touchmove"));
+    }})""")
+    page.click(labelled("80 unread"))
+    page.sees(".carillon-item:has(.carillon-unread)", "message 0.")
+
+
 def test_list_of_10000_conversations_scrolls_with_few_elements(alice, visit):
     alice.say_many((f"@user-{number}", "hello") for number in range(CONVERSATIONS))
     page = visit(f"{alice.url}#none")

@@ -71,8 +71,12 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
     [seqToLoad, target, jumpTo],
   );
 
+  /** The user can interrupt only a scroll that has begun. Else the unread messages would load and scroll by. */
+  const begun = useRef<Target>(undefined);
   useLayoutEffect(() => {
+    begun.current = undefined;
     if (!target || loading || seqToLoad || !items.length) return;
+    begun.current = target;
     // New items repeat the scroll, which ends the previous one.
     let replaced = false;
     const onSettled = () => replaced || setTarget(now => (now === target ? undefined : now));
@@ -131,7 +135,7 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
     function onInput(event: Event) {
       if (event instanceof WheelEvent && event.deltaY >= 0) return;
       ownScroll.current = undefined;
-      if (event.type === "wheel" || event.type === "touchmove") setTarget(undefined);
+      if (begun.current && (event.type === "wheel" || event.type === "touchmove")) setTarget(undefined);
     }
     for (const type of ["wheel", "touchmove", "pointerdown", "keydown"])
       scroller.current!.addEventListener(type, onInput, { passive: true, signal: listeners.signal });
