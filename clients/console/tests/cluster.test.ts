@@ -71,6 +71,15 @@ test("load names the group that makes half of it, and leads to the group", async
   expect(page.url()).toContain("#/conversations/town-hall");
 });
 
+test("a dialog takes the focus, and Escape returns it to the button", async () => {
+  const page = await open(cluster, "/nodes/2");
+  await page.getByRole("button", { name: "Cordon", exact: true }).click();
+  await page.locator("dialog [name=reason]:focus").waitFor();
+  await page.keyboard.press("Escape");
+  await page.locator("dialog").waitFor({ state: "detached" });
+  await page.locator("button:focus", { hasText: "Cordon" }).waitFor();
+});
+
 test("a dialog keeps its target when the page changes behind it", async () => {
   const page = await open(cluster, "/nodes/2");
   await click(page, "button", "Cordon");

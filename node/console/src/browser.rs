@@ -14,7 +14,7 @@ use crate::{Console, failed};
 
 /// The hosts of this machine.
 const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
-/// The headers of each response, unless it has its own. React Aria needs inline styles.
+/// The headers of each response, unless it has its own.
 const HEADERS: [(&str, &str); 5] = [
     (
         "content-security-policy",

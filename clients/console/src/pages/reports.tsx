@@ -43,7 +43,7 @@ const decisionOf = ({ decision }: ReportResolution) => named(decision, 2);
 function pressShortcut(event: KeyboardEvent) {
   const { key, target, ctrlKey, metaKey, altKey, repeat } = event;
   if (ctrlKey || metaKey || altKey || !/^[a-z]$/.test(key) || (repeat && !"jk".includes(key))) return;
-  if ((target as Element).closest("input, textarea, select") || document.querySelector("[role=dialog]"))
+  if ((target as Element).closest("input, textarea, select") || document.querySelector("dialog[open]"))
     return;
   event.preventDefault();
   const selector = key === "s" ? ".picture" : `[aria-keyshortcuts=${key}]`;

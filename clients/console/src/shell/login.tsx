@@ -142,7 +142,7 @@ export function Renewal() {
   useEffect(() => {
     if (minutes <= 0) checkSession();
     const inputs = document.querySelectorAll<HTMLInputElement>("main textarea, main input:focus");
-    const isBusy = document.querySelector("[role=dialog]") || [...inputs].some(input => input.value);
+    const isBusy = document.querySelector("dialog[open]") || [...inputs].some(input => input.value);
     // One attempt for each session, so that a provider that is down leaves its last minutes.
     if (isDue && login === "oidc" && !isBusy && sessionStorage.renewed !== String(expires_at_ms)) {
       sessionStorage.renewed = expires_at_ms;

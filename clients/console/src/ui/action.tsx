@@ -2,7 +2,7 @@
 import { useMutation } from "@tanstack/react-query";
 import { Check, Lock } from "lucide-react";
 import { useLayoutEffect, useRef, useState, type ReactNode } from "react";
-import { Dialog, Heading, Modal } from "react-aria-components";
+import { createPortal } from "react-dom";
 import { call, queries, useMay, type Method, type Request, type Response } from "../api.ts";
 import { Button, Command, Empty, Failure, Field, Notice, valuesOf } from "./blocks.tsx";
 import { callCommand, sh } from "./format.ts";
@@ -83,52 +83,62 @@ export function ActionDialog<M extends Method>(props: ActionProps<M> & { onClose
   const command =
     read(props.command, form) ?? callCommand(props.method.split(".")[1]!, read(props.request, form));
   return (
-    <Modal isOpen isDismissable onOpenChange={props.onClose}>
-      <Dialog>
-        <form
-          ref={element}
-          className="stack"
-          onChange={event => setForm(valuesOf(event.currentTarget))}
-          onSubmit={event => {
-            event.preventDefault();
-            if (!kubectl && !change.isPending) change.mutate(valuesOf(event.currentTarget));
-          }}
-        >
-          <Heading slot="title">{props.title}</Heading>
-          {read(props.children, form)}
-          {kubectl ? (
-            <>
-              <Notice>
-                The Kubernetes operator would undo this change. Make it with this command instead.
-              </Notice>
-              <Command>{kubectl}</Command>
-            </>
-          ) : (
-            <>
-              <ReasonField required={props.danger} autoFocus />
-              <Command>{command + (form.reason ? sh` --reason ${form.reason}` : "")}</Command>
-            </>
+    <Modal title={props.title} onClose={props.onClose}>
+      <form
+        ref={element}
+        className="stack"
+        onChange={event => setForm(valuesOf(event.currentTarget))}
+        onSubmit={event => {
+          event.preventDefault();
+          if (!kubectl && !change.isPending) change.mutate(valuesOf(event.currentTarget));
+        }}
+      >
+        <h2>{props.title}</h2>
+        {read(props.children, form)}
+        {kubectl ? (
+          <>
+            <Notice>The Kubernetes operator would undo this change. Make it with this command instead.</Notice>
+            <Command>{kubectl}</Command>
+          </>
+        ) : (
+          <>
+            <ReasonField required={props.danger} />
+            <Command>{command + (form.reason ? sh` --reason ${form.reason}` : "")}</Command>
+          </>
+        )}
+        {change.error && <Failure error={change.error} />}
+        <div className="row end">
+          <Button onClick={props.onClose}>{kubectl ? "Close" : "Cancel"}</Button>
+          {!kubectl && (
+            <Button type="submit" kind={props.danger ? "danger" : "primary"} aria-disabled={change.isPending}>
+              {props.label}
+            </Button>
           )}
-          {change.error && <Failure error={change.error} />}
-          <div className="row end">
-            <Button onClick={props.onClose}>{kubectl ? "Close" : "Cancel"}</Button>
-            {!kubectl && (
-              <Button
-                type="submit"
-                kind={props.danger ? "danger" : "primary"}
-                aria-disabled={change.isPending}
-              >
-                {props.label}
-              </Button>
-            )}
-          </div>
-        </form>
-      </Dialog>
+        </div>
+      </form>
     </Modal>
   );
 }
 
-function ReasonField(props: { required?: boolean; autoFocus?: boolean }) {
+function Modal({ title, onClose, children }: { title: string; onClose: () => void; children: ReactNode }) {
+  const element = useRef<HTMLDialogElement>(null);
+  useLayoutEffect(() => {
+    const dialog = element.current!;
+    dialog.showModal();
+    dialog.querySelector<HTMLElement>("[name=reason]")?.focus();
+    // Unlike its removal, this returns the focus to the button.
+    return () => dialog.close();
+  }, []);
+  // In its button's place, it would inherit the styles of a table's cell.
+  return createPortal(
+    <dialog ref={element} aria-label={title} closedby="any" onCancel={onClose} onClose={onClose}>
+      {children}
+    </dialog>,
+    document.body,
+  );
+}
+
+function ReasonField(props: { required?: boolean }) {
   return (
     <Field
       name="reason"
@@ -168,7 +178,7 @@ export function Toasts() {
     return () => clearTimeout(timer);
   }, [shown]);
   return (
-    <div role="status" data-react-aria-top-layer>
+    <div role="status">
       {shown && (
         <div className="toast">
           <Check />
