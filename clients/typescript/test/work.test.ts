@@ -4,6 +4,7 @@ import { Connection } from "../src/connection/connection.ts";
 import { openFeed } from "../src/feed.ts";
 import { randomId } from "../src/ids.ts";
 import { openChat, type ChatOptions, type Store } from "../src/index.ts";
+import { deviceOf } from "../src/internals.ts";
 import { memoryStore } from "../src/memory.ts";
 import { openConversation, openPins } from "../src/messenger/index.ts";
 import { startCluster, type Cluster } from "./support/cluster.ts";
@@ -107,6 +108,14 @@ test("new messages do not push a kept message out of the window", async () => {
   expect(items.map(item => item.seq)).toContain(seq);
   await timeline.jumpTo();
   await shows(lastSeq);
+});
+
+test("an open room does not grow the store without end", async () => {
+  const { id, chat, shows } = await enterRoom({ storeMessagesMax: 10, windowItemsMax: 20 });
+  for (let round = 0; round < 3; round++) await shows(await say("host", id, 80));
+  const oldest = () => deviceOf(chat).read(records => records.messages(id, 0, 20));
+  await expect.poll(() => say("host", id, 1).then(oldest), POLL).toEqual([]);
+  expect((await shows(await say("host", id, 1))).items).toHaveLength(20);
 });
 
 test("a room's view follows the number of participants", async () => {

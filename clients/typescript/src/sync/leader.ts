@@ -393,7 +393,7 @@ export class Leader {
       await this.#inTurn(() => readNames(this.#context, this.#signal)).catch(() => (this.#needsNames = true));
   }
 
-  /** If the store has too many messages, prunes the largest conversations that are not open. */
+  /** If the store has too many messages, prunes the largest conversations. */
   async #prune(written: number) {
     const { read, write, limits, report } = this.#context;
     if (this.#isPruning || written < limits.storeMessagesMax * PRUNE_FRACTION) return;
@@ -410,7 +410,8 @@ export class Leader {
       let excess = sizes.reduce((sum, [, size]) => sum + size, 0) - limits.storeMessagesMax;
       for (const [id, size] of sizes.sort((one, other) => other[1] - one[1])) {
         if (excess <= 0 || size <= KEPT_MESSAGES || this.#signal.aborted) break;
-        if (this.#watches.has(id)) continue;
+        // An open one stays, unless it fills the store alone, as a busy room does.
+        if (this.#watches.has(id) && size <= limits.storeMessagesMax + limits.windowItemsMax) continue;
         await write(records => prune(records, id));
         excess -= size - KEPT_MESSAGES;
       }
