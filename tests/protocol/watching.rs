@@ -288,7 +288,7 @@ async fn invalid_watch_keeps_stream_and_previous_lists() -> Result<()> {
 }
 
 #[tokio::test]
-async fn crowd_of_watchers_gets_changes_but_no_typing() -> Result<()> {
+async fn crowd_of_watchers_gets_changes_but_no_typing_or_pieces() -> Result<()> {
     const WATCHERS: u64 = 101;
     let cast = Cast::new().await?;
     let owner = cast.id("owner");
@@ -305,6 +305,7 @@ async fn crowd_of_watchers_gets_changes_but_no_typing() -> Result<()> {
     let (mut owners, _) = cast.open(1, &owner, "phone").await?;
     emit(&owners, &group, TYPING).await?;
     owners.heartbeat(1).await?;
+    cast.piece(&owner, &group, "answer", "One").await?;
     for member in &members[..20] {
         cast.react(member, &group, 2, "👍").await?;
     }

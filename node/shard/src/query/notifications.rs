@@ -155,6 +155,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn markdown_gives_only_its_words() {
+        let body = Body::Content(v1::Content {
+            text: "**Build** failed".to_owned(),
+            markdown: true,
+            ..Default::default()
+        });
+        assert_eq!(preview(body, false).0, "Build failed");
+    }
+
+    #[test]
     fn spoilers_and_expiring_messages_give_no_text() {
         let styled = |emphasis: v1::Emphasis| {
             Body::Content(v1::Content {
