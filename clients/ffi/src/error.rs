@@ -15,6 +15,9 @@ pub struct ErrorInfo {
     /// For a rejected item it is by the device's clock.
     #[uniffi(default = None)]
     pub until_ms: Option<i64>,
+    /// The id of the call in the node's log. Only an error in a node's response to a call has one.
+    #[uniffi(default = None)]
+    pub request_id: Option<String>,
 }
 
 /// Carries an error across the interface. Each SDK converts it to its own exception.
@@ -33,6 +36,7 @@ impl HandleError {
             message,
             is_transient: false,
             until_ms: None,
+            request_id: None,
         };
         Self::Failed { info }
     }
@@ -49,6 +53,7 @@ impl From<sdk::Error> for ErrorInfo {
             message: error.message,
             is_transient: error.is_transient,
             until_ms: error.until_ms,
+            request_id: error.request_id,
         }
     }
 }

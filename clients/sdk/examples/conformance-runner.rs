@@ -293,5 +293,6 @@ fn invalid(message: &str) -> Error {
         message: message.to_owned(),
         is_transient: false,
         until_ms: None,
+        request_id: None,
     }
 }

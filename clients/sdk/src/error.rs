@@ -19,6 +19,8 @@ pub struct Error {
     /// When the cause ends, such as the wait of `SLOW_MODE`, in milliseconds since the Unix epoch.
     /// For a rejected item it is by the device's clock, else by the cluster's.
     pub until_ms: Option<i64>,
+    /// The id of the call in the node's log. Only an error in a node's response to a call has one.
+    pub request_id: Option<String>,
 }
 
 impl Error {
@@ -60,6 +62,7 @@ impl Error {
             message: message.into(),
             is_transient: transient.contains(&reason),
             until_ms: None,
+            request_id: None,
         }
     }
 
@@ -95,6 +98,7 @@ impl From<ClientError> for Error {
                 message: rejection.message.clone(),
                 is_transient: error.is_transient(),
                 until_ms: (rejection.metadata.get("until_ms")).and_then(|ms| ms.parse().ok()),
+                request_id: rejection.request_id.clone(),
             };
         }
         let reason = match error {

@@ -87,6 +87,8 @@ async fn file_is_downloaded_once_and_then_read_from_cache() {
     );
     let missing = ben.download(&format!("media:{:032x}", 1)).await;
     assert_eq!(missing.expect_err("missing").reason, "MEDIA_NOT_FOUND");
+    let invalid = ben.call(proto::GetConversationRequest::default()).await;
+    assert!(invalid.expect_err("no id").request_id.is_some());
 }
 
 #[tokio::test]

@@ -15,12 +15,16 @@ class ChatError(Exception):
     Attributes:
         reason: The stable reason, for programs, such as `MUTED` or `OUTBOX_FULL`.
         is_transient: Whether the same call can succeed later.
+        request_id: The id of the call in the node's log, if a node has answered.
     """
 
-    def __init__(self, message: str, reason: str, is_transient: bool) -> None:
-        super().__init__(message, reason, is_transient)
+    def __init__(
+        self, message: str, reason: str, is_transient: bool, request_id: str | None = None
+    ) -> None:
+        super().__init__(message, reason, is_transient, request_id)
         self.reason = reason
         self.is_transient = is_transient
+        self.request_id = request_id
 
     def __str__(self) -> str:
         return str(self.args[0])
@@ -34,7 +38,7 @@ def converted_errors() -> Iterator[None]:
     except ffi.HandleError as error:
         # The generated code adds the only variant at run time, where a type checker cannot see it.
         info: ffi.ErrorInfo = error.info  # type: ignore[attr-defined]
-        raise ChatError(info.message, info.reason, info.is_transient) from None
+        raise ChatError(info.message, info.reason, info.is_transient, info.request_id) from None
 
 
 async def checked(call: Awaitable[T]) -> T:

@@ -8,6 +8,8 @@ public struct ChatError: LocalizedError, Equatable {
     public let message: String
     /// Whether the same call can succeed later.
     public let isTransient: Bool
+    /// The id of the call in the node's log, if a node has answered.
+    public let requestId: String?
 
     public var errorDescription: String? { message }
 }
@@ -15,7 +17,9 @@ public struct ChatError: LocalizedError, Equatable {
 /// Returns an error of the library as a `ChatError`, and any other error as it is.
 func converted(_ error: Error) -> Error {
     guard case HandleError.Failed(let info) = error else { return error }
-    return ChatError(reason: info.reason, message: info.message, isTransient: info.isTransient)
+    return ChatError(
+        reason: info.reason, message: info.message, isTransient: info.isTransient,
+        requestId: info.requestId)
 }
 
 /// Makes a call of the library, and throws its error as a `ChatError`.

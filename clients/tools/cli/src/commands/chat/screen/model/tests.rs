@@ -104,6 +104,7 @@ fn unknown_conversation_returns_to_the_previous_one() {
         message: "no such conversation".into(),
         is_transient: false,
         until_ms: None,
+        request_id: None,
     };
     let effects = open(&mut model, "nowhere", Some(error));
     assert!(effects.contains(&Effect::Open(BOB.into())), "{effects:?}");
