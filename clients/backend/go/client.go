@@ -153,8 +153,10 @@ func (c caller) Invoke(ctx context.Context, method string, request, response any
 	setAuditHeaders(ctx, headers)
 	request = withRetryID(request)
 	return c.client.retry(metadata.NewOutgoingContext(ctx, headers), func(ctx context.Context, n node) *Error {
+		var trailers metadata.MD
+		options := append([]grpc.CallOption{grpc.Trailer(&trailers)}, options...)
 		if err := n.connection.Invoke(ctx, method, request, response, options...); err != nil {
-			return newError(err, method, n.endpoint)
+			return newError(err, trailers, method, n.endpoint)
 		}
 		return nil
 	})

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 )
 
@@ -21,6 +22,8 @@ type Error struct {
 	Retryable bool
 	// RetryDelay is the time to wait before a retry, or 0 if the node named none.
 	RetryDelay time.Duration
+	// RequestID is the id of the call in the node's log. It is empty if no node answered.
+	RequestID string
 
 	message string
 	cause   error
@@ -31,10 +34,13 @@ func (e *Error) Error() string { return e.message }
 // Unwrap returns the error of gRPC.
 func (e *Error) Unwrap() error { return e.cause }
 
-func newError(cause error, method, endpoint string) *Error {
+func newError(cause error, trailers metadata.MD, method, endpoint string) *Error {
 	answer := status.Convert(cause)
 	details := answer.Details()
 	err := &Error{Code: answer.Code(), Retryable: len(details) == 0, cause: cause}
+	if ids := trailers.Get("x-request-id"); len(ids) > 0 {
+		err.RequestID = ids[0]
+	}
 	for _, detail := range details {
 		switch detail := detail.(type) {
 		case *errdetails.ErrorInfo:

@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import re
 import socket
 import time
 
@@ -32,10 +33,16 @@ def test_wrong_api_key_is_rejected(send):
     assert "carillon_wrong" not in error["message"]
 
 
+def test_error_has_the_request_id(call):
+    with fails("call", reason="INVALID_ID") as error:
+        call("GetUsers", {"user_ids": ["no id"]})
+    assert re.fullmatch(r"\d+-[0-9a-f]{16}", error["request_id"])
+
+
 def test_node_of_another_ca_gets_no_request(send, proxy, tmp_path):
     node = proxy()
     other = CertificateAuthority(tmp_path).certificate.read_text()
-    with fails("call", reason=""):
+    with fails("call", reason="", request_id=""):
         send(endpoints=[node.endpoint], ca=other, timeout_ms=500)
     assert node.attempts == []
 

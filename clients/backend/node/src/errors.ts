@@ -14,6 +14,8 @@ export class CarillonError extends Error {
   readonly retryable: boolean;
   /** The time to wait before a retry, if the node named one. */
   readonly retryDelayMs: number | undefined;
+  /** The id of the call in the node's log. Empty if no node answered. */
+  readonly requestId: string;
 
   constructor(cause: ConnectError, path: string, endpoint: string) {
     const [info] = cause.findDetails(ErrorInfoSchema);
@@ -26,5 +28,6 @@ export class CarillonError extends Error {
     this.metadata = info?.metadata ?? {};
     this.retryable = cause.details.length === 0 || retry !== undefined;
     this.retryDelayMs = retry?.retryDelay && durationMs(retry.retryDelay);
+    this.requestId = cause.metadata.get("x-request-id") ?? "";
   }
 }

@@ -160,6 +160,7 @@ public class Runner {
           new HashMap<String, Object>(Map.of("error", "call", "message", error.getMessage()));
       answer.put("code", error.code().value());
       answer.put("reason", error.reason());
+      answer.put("request_id", error.requestId());
       answer.put("metadata", error.metadata());
       answer.put("retryable", error.retryable());
       answer.put("retry_delay_ms", error.retryDelay().orElse(Duration.ZERO).toMillis());

@@ -202,7 +202,7 @@ func run(c command) map[string]any {
 		return map[string]any{
 			"error": "call", "message": err.Error(), "code": failure.Code, "reason": failure.Reason,
 			"metadata": failure.Metadata, "retryable": failure.Retryable,
-			"retry_delay_ms": failure.RetryDelay.Milliseconds(),
+			"retry_delay_ms": failure.RetryDelay.Milliseconds(), "request_id": failure.RequestID,
 		}
 	case errors.Is(err, backend.ErrInvalidWebhook):
 		return map[string]any{"error": "webhook", "message": err.Error()}

@@ -143,6 +143,7 @@ def run(command: Command) -> object:
         return {"ok": operations[command["op"]](command)}
     except carillon.CarillonError as error:
         fields = {"code": error.code.value[0], "reason": error.reason, "metadata": error.metadata}
+        fields["request_id"] = error.request_id
         retry = {"retryable": error.retryable, "retry_delay_ms": (error.retry_delay_s or 0) * 1_000}
         return {"error": "call", "message": str(error), **fields, **retry}
     except carillon.WebhookError as error:

@@ -106,6 +106,7 @@ async function run(command: Command) {
         metadata,
         retryable,
         retry_delay_ms: retryDelayMs,
+        request_id: error.requestId,
       };
     }
     return { error: error instanceof carillon.WebhookError ? "webhook" : "argument", message };

@@ -18,12 +18,15 @@ class CarillonError(Exception):
     """Whether the same request can succeed later. It may also have succeeded already."""
     retry_delay_s: float | None = None
     """The time to wait before a retry, if the node named one."""
+    request_id: str = ""
+    """The id of the call in the node's log. Empty if no node answered."""
 
 
 def from_rpc_error(cause: grpc.RpcError, path: str, endpoint: str) -> CarillonError:
     error = CarillonError()
     error.code, error.metadata = cause.code(), {}
     trailers: Iterable[tuple[str, bytes]] = cause.trailing_metadata() or ()  # type: ignore[assignment]
+    error.request_id = next((str(value) for key, value in trailers if key == "x-request-id"), "")
     encoded = next((value for key, value in trailers if key == "grpc-status-details-bin"), b"")
     details = status_pb2.Status.FromString(encoded).details
     for detail in details:

@@ -5,6 +5,7 @@ import com.google.protobuf.InvalidProtocolBufferException;
 import com.google.protobuf.Message;
 import com.google.rpc.ErrorInfo;
 import com.google.rpc.RetryInfo;
+import io.grpc.Metadata;
 import io.grpc.Status;
 import io.grpc.StatusRuntimeException;
 import io.grpc.protobuf.StatusProto;
@@ -16,11 +17,14 @@ import java.util.Optional;
 /** A call failed. After retries, this is the error of the last attempt. */
 public final class CarillonException extends RuntimeException {
   private static final long serialVersionUID = 1;
+  private static final Metadata.Key<String> REQUEST_ID =
+      Metadata.Key.of("x-request-id", Metadata.ASCII_STRING_MARSHALLER);
 
   private final Status.Code code;
   private final ErrorInfo info;
   private final boolean retryable;
   private final Duration retryDelay;
+  private final String requestId;
 
   private CarillonException(
       String message, StatusRuntimeException cause, ErrorInfo info, List<Any> details) {
@@ -33,6 +37,8 @@ public final class CarillonException extends RuntimeException {
             .map(delay -> Duration.ofSeconds(delay.getSeconds(), delay.getNanos()))
             .orElse(null);
     this.retryable = details.isEmpty() || retryDelay != null;
+    Optional<Metadata> trailers = Optional.ofNullable(cause.getTrailers());
+    this.requestId = trailers.map(all -> all.get(REQUEST_ID)).orElse("");
   }
 
   static CarillonException of(StatusRuntimeException cause, String path, String endpoint) {
@@ -83,5 +89,10 @@ public final class CarillonException extends RuntimeException {
   /** Returns the time to wait before a retry, if the node named one. */
   public Optional<Duration> retryDelay() {
     return Optional.ofNullable(retryDelay);
+  }
+
+  /** Returns the id of the call in the node's log. It is empty if no node answered. */
+  public String requestId() {
+    return requestId;
   }
 }
