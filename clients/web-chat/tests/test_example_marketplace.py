@@ -31,6 +31,7 @@ def test_buyer_and_seller_chat_about_an_order_that_only_the_shop_changes(visit):
         bob.sees(".carillon-message", "packing it")
         sam.click(".drawer button", "Ship")
         bob.sees(".drawer .status", "shipped")
+        bob.sees(".carillon-timeline", "The order is now shipped")
         bob.sees(".carillon-message", "on its way")
         bob.wait_for("document.querySelector('.order button').textContent", "Chat")
         save_picture(bob, "marketplace")

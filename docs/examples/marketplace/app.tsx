@@ -1,6 +1,6 @@
 import { openChat, type ConversationRow } from "@carillon/client";
 import { useConversations } from "@carillon/client/react";
-import { ChatProvider, ConversationView, DetailsDialog } from "@carillon/client/react/components";
+import { ChatProvider, ConversationView, DetailsDialog, type Texts } from "@carillon/client/react/components";
 import "@carillon/client/react/styles.css";
 import * as Dialog from "@radix-ui/react-dialog";
 import { useState } from "react";
@@ -10,6 +10,7 @@ import { PRODUCTS, SELLER } from "./products.ts";
 const user = new URLSearchParams(location.search).get("as") ?? "bob";
 const chat = await openChat({ endpoints: [import.meta.env.VITE_CARILLON_URL], user });
 const statusOf = (order: ConversationRow) => order.summary.attributes?.status;
+const texts: Partial<Texts> = { attributesChanged: (_, { status }) => `The order is now ${status}` };
 
 async function askShop(action: "buy" | "ship", id: string) {
   const response = await fetch(`/api/${action}`, { method: "POST", body: JSON.stringify({ user, id }) });
@@ -69,7 +70,7 @@ function Shop() {
 }
 
 createRoot(document.getElementById("root")!).render(
-  <ChatProvider chat={chat}>
+  <ChatProvider chat={chat} texts={texts}>
     <Shop />
   </ChatProvider>,
 );

@@ -57,7 +57,11 @@ function describe(system: SystemMessage, texts: Texts, actor: string, users: str
   if (system.deleted) return texts.groupDeleted(actor);
   if (system.contact_requested) return texts.contactRequested(actor);
   if (system.contact_accepted) return texts.contactAccepted(actor);
-  if (updated) return updated.update?.name ? texts.renamed(actor, updated.update.name) : texts.updated(actor);
+  if (updated) {
+    const { attributes, ...settings } = updated.update ?? {};
+    if (attributes && !Object.keys(settings).length) return texts.attributesChanged(actor, attributes);
+    return settings.name ? texts.renamed(actor, settings.name) : texts.updated(actor);
+  }
   if (muted) return muted.until_ms ? texts.muted(actor, users) : texts.unmuted(actor, users);
   if (role_changed?.role === "MEMBER_ROLE_OWNER") return texts.madeOwner(actor, users);
   if (role_changed?.role === "MEMBER_ROLE_ADMIN") return texts.madeAdmin(actor, users);

@@ -126,6 +126,7 @@ export const conversation: typeof english = {
   joinRequested: actor => `طلب ${actor} الانضمام`,
   renamed: (actor, name) => `غيّر ${actor} اسم المجموعة إلى «${name}»`,
   updated: actor => `غيّر ${actor} إعدادات المجموعة`,
+  attributesChanged: actor => `حدّث ${actor} التفاصيل`,
   madeOwner: (actor, user) => `جعل ${actor} ${user} مالكًا`,
   madeAdmin: (actor, user) => `جعل ${actor} ${user} مشرفًا`,
   madeMember: (actor, user) => `جعل ${actor} ${user} عضوًا عاديًا`,

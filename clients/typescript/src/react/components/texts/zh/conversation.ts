@@ -103,6 +103,7 @@ export const conversation: typeof english = {
   joinRequested: actor => `${actor} 申请加入`,
   renamed: (actor, name) => `${actor} 将群组名称改为“${name}”`,
   updated: actor => `${actor} 更改了群组设置`,
+  attributesChanged: actor => `${actor} 更新了详细信息`,
   madeOwner: (actor, user) => `${actor} 将群主转让给了 ${user}`,
   madeAdmin: (actor, user) => `${actor} 将 ${user} 设为管理员`,
   madeMember: (actor, user) => `${actor} 将 ${user} 设为普通成员`,
