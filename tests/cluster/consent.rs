@@ -294,6 +294,7 @@ async fn users_of_closed_app_use_only_what_backend_has_begun() -> Result<()> {
     );
     let kinds = [v1::ConversationKind::Direct, v1::ConversationKind::Posts];
     assert_eq!(info.reserved_kinds, kinds.map(i32::from));
+    assert_eq!(info.reserved_attributes, ["status"]);
 
     backend
         .create_group(Some("order".into()), "", &["buyer"])

@@ -284,6 +284,14 @@ describe("permissions", () => {
     expect(messenger.permissionsOf({ ...direct, isNew: true }).sendDenied).toBe("reserved");
   });
 
+  test("a message with a reserved attribute can be deleted, but not edited", () => {
+    const may = messenger.permissionsOf({ user: "bob", nowMs: 0, reserved: ["attribute:status"] });
+    const item = { seq: 1, kind: "content", sender: "bob", sentAtMs: 0 } as const;
+    const having = (name: string) => may.message({ ...item, content: { attributes: { [name]: "x" } } });
+    expect(having("Status")).toMatchObject({ edit: false, delete: true });
+    expect(having("colour").edit).toBe(true);
+  });
+
   test("a sender may change a message only for a limited time", () => {
     const item = { seq: 1, kind: "content", sender: "bob", sentAtMs: 0 } as const;
     const at = (nowMs: number) =>

@@ -67,8 +67,9 @@ pub struct ConsentRules {
     pub reserved_calls: Vec<String>,
     /// The kinds of conversations that only application backends begin.
     pub reserved_kinds: Vec<ConversationKind>,
+    /// The attributes that only application backends set.
+    pub reserved_attributes: Vec<String>,
     new_contacts_per_day: Option<u32>,
-    reserved_attributes: Vec<String>,
     /// In lower case.
     reserved_prefixes: Vec<String>,
 }

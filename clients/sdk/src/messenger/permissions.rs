@@ -102,6 +102,8 @@ struct Facts {
     is_blocked: bool,
     /// The calls that only the application backend makes.
     reserved_calls: Vec<String>,
+    /// The attributes that only the application backend sets.
+    reserved_attributes: Vec<String>,
     /// Whether the application backend must first begin the conversation.
     awaits_backend: bool,
     /// How long a sender may change a message. `None` if the cluster has not said so.
@@ -119,6 +121,14 @@ impl Facts {
 
     fn may_call(&self, name: &str) -> bool {
         !self.reserved_calls.iter().any(|call| call == name)
+    }
+
+    fn has_reserved_attribute(&self, message: &v1::Message) -> bool {
+        let reserved = &self.reserved_attributes;
+        message.content().is_some_and(|content| {
+            let mut names = content.attributes.keys();
+            names.any(|name| reserved.iter().any(|one| one.eq_ignore_ascii_case(name)))
+        })
     }
 
     fn is(&self, kinds: &[Kind]) -> bool {
@@ -209,7 +219,10 @@ impl Permissions {
         MessagePermissions {
             reply: is_sent && self.send,
             react: react && can("AddReaction") && can("DeleteReaction"),
-            edit: can("EditMessage") && may_change && self.send,
+            edit: can("EditMessage")
+                && may_change
+                && self.send
+                && !facts.has_reserved_attribute(message),
             delete: can("DeleteMessage") && (may_change || (is_sent && rank > sender_rank)),
             pin: can("PinMessage")
                 && can("UnpinMessage")
@@ -259,6 +272,7 @@ impl Chat {
             conversation: found.unwrap_or_default(),
             change_window_ms: response.message_change_window_ms,
             reserved_calls: server.reserved_calls,
+            reserved_attributes: server.reserved_attributes,
             ..Facts::default()
         };
         let mut role = MemberRole::Member;
@@ -355,6 +369,24 @@ mod tests {
             facts.reserved_calls.push(call.to_owned());
             let may = Permissions::of(facts).message(&message);
             assert_eq!((may.pin, may.react), expected, "{call}");
+        }
+    }
+
+    #[test]
+    fn edit_is_not_offered_if_the_message_has_a_reserved_attribute() {
+        let mut facts = Facts::default();
+        facts.members.push(v1::Member::default());
+        facts.reserved_attributes.push("status".to_owned());
+        let permissions = Permissions::of(facts);
+        for (name, may_edit) in [("Status", false), ("colour", true)] {
+            let mut content = v1::Content::default();
+            content.attributes.insert(name.to_owned(), "x".to_owned());
+            let may = permissions.message(&v1::Message {
+                seq: 1,
+                body: Some(v1::message::Body::Content(content)),
+                ..Default::default()
+            });
+            assert_eq!((may.edit, may.delete), (may_edit, true), "{name}");
         }
     }
 

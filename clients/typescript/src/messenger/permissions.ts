@@ -1,7 +1,7 @@
 // Decides what a user may do. It follows node/core/src/permissions.rs, and a test compares it with a node.
 import type { TimelineItem } from "../api.ts";
-import type { Conversation, GroupPermission, Member, MemberRole } from "../contract.ts";
-import type { Reservable } from "./reservations.ts";
+import type { Content, Conversation, GroupPermission, Member, MemberRole } from "../contract.ts";
+import { reservableAttribute, type Reservable } from "./reservations.ts";
 
 /** The default of `clients.message_change_window`, for nodes that do not report it. */
 const CHANGE_WINDOW_MS = 86_400_000;
@@ -28,6 +28,8 @@ export interface PermissionFacts {
   nowMs: number;
 }
 
+type MessageFacts = Pick<TimelineItem, "seq" | "kind" | "sender" | "sentAtMs"> & { content?: Content };
+
 /** What a user may do in a conversation. The cluster still decides: a change may be on its way. */
 export interface Permissions {
   /** False until the conversation is known. The user may then write, react, and change their own messages. */
@@ -48,7 +50,7 @@ export interface Permissions {
   readonly changeRoles: boolean;
   readonly deleteConversation: boolean;
   readonly leave: boolean;
-  message(item: Pick<TimelineItem, "seq" | "kind" | "sender" | "sentAtMs">): MessagePermissions;
+  message(item: MessageFacts): MessagePermissions;
   member(member: Pick<Member, "user_id" | "role">): MemberPermissions;
 }
 
@@ -117,14 +119,15 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
       isGroup &&
       (!is("ROOM") || Boolean(member?.joined_seq)) &&
       !(isOwner && conversation?.large && conversation.member_count! > 1),
-    message({ seq, kind, sender, sentAtMs }) {
+    message({ seq, kind, sender, sentAtMs, content }) {
       const isSent = Boolean(seq) && kind === "content";
       const isOwn = sender === user;
       const mayChange = isSent && isMember && isOwn && nowMs - sentAtMs <= changeWindowMs;
+      const attributes = Object.keys(content?.attributes ?? {}).map(reservableAttribute);
       return {
         reply: isSent && send,
         react: can("AddReaction") && can("DeleteReaction") && isSent && mayAnnotate,
-        edit: can("EditMessage") && mayChange && send,
+        edit: can("EditMessage") && mayChange && send && attributes.every(can),
         delete:
           can("DeleteMessage") && (mayChange || (isSent && rank > (isOwn ? 0 : rankOf(roles?.[sender])))),
         pin: mayPin && isSent && (rank > 0 || is("DIRECT", "SUPPORT")),

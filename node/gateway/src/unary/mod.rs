@@ -141,6 +141,7 @@ fn server_info(gateway: &Gateway) -> v1::GetServerInfoResponse {
         version: crate::features::version(),
         features: gateway.features(),
         limits: Some(announced()),
+        reserved_attributes: rules.reserved_attributes.clone(),
         reserved_calls: rules.reserved_calls.clone(),
         reserved_kinds: kinds
             .map(|kind| i32::from(conversation_kind(*kind)))
