@@ -65,7 +65,7 @@ fn erase_in_group(
     let key = keys.departures().key(outsider);
     if outsider == erased {
         view.delete(&key);
-        remove_request(view, &keys, &mut head, erased);
+        remove_request(view, cx, &keys, &mut head, erased);
         cx.save(view, &keys.head(), &head);
     } else if let Some(mut departure) = key.get(view) {
         departure.inviters.retain(|inviter| inviter.user != *erased);

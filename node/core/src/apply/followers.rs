@@ -202,7 +202,7 @@ impl<'a> Posts<'a> {
         let record = MemberRecord::joined(Role::Member, self.head.last_seq.next());
         for user in &users {
             cx.save(view, &keys.members().key(user), &record);
-            remove_request(view, &keys, &mut self.head, user);
+            remove_request(view, cx, &keys, &mut self.head, user);
         }
         self.announce(
             view,
@@ -226,7 +226,7 @@ impl<'a> Posts<'a> {
         for user in distinct(users) {
             match self.state(view, &user) {
                 FollowState::NotFollowing => continue,
-                FollowState::Requested => remove_request(view, &keys, &mut self.head, &user),
+                FollowState::Requested => remove_request(view, cx, &keys, &mut self.head, &user),
                 FollowState::Following => {
                     view.delete(&keys.members().key(&user));
                     self.head.member_count -= 1;

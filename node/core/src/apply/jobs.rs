@@ -108,7 +108,7 @@ pub(super) fn announce_waiting(
     announce(view, cx, conversation, news);
 }
 
-/// Plans the end of the notifications for a join request that is approved or rejected.
+/// Plans the end of the notifications for a join request that no longer waits.
 pub(super) fn announce_answer(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,

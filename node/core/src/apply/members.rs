@@ -157,14 +157,10 @@ pub(super) fn add_users(
         system_message::with_size(&system_message::members_added(actor, &added), size)
     });
     let message = append(view, cx, &keys, &mut group.head, entry);
-    let join_requests = group.head.join_requests;
     for (user, record) in added.iter().zip(&records) {
         cx.save(view, &keys.members().key(user), record);
-        remove_request(view, &keys, &mut group.head, user);
+        remove_request(view, cx, &keys, &mut group.head, user);
         invitations::clear(view, &keys, user);
-    }
-    if group.head.join_requests < join_requests {
-        jobs::announce_answer(view, cx, &conversation);
     }
     Ok(changed(view, cx, conversation, group, added, message))
 }
@@ -411,7 +407,7 @@ fn keep_out(
         cx.save(view, &keys.departures().key(&user), &departure);
         let known = keys.join_requests().get(view, &user);
         let until = known.and_then(|known| known.rejected_until);
-        remove_request(view, keys, head, &user);
+        remove_request(view, cx, keys, head, &user);
         reject_joins(view, cx, keys, &user, until.max(banned_until));
     }
     cx.save(view, &keys.head(), head);
@@ -493,9 +489,10 @@ pub(super) fn end_rejection(
     }
 }
 
-/// Deletes the join request of a user. The caller saves `head`.
+/// Deletes the join request of a user, and ends its notifications. The caller saves `head`.
 pub(super) fn remove_request(
     view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
     keys: &ConversationKeys<'_>,
     head: &mut ConversationHead,
     user: &UserId,
@@ -505,6 +502,9 @@ pub(super) fn remove_request(
         match record.rejected_until {
             Some(until) => view.delete(&keys.rejecting(until, user)),
             None => head.join_requests -= 1,
+        }
+        if record.rejected_until.is_none() && !keys.is_posts() {
+            jobs::announce_answer(view, cx, &keys.conversation());
         }
         view.delete(&key);
     }

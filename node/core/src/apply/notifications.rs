@@ -321,9 +321,11 @@ fn notify_member(
             .notifications()
             .get(view, &subject)
             .is_some_and(|record| {
+                // Unread messages keep a record whose request is answered, or is of a blocked user.
+                let shows = |seq: Seq| record.targets.iter().any(|one| one.settled == Some(seq));
                 record
                     .request
-                    .is_some_and(|told| told.kind == RequestKind::Join)
+                    .is_some_and(|told| told.kind == RequestKind::Join && shows(told.seq))
                     && !record.is_older_than(JOIN_REQUEST_PAUSE_MS, cx.at)
             });
     let request = announcement.waiting.filter(|_| !is_told).map(|(seq, at)| {

@@ -1,7 +1,7 @@
 //! Fixed sequences for the rules of notifications and push targets.
 
 use carillon_core::command::*;
-use carillon_core::consent::Consent;
+use carillon_core::consent::{Consent, RecordOwner};
 use carillon_core::contacts::{
     BlockMode, ContactChange, ContactState, ContactStatus, RelationChange,
 };
@@ -664,7 +664,25 @@ fn join_request_notifies_approvers_until_it_is_answered() {
             members: vec![id("di")],
             consent: None,
         });
-        for (user, answer) in [("cy", rejection), ("di", approval)] {
+        let ban = Command::from(RemoveMembers {
+            conversation: id("club"),
+            actor: id("bo"),
+            members: vec![id("ed")],
+            banned_until: Some(world.now.later(EXPIRY_MS)),
+        });
+        let erasure = Command::from(EraseConsentRecords {
+            owner: RecordOwner::Group {
+                group: id("club"),
+                outsider: id("flo"),
+            },
+            user: id("flo"),
+        });
+        for (user, answer) in [
+            ("cy", rejection),
+            ("ed", ban),
+            ("flo", erasure),
+            ("di", approval),
+        ] {
             let seq = ask_to_join(&mut world, user);
             assert_eq!(world.pass(10_000), each(&format!("JoinRequest {seq}")));
             world.apply(answer);
@@ -672,6 +690,27 @@ fn join_request_notifies_approvers_until_it_is_answered() {
         }
         assert_eq!(world.keys_of(keys::NOTIFICATION), 0);
         assert_eq!(world.keys_of(keys::MEMBERS_MARKER), 0);
+    }
+}
+
+#[test]
+fn join_request_notifies_after_an_answer_while_a_message_is_unread() {
+    let mut world = club(false, GroupPermission::Admins);
+    world.store("club", "al", &Mentions::Nobody);
+    world.fan_out(&id("club"));
+    assert_eq!(world.pass(MINUTE_MS).len(), 1);
+    for user in ["cy", "di"] {
+        let seq = ask_to_join(&mut world, user);
+        assert_eq!(
+            world.pass(10_000),
+            [format!("bo phone club JoinRequest {seq}")]
+        );
+        world.apply(RejectJoinRequests {
+            conversation: id("club"),
+            actor: id("bo"),
+            users: vec![id(user)],
+        });
+        world.pass(5 * MINUTE_MS);
     }
 }
 
