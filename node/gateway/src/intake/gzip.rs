@@ -51,6 +51,10 @@ impl Inflater {
     /// # Errors
     /// If it is not gzip, inflates to more than `bytes_max`, or exceeds a budget of the caller.
     pub async fn inflate(self, compressed: Bytes, bytes_max: usize) -> Result<Bytes, Failure> {
+        // Some clients mark an empty message as compressed.
+        if compressed.is_empty() {
+            return Ok(compressed);
+        }
         let invalid = |error: io::Error| {
             let message = format!("the request is not valid gzip: {error}");
             Failure::new(Reason::InvalidRequest, message)
@@ -114,6 +118,11 @@ mod tests {
             let inflated = inflate(gzip(&noise[..bytes])).await.expect("inflated");
             assert_eq!(inflated[..], noise[..bytes]);
         }
+    }
+
+    #[tokio::test]
+    async fn empty_request_needs_no_gzip_header() {
+        assert!(inflate(Vec::new()).await.expect("accepted").is_empty());
     }
 
     #[tokio::test]

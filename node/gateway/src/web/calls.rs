@@ -90,7 +90,7 @@ async fn answered(web: &Web, encoding: Encoding, request: Request) -> Result<Byt
     let admitted = parts.extensions.get::<Admitted>().cloned();
     // The dispatcher runs this after it has admitted the call. So a rejected call parses no JSON.
     let message = async move {
-        let body = match inflater.filter(|_| !body.is_empty()) {
+        let body = match inflater {
             Some(inflater) => Box::pin(inflater.inflate(body, JSON_BYTES_MAX)).await?,
             None => body,
         };
