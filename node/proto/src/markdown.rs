@@ -14,15 +14,15 @@ impl Content {
             return self.text.clone();
         }
         let start = &self.text[..self.text.floor_char_boundary(PARSED_BYTES_MAX)];
-        let options =
-            Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH | Options::ENABLE_TASKLISTS;
+        let options = Options::ENABLE_TABLES | Options::ENABLE_TASKLISTS;
         let mut words = String::new();
         for event in Parser::new_ext(start, options) {
             match event {
-                Event::Text(text)
-                | Event::Code(text)
-                | Event::Html(text)
-                | Event::InlineHtml(text) => words.push_str(&text),
+                // The parser's strikethrough would also take single tildes, which mean "about".
+                Event::Text(text) => words.extend(text.split("~~")),
+                Event::Code(text) | Event::Html(text) | Event::InlineHtml(text) => {
+                    words.push_str(&text);
+                }
                 Event::Start(tag) if is_inline(tag.to_end()) => {}
                 Event::End(tag) if is_inline(tag) => {}
                 _ => words.push(' '),
@@ -33,10 +33,7 @@ impl Content {
 }
 
 fn is_inline(tag: TagEnd) -> bool {
-    matches!(
-        tag,
-        TagEnd::Emphasis | TagEnd::Strong | TagEnd::Strikethrough | TagEnd::Link
-    )
+    matches!(tag, TagEnd::Emphasis | TagEnd::Strong | TagEnd::Link)
 }
 
 #[cfg(test)]
@@ -51,6 +48,8 @@ mod tests {
         assert_eq!(content.preview_text(), text);
         content.markdown = true;
         assert_eq!(content.preview_text(), "Menu Soup, a*b more x y 1 2");
+        content.text = "~~old~~ (~$50) (~$45)".to_owned();
+        assert_eq!(content.preview_text(), "old (~$50) (~$45)");
         content.text = "東".repeat(PARSED_BYTES_MAX);
         assert_eq!(content.preview_text(), "東".repeat(PARSED_BYTES_MAX / 3));
     }

@@ -15,6 +15,7 @@ test.each([
     "**Build failed** \\* &amp; `&amp;`",
     "<p><strong>Build failed</strong> * &amp; <code>&amp;amp;</code></p>",
   ],
+  ["~~old~~ 5~7 or 100~200 (~$50) (~$45)", "<p><s>old</s> 5~7 or 100~200 (~$50) (~$45)</p>"],
   ["3. a\n   - [x] b", '<ol start="3"><li>a<ul><li>☑ b</li></ul></li></ol>'],
   ["|a|\n|-|\n|*b*|", "<table><tbody><tr><th>a</th></tr><tr><td><em>b</em></td></tr></tbody></table>"],
   ["```js\nunfinished <b>", "<code>unfinished &lt;b&gt;</code>"],

@@ -18,6 +18,8 @@ const { defaults } = new Marked({
   tokenizer: {
     html: () => undefined,
     tag: () => undefined,
+    // A single tilde means "about", or a range.
+    del: source => (source.startsWith("~~") ? false : undefined),
     table: source => (WIDE_ROW.test(source) ? undefined : false),
   },
 });
