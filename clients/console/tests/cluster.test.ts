@@ -37,7 +37,8 @@ async function savePicture(page: Page) {
 test("load names the group that makes half of it, and leads to the group", async () => {
   const groups = ["town-hall", "red", "green", "blue"];
   for (const id of groups) {
-    await cluster.call("Chat.CreateConversation", { conversation_id: id, name: id, request_id: id }, "ann");
+    const name = id === "town-hall" ? "Design crew" : id;
+    await cluster.call("Chat.CreateConversation", { conversation_id: id, name, request_id: id }, "ann");
   }
   let isRunning = true;
   const sending = (async () => {
@@ -54,7 +55,7 @@ test("load names the group that makes half of it, and leads to the group", async
   onTestFinished(() => ((isRunning = false), sending));
 
   const page = await open(cluster, "/load");
-  await page.getByText(/town-hall makes \d+ % of the load/).waitFor();
+  await page.getByText(/Design crew town-hall makes \d+ % of the load/).waitFor();
   const { shards = [] } = await cluster.call("Admin.GetLoad", {});
   const hot = shards.find(
     shard => shard.conversations?.[0]?.conversation_id === "town-hall" && shard.senders,
