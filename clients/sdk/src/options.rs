@@ -20,6 +20,9 @@ pub struct Options {
     /// The directory for the database and the files, which is created. It belongs to one user, and
     /// to one open chat at a time.
     pub directory: PathBuf,
+    /// Whether the app never opens the directory again. Then a send does not wait for the disk, and
+    /// a power failure may lose the outbox. Default: false.
+    pub is_temporary: bool,
     /// The source of the user's token. Default: none, for development mode.
     pub token: Option<TokenSource>,
     /// The CAs of the cluster's certificate, in PEM. Default: those of the operating system.
@@ -52,6 +55,7 @@ impl Options {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
             user: user.into(),
             directory: directory.into(),
+            is_temporary: false,
             token: None,
             ca_pem: None,
             credentials: None,

@@ -86,6 +86,7 @@ pub(crate) struct Engine {
     limits: Limits,
     outbox_directory: PathBuf,
     store: Store,
+    is_temporary: bool,
     account: Account,
     saved_account: Account,
     clock: Clock,
@@ -129,6 +130,7 @@ impl Engine {
             limits: options.limits,
             outbox_directory: files::outbox_directory(&options.directory),
             store: Store::new(&options.directory, &options.user),
+            is_temporary: options.is_temporary,
             account: Account::default(),
             saved_account: Account::default(),
             clock: Clock::default(),
@@ -192,7 +194,8 @@ impl Engine {
         self.progress.subscribe()
     }
 
-    /// Starts a turn. One with commands is durable, and changes the views at once.
+    /// Starts a turn. One with commands changes the views at once, and is durable unless the store
+    /// is temporary.
     pub(crate) fn begin(&mut self, now: Now, has_commands: bool) -> Result<()> {
         self.clock = Clock::default();
         self.clock.now = now;
@@ -203,7 +206,7 @@ impl Engine {
         if has_commands {
             self.refresh_at_ms = 0;
         }
-        self.store.begin(has_commands)
+        self.store.begin(has_commands && !self.is_temporary)
     }
 
     pub(crate) fn handle(&mut self, input: Input) -> Result<()> {

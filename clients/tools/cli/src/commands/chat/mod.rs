@@ -91,6 +91,7 @@ pub async fn run(
         .tempdir()
         .context("cannot create a temporary directory; set TMPDIR to a writable one")?;
     let mut options = Options::new(&cluster.endpoints, user, directory.path());
+    options.is_temporary = true;
     options.credentials = Some(cluster.credentials()?);
     options.device = Some(arguments.device.unwrap_or_else(device_id));
     options.private_reads = arguments.private_reads;

@@ -25,7 +25,7 @@ use view::View;
 /// Number of unsent messages at which the chat stops reading its input.
 const UNSENT_MAX: usize = 20;
 /// Time between two looks at the timeline while several messages are unsent. Each one compares the
-/// whole window, and stores a read position.
+/// whole window.
 const BUSY_PRINT_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval of the check for slow messages.
 const SLOW_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -136,8 +136,13 @@ impl PlainChat<'_> {
                 timeline.discard(&item.id).await?;
             }
         }
-        // It fails after the end of the session, which the next snapshot reports.
-        let _ = timeline.mark_read().await;
+        // The user's own messages are never unread, so a burst of them needs no read positions.
+        let received = open.items.iter().filter(|item| !item.is_own);
+        let has_unread = received.filter_map(|item| item.seq).max() > Some(open.state.read_seq);
+        if has_unread || self.transcript.unsent_count() <= 1 {
+            // It fails after the end of the session, which the next snapshot reports.
+            let _ = timeline.mark_read().await;
+        }
         Ok(())
     }
 
