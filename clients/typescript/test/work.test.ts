@@ -142,10 +142,10 @@ test("a long outbox is sent once and in order, without reading it for each messa
   const texts = Array.from({ length: 100 }, (_, index) => `${index}`.padEnd(1_000, "x"));
   await chat.suspend();
   for (const text of texts) await chat.timeline("@bob").send(text);
-  work.readBytes = 0;
+  work.readBytes = work.transactions = 0;
   chat.resume();
   const stored = async () => {
-    const { messages = [] } = await chat.call("ListMessages", {
+    const { messages = [] } = await cluster.as(chat.user)("ListMessages", {
       conversation_id: "@bob",
       after_seq: 0,
       page_size: 500,
@@ -154,6 +154,7 @@ test("a long outbox is sent once and in order, without reading it for each messa
   };
   await expect.poll(stored, { ...POLL, interval: 500 }).toEqual(texts);
   expect(work.readBytes / texts.length).toBeLessThan(50_000);
+  expect(work.transactions / texts.length).toBeLessThan(7);
 });
 
 test("an open feed transfers only the posts that have changed", async () => {

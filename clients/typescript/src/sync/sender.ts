@@ -140,6 +140,8 @@ export class Sender {
   }
 
   #finish(entry: OutboxEntry, work?: (records: Records) => unknown) {
+    // Nothing is left to cancel, so `#wake` need not look for the entry.
+    for (const running of this.#running.values()) if (running.entry === entry) delete running.entry;
     return this.#ifQueued(entry, records => {
       records.deleteOutboxEntry(entry);
       return work?.(records);
@@ -292,6 +294,10 @@ export class Sender {
         ? row.state?.large || row.kind === "CONVERSATION_KIND_ROOM"
         : !conversation_id.includes(":");
       await storeSent(records, { ...message, outboxPlace: entry.place }, lacksInbox || duplicate);
+      // The next message follows at once, and then needs no transaction before its attempt.
+      const [next] = await records.outbox(conversation_id, 1);
+      if (next?.kind === "send" && !next.firstAttemptMs && !next.files && !next.rejection && this.#isOnline)
+        records.putOutboxEntry({ ...next, firstAttemptMs: Date.now() });
     });
   }
 
