@@ -87,7 +87,10 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
       const response = await call(method, request, generation);
       // The cluster announces no changes of profiles, so the views would keep the old one.
       if (method === "UpdateProfile") await device.fetchProfile(user);
-      if (!/^(Get|List|Search|Sync)/.test(method)) device.post({ type: "called", method });
+      if (/^(Get|List|Search|Sync)/.test(method)) return response;
+      const { user_id, member_id, member_ids }: Record<string, string | string[]> = Object(request);
+      const named = user_id ?? member_id ?? member_ids;
+      device.post({ type: "called", method, users: named ? [named].flat() : undefined });
       return response;
     },
     suspend,

@@ -36,8 +36,8 @@ export type Signal =
   | { type: "presence"; presence: contract.Presence }
   /** An event of the stream, after the store has it. */
   | { type: "event"; event: ConnectionEvent }
-  /** The application has made a call that changes something. */
-  | { type: "called"; method: string }
+  /** The application has made a call that changes something, for these users if it names any. */
+  | { type: "called"; method: string; users: string[] | undefined }
   /** To the leading tab, which answers with the status unless it is frozen. */
   | { type: "ping" }
   /** What the store does not tell about a message in flight: its upload's progress, or that it waits. */

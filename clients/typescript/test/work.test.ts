@@ -6,7 +6,7 @@ import { randomId } from "../src/ids.ts";
 import { openChat, type ChatOptions, type Store } from "../src/index.ts";
 import { deviceOf } from "../src/internals.ts";
 import { memoryStore } from "../src/memory.ts";
-import { openConversation, openPins } from "../src/messenger/index.ts";
+import { openContacts, openConversation, openMembers, openPins } from "../src/messenger/index.ts";
 import { startCluster, type Cluster } from "./support/cluster.ts";
 import { until } from "./support/until.ts";
 
@@ -135,6 +135,70 @@ test("the pins follow a message that another user pins and unpins", async () => 
   await until(pins, ({ value }) => value?.items.length === 1);
   await cluster.as("host")("UnpinMessage", target);
   await until(pins, ({ value }) => value?.items.length === 0);
+});
+
+const numbered = (prefix: string, length: number) =>
+  Array.from({ length }, (_, index) => prefix + `${index}`.padStart(3, "0"));
+
+test("the members read only the pages that change, and stay equal to the cluster's list", async () => {
+  const { chat } = await open();
+  const owner = cluster.as("owner");
+  const request = { request_id: randomId(), name: "Club", member_ids: [chat.user, ...numbered("m", 420)] };
+  const conversation_id = (await owner("CreateConversation", request)).conversation!.conversation_id!;
+  await owner("UpdateMember", { conversation_id, member_id: chat.user, role: "MEMBER_ROLE_ADMIN" });
+  // These events would make the view read all pages.
+  const lastSeq = await say("owner", conversation_id, 1);
+  await until(chat.conversations(), ({ rows }) => rows[0]?.summary.state?.last_seq === lastSeq);
+  const members = openMembers(chat, conversation_id);
+  await until(members, ({ value }) => value);
+  const call = vi.spyOn(chat, "call");
+  /** Waits until the view equals the cluster's list. Returns the number of pages that it has read. */
+  async function pagesRead() {
+    const listed = await owner("ListMembers", { conversation_id, page_size: 500 });
+    const shown = () => members.getSnapshot().value?.items.map(item => ({ ...item, profile: undefined }));
+    await expect.poll(shown, POLL).toEqual(listed.members);
+    return call.mock.calls.splice(0).filter(([method]) => method === "ListMembers").length;
+  }
+  while (members.getSnapshot().value?.hasMore) await members.loadMore();
+  expect(await pagesRead()).toBe(4);
+
+  await owner("UpdateMember", { conversation_id, member_id: "m250", mute_seconds: 600 });
+  expect(await pagesRead()).toBe(2);
+  // The first two are around the border of a page.
+  for (const user of ["m098a", "m099a", "0", "zoe"]) {
+    await owner("AddMembers", { conversation_id, member_ids: [user] });
+    expect(await pagesRead()).toBeLessThanOrEqual(2);
+  }
+  // Both the call and its event cause a read.
+  await chat.call("RemoveMembers", { conversation_id, member_ids: ["m350"] });
+  expect(await pagesRead()).toBeLessThanOrEqual(4);
+
+  await owner("RemoveMembers", { conversation_id, member_ids: numbered("m", 310).slice(90) });
+  await pagesRead();
+  await owner("AddMembers", { conversation_id, member_ids: numbered("m150-", 230) });
+  await pagesRead();
+  await owner("UpdateMember", { conversation_id, member_id: "m000", role: "MEMBER_ROLE_OWNER" });
+  await pagesRead();
+  await cluster.as("m000")("RemoveMembers", { conversation_id, member_ids: [chat.user] });
+  await until(members, ({ value, error }) => error && !value);
+});
+
+test("the contacts read only the page that changes", async () => {
+  const user = randomId();
+  const phone = cluster.as(user);
+  for (const user_id of numbered("c", 210)) await phone("BlockUser", { user_id });
+  const chat = await openChat({ endpoints: [cluster.endpoint], user, store: memoryStore() });
+  onTestFinished(async () => void (await chat.close()));
+  const blocked = openContacts(chat, "blocked");
+  await until(blocked, ({ value }) => value);
+  while (blocked.getSnapshot().value?.hasMore) await blocked.loadMore();
+  // After this change, no event of the login is left.
+  await phone("UnblockUser", { user_id: "c000" });
+  await until(blocked, ({ value }) => value?.items.length === 209);
+  const call = vi.spyOn(chat, "call");
+  await phone("UnblockUser", { user_id: "c205" });
+  await until(blocked, ({ value }) => value?.items.length === 208);
+  expect(call.mock.calls.filter(([method]) => method === "ListContacts")).toHaveLength(1);
 });
 
 test("a long outbox is sent once and in order, without reading it for each message", async () => {

@@ -84,6 +84,16 @@ export const openConversation = (chat: Chat, id: string) =>
         : undefined,
   });
 
+/** The members whom a system message changes. Unset if it may change others, or what this user may list. */
+function changedMembers(chat: Chat, system: contract.SystemMessage = {}) {
+  const { members_added, members_removed, role_changed, muted } = system;
+  if (system.join_requested ?? system.members_invited ?? system.invitations_ended) return [];
+  const hasNewOwner = members_removed?.new_owner_id || role_changed?.role === "MEMBER_ROLE_OWNER";
+  const user = (role_changed ?? muted)?.member_id;
+  const users = user ? [user] : (members_added ?? members_removed)?.member_ids;
+  return hasNewOwner || users?.includes(chat.user) ? undefined : users;
+}
+
 /** The members of a conversation, by user id. */
 export const openMembers = (chat: Chat, id: string) =>
   paged(
@@ -92,7 +102,7 @@ export const openMembers = (chat: Chat, id: string) =>
       const page = await chat.call("ListMembers", pageOf(id, token));
       return [await withProfiles(chat, page.members), page.next_page_token];
     },
-    groupTriggers(chat, id),
+    { ...groupTriggers(chat, id), usersOf: ({ message }) => changedMembers(chat, message?.system) },
   );
 
 /** The groups to which this user is invited, each with its `inviter`. */
@@ -137,9 +147,12 @@ export function openJoinRequests(chat: Chat, id: string) {
   );
 }
 
-/** A request and its acceptance come as system messages. */
-const changesContacts = ({ contact, message }: News) =>
-  contact ?? message?.system?.contact_requested ?? message?.system?.contact_accepted;
+/** A request and its acceptance come as system messages of the two users' direct conversation. */
+function changedContacts({ contact, message }: News) {
+  if (contact) return [contact.user_id ?? ""];
+  if (message?.system?.contact_requested ?? message?.system?.contact_accepted)
+    return message?.conversation_id?.replace("direct:", "").split(",");
+}
 
 /** A part of this user's contact list, by user id. */
 export const openContacts = (chat: Chat, part: ContactsPart = "contacts") =>
@@ -150,7 +163,7 @@ export const openContacts = (chat: Chat, part: ContactsPart = "contacts") =>
       const page = await chat.call("ListContacts", request);
       return [await withProfiles(chat, page.contacts), page.next_page_token];
     },
-    { calls: CONTACT_CALLS, isChangedBy: changesContacts },
+    { calls: CONTACT_CALLS, isChangedBy: changedContacts, usersOf: changedContacts },
   );
 
 /** Looks for a user in a part of the contact list. The result has only the id if that part lacks the user. */
@@ -169,7 +182,7 @@ export async function findContact(chat: Chat, userId: string, part: ContactsPart
 export const openContact = (chat: Chat, userId: string) =>
   remote(chat, {
     calls: CONTACT_CALLS,
-    isChangedBy: changesContacts,
+    isChangedBy: news => changedContacts(news)?.includes(userId),
     read: () => findContact(chat, userId),
   });
 

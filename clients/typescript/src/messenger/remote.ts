@@ -43,6 +43,8 @@ export interface Triggers<Value> {
   calls?: RegExp;
   /** `value` is unset during a read, whose result may differ from the last one. */
   isChangedBy?(news: News, value: Value | undefined): unknown;
+  /** For a list that is sorted by user id: whose entries such an event changes. Unset: maybe all. */
+  usersOf?(news: News): string[] | undefined;
   /** The conversation to watch, because only watchers get its reactions, pins and receipts. */
   watched?: string;
   /** When it changes without an event. */
@@ -59,7 +61,8 @@ function newsOf(signal: Signal): News | undefined {
 }
 
 interface Source<Value> extends Triggers<Value> {
-  read(): Promise<Value>;
+  /** `changedUsers` is set if all changes since the last read have named their users. */
+  read(changedUsers?: string[]): Promise<Value>;
   /** A copy to show until the cluster answers. */
   readStored?(): Promise<Value | undefined>;
 }
@@ -68,6 +71,8 @@ export class Remote<Value> extends LiveView<RemoteSnapshot<Value>> implements Re
   readonly #source: Source<Value>;
   /** When to read next. */
   #dueAtMs = 0;
+  /** The users whose entries have changed since the last read began. Unset: maybe all. */
+  #changedUsers: string[] | undefined;
   #readAtMs = 0;
   #isReading = false;
   #failed = 0;
@@ -78,27 +83,31 @@ export class Remote<Value> extends LiveView<RemoteSnapshot<Value>> implements Re
     this.#source = source;
   }
 
-  reload = () => {
-    this.#dueAtMs = 0;
+  reload = () => this.readNow();
+
+  readNow(changedUsers?: string[]) {
+    this.#readBy(0, changedUsers);
     return this.refresh();
-  };
+  }
+
+  #readBy(atMs: number, changedUsers?: string[]) {
+    this.#dueAtMs = Math.min(this.#dueAtMs, atMs);
+    this.#changedUsers = changedUsers && this.#changedUsers?.concat(changedUsers);
+  }
 
   protected override onOpen() {
-    this.#dueAtMs = 0;
+    this.#readBy(0);
     const { watched } = this.#source;
     if (watched) return this.context.watch("conversations", watched);
   }
 
   protected onSignal(signal: Signal) {
-    const { calls, isChangedBy } = this.#source;
+    const { calls, isChangedBy, usersOf } = this.#source;
     const news = newsOf(signal);
-    const isDue =
-      signal.type === "statusChanged" ||
-      (signal.type === "changed" && signal.changes.all) ||
-      (signal.type === "called" && calls?.test(signal.method));
-    if (isDue) this.#dueAtMs = 0;
+    if (signal.type === "statusChanged" || (signal.type === "changed" && signal.changes.all)) this.#readBy(0);
+    else if (signal.type === "called" && calls?.test(signal.method)) this.#readBy(0, signal.users);
     else if (news && isChangedBy?.(news, this.#isReading ? undefined : this.getSnapshot().value))
-      this.#dueAtMs = Math.min(this.#dueAtMs, this.#readAtMs + EVENT_INTERVAL_MS);
+      this.#readBy(this.#readAtMs + EVENT_INTERVAL_MS, usersOf?.(news));
     else return false;
     return true;
   }
@@ -117,18 +126,20 @@ export class Remote<Value> extends LiveView<RemoteSnapshot<Value>> implements Re
   }
 
   async #read(previous: RemoteSnapshot<Value>) {
+    const changedUsers = this.#changedUsers;
+    this.#changedUsers = [];
     this.#dueAtMs = Infinity;
     this.#readAtMs = Date.now();
     this.#isReading = true;
     try {
-      const value = await this.#source.read();
+      const value = await this.#source.read(changedUsers);
       this.#failed = 0;
       this.#dueAtMs = Math.min(this.#dueAtMs, this.#source.changesAtMs?.(value) ?? Infinity);
       return reuseFields<RemoteSnapshot<Value>>(previous, { value, loading: false, error: undefined });
     } catch (error) {
+      this.#changedUsers = undefined;
       if (!(error instanceof CarillonError)) throw ((this.#dueAtMs = 0), error);
-      if (error.isTransient)
-        this.#dueAtMs = Math.min(this.#dueAtMs, Date.now() + retryMs(++this.#failed, error));
+      if (error.isTransient) this.#readBy(Date.now() + retryMs(++this.#failed, error));
       // After a rejection the user may no longer see the value.
       return { value: error.isTransient ? previous.value : undefined, loading: false, error };
     } finally {
@@ -140,29 +151,60 @@ export class Remote<Value> extends LiveView<RemoteSnapshot<Value>> implements Re
 export const remote = <Value>(chat: Chat, source: Source<Value>): RemoteView<Value> =>
   new Remote(deviceOf(chat), source);
 
-/** A view of a call's first pages. It reads all of them again, so that it has no gaps or duplicates. */
+/** A loaded page. In a list of users, it has the ids from its `from` up to that of the next page. */
+interface Page<Item> {
+  /** It leads to a position at or before `from`. */
+  token: string | undefined;
+  from: string;
+  items: Item[];
+}
+
+const userOf = (item: unknown) => (item as { user_id?: string }).user_id ?? "";
+
+/**
+ * A view of a call's first pages. With `usersOf`, it reads only the pages of the changed users again. Other
+ * lists read all pages again, so that they have no gaps or duplicates.
+ */
 export function paged<Item>(
   chat: Chat,
   readPage: (token: string | undefined) => Promise<[items: Item[], next: string | undefined]>,
   triggers: Triggers<{ items: readonly NoInfer<Item>[] }>,
 ): PagedView<Item> {
+  let pages: Page<Item>[] = [];
+  let nextToken: string | undefined;
   let [wantedPages, shownPages] = [1, 0];
-  const view = remote<{ items: readonly Item[]; hasMore: boolean }>(chat, {
+
+  /** Reads a page's items up to the user `end`. The last page has no end, and tells the next token. */
+  async function fill(page: Page<Item>, end?: string) {
+    const items: Item[] = [];
+    let { token } = page;
+    // A filter may leave a response empty.
+    do {
+      const [found, next] = await readPage(token);
+      items.push(...found.filter(item => userOf(item) >= page.from));
+      token = next;
+    } while (token && (!items.length || (end && userOf(items.at(-1)) < end)));
+    page.items = items.filter(item => !end || userOf(item) < end);
+    if (!end) nextToken = token;
+  }
+
+  const view = new Remote<{ items: readonly Item[]; hasMore: boolean }>(deviceOf(chat), {
     ...triggers,
-    async read() {
-      const items: Item[] = [];
-      let token: string | undefined;
-      let pages = 0;
-      do {
-        const [page, next] = await readPage(token);
-        items.push(...page);
-        token = next;
-        // A filter may leave a page empty.
-        if (page.length) pages++;
-      } while (token && pages < wantedPages);
-      shownPages = pages;
-      return { items, hasMore: Boolean(token) };
+    async read(changedUsers) {
+      if (!changedUsers || !triggers.usersOf) [pages, nextToken] = [[], undefined];
+      for (const [index, page] of pages.entries()) {
+        const end = pages[index + 1]?.from;
+        if (changedUsers?.some(user => user >= page.from && (!end || user < end))) await fill(page, end);
+      }
+      while (!pages.length || (nextToken && pages.length < wantedPages)) {
+        const page: Page<Item> = { token: nextToken, from: "", items: [] };
+        await fill(page);
+        if (!pages.length) pages.push(page);
+        else if (page.items.length) pages.push({ ...page, from: userOf(page.items[0]) });
+      }
+      shownPages = pages.length;
+      return { items: pages.flatMap(page => page.items), hasMore: Boolean(nextToken) };
     },
   });
-  return Object.assign(view, { loadMore: () => ((wantedPages = shownPages + 1), view.reload()) });
+  return Object.assign(view, { loadMore: () => ((wantedPages = shownPages + 1), view.readNow([])) });
 }
