@@ -97,6 +97,16 @@ def test_new_chat_finds_people_and_public_groups(alice, bob, visit):
     page.sees(".header", "2 members")
 
 
+def test_header_of_a_room_counts_its_participants(alice, bob, visit):
+    created = alice.call("CreateConversation", request_id="live", name="Live", kind="CONVERSATION_KIND_ROOM")
+    room = created["conversation"]["conversation_id"]
+    page = visit(f"{alice.url}#conversation={room}")
+    page.sees(".header", "1 participant")
+    guest = visit(f"{bob.url}#conversation={room}")
+    guest.sees(".header", "2 participants")
+    page.sees(".header", "2 participants")
+
+
 def test_each_role_is_offered_only_what_it_may_do(site, alice, bob, visit):
     carol, dave = User(site, "Carol"), User(site, "Dave")
     group = alice.create_group("Chess", bob, carol)
