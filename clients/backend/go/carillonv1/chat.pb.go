@@ -20412,8 +20412,11 @@ type GetServerInfoResponse struct {
 	// The kinds of conversations that only an API key begins. Users can use those that exist. Empty
 	// without the feature `closed_app`.
 	ReservedKinds []ConversationKind `protobuf:"varint,6,rep,packed,name=reserved_kinds,json=reservedKinds,proto3,enum=carillon.v1.ConversationKind" json:"reserved_kinds,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The names of the attributes that only an API key sets, in any ASCII case. A user cannot edit a
+	// message that has one. Empty without the feature `reserved_attributes`.
+	ReservedAttributes []string `protobuf:"bytes,7,rep,name=reserved_attributes,json=reservedAttributes,proto3" json:"reserved_attributes,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *GetServerInfoResponse) Reset() {
@@ -20484,6 +20487,13 @@ func (x *GetServerInfoResponse) GetReservedCalls() []string {
 func (x *GetServerInfoResponse) GetReservedKinds() []ConversationKind {
 	if x != nil {
 		return x.ReservedKinds
+	}
+	return nil
+}
+
+func (x *GetServerInfoResponse) GetReservedAttributes() []string {
+	if x != nil {
+		return x.ReservedAttributes
 	}
 	return nil
 }
@@ -21883,14 +21893,15 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x14GetMediaUrlsResponse\x12\x12\n" +
 	"\x04urls\x18\x01 \x03(\tR\x04urls\x12\"\n" +
 	"\rexpires_at_ms\x18\x02 \x01(\x03R\vexpiresAtMs\"\x16\n" +
-	"\x14GetServerInfoRequest\"\x96\x02\n" +
+	"\x14GetServerInfoRequest\"\xc7\x02\n" +
 	"\x15GetServerInfoResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x1a\n" +
 	"\bfeatures\x18\x02 \x03(\tR\bfeatures\x12+\n" +
 	"\x06limits\x18\x03 \x01(\v2\x13.carillon.v1.LimitsR\x06limits\x12-\n" +
 	"\x13web_push_public_key\x18\x04 \x01(\fR\x10webPushPublicKey\x12%\n" +
 	"\x0ereserved_calls\x18\x05 \x03(\tR\rreservedCalls\x12D\n" +
-	"\x0ereserved_kinds\x18\x06 \x03(\x0e2\x1d.carillon.v1.ConversationKindR\rreservedKinds*\xac\x02\n" +
+	"\x0ereserved_kinds\x18\x06 \x03(\x0e2\x1d.carillon.v1.ConversationKindR\rreservedKinds\x12/\n" +
+	"\x13reserved_attributes\x18\a \x03(\tR\x12reservedAttributes*\xac\x02\n" +
 	"\x10ConversationKind\x12!\n" +
 	"\x1dCONVERSATION_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CONVERSATION_KIND_DIRECT\x10\x01\x12\x1b\n" +
