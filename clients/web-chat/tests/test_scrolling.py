@@ -72,6 +72,14 @@ def test_timeline_follows_at_its_end_and_else_keeps_its_place(alice, bob, visit)
     assert abs(top_of(page, text) - top) < 2
 
 
+def test_timeline_opens_at_the_answer_to_many_own_messages(alice, bob, visit):
+    alice.say_many((f"@{bob.id}", f"message {number}.") for number in range(120))
+    bob.say(f"@{alice.id}", "the answer")
+    page = visit(f"{alice.url}#none")
+    page.click(labelled("1 unread"))
+    page.sees(".carillon-item:has(.carillon-unread)", "the answer")
+
+
 def test_timeline_opens_at_first_unread_message(alice, bob, visit):
     bob.say_many((f"@{alice.id}", f"message {number}.") for number in range(80))
     alice.call("MarkRead", conversation_id=f"@{bob.id}", read_seq=40)

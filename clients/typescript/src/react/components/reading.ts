@@ -13,7 +13,12 @@ const READ_DELAY_MS = 200;
  */
 export function useFirstUnread({ items, row, readSeq, loading, hasOlder }: LiveTimeline) {
   const [readAtStart, setReadAtStart] = useState<number>();
-  if (readAtStart === undefined && row && !loading) setReadAtStart(row.unread ? readSeq : Infinity);
+  if (readAtStart === undefined && row && !loading) {
+    // Sending marks nothing as read, so pages of own messages may lie before the first unread one.
+    const received = items.filter(({ own, kind }) => !own && kind === "content");
+    const ownSeq = items[0]?.own && received.length === row.unread ? items[0].seq : undefined;
+    setReadAtStart(row.unread ? Math.max(readSeq, ownSeq ?? 0) : Infinity);
+  }
   const nextSeq = (readAtStart ?? Infinity) + 1;
   const isUnread = ({ seq = 0, own, kind }: TimelineItem) => seq >= nextSeq && !own && kind !== "system";
   const unloadedSeq = hasOlder && (items[0]?.seq ?? 0) > nextSeq ? nextSeq : undefined;
