@@ -289,6 +289,24 @@ test("a photo loses its metadata but not its orientation, and gets a small versi
   });
 });
 
+test("the timeline stays at its end while the user types a text of several lines", async () => {
+  const writer = new Connection({ endpoints: [cluster.endpoint], user: "poet" });
+  await Promise.all(Array.from({ length: 40 }, () => writer.send("@muse", { text: "[1]" })));
+  const tab = await site.openTab(await browser.newContext());
+  await showRoom(tab, cluster.endpoint, "poet", "@muse");
+  const distance = () =>
+    tab.locator(".carillon-scroller").evaluate(one => one.scrollHeight - one.scrollTop - one.clientHeight);
+  await expect.poll(distance, POLL).toBeLessThan(2);
+  await tab.locator(".carillon-input").fill("one\ntwo\nthree\nfour\nfive");
+  await expect.poll(distance, POLL).toBeLessThan(2);
+  await tab.keyboard.type(" and six");
+  expect(await distance()).toBeLessThan(2);
+  await writer.send("@muse", { text: "[2]" });
+  writer.close();
+  await expect.poll(() => tab.evaluate(() => room.lowest()), POLL).toBe(2);
+  await tab.close();
+});
+
 test("the components follow a busy room, and keep the place of a reader who has scrolled up", async () => {
   const request = { request_id: "1", name: "Live", kind: "CONVERSATION_KIND_ROOM" } as const;
   const id = (await cluster.as("host")("CreateConversation", request)).conversation!.conversation_id!;

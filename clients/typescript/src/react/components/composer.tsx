@@ -170,8 +170,12 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
 
   useLayoutEffect(() => {
     const element = field.current!;
+    // The line keeps its height meanwhile. Else the timeline would grow, and lose its place at the end.
+    const line = element.parentElement!;
+    line.style.minHeight = `${line.offsetHeight}px`;
     element.style.height = "";
     if (text) element.style.height = `${element.scrollHeight}px`;
+    line.style.minHeight = "";
     if (nextCaret.current !== undefined) element.setSelectionRange(nextCaret.current, nextCaret.current);
     nextCaret.current = undefined;
   }, [text]);
