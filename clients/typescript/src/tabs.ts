@@ -21,7 +21,8 @@ export class Tabs {
     const locks = (this.#locks = sharedName ? globalThis.navigator?.locks : undefined);
     if (locks) {
       this.#channel = new BroadcastChannel(this.#name);
-      this.#channel.onmessage = event => [event.data].flat().forEach(signal => this.#isClosed || onSignal(signal));
+      this.#channel.onmessage = event =>
+        [event.data].flat().forEach(signal => this.#isClosed || onSignal(signal));
     }
     this.ready = new Promise(resolve => {
       if (!locks) return resolve();
@@ -33,7 +34,8 @@ export class Tabs {
   }
 
   post(signal: Signal) {
-    if (this.#channel && !this.#isClosed && this.#unsent.push(signal) === 1) queueMicrotask(() => this.#flush());
+    if (this.#channel && !this.#isClosed && this.#unsent.push(signal) === 1)
+      queueMicrotask(() => this.#flush());
   }
 
   #flush() {

@@ -164,7 +164,9 @@ export function MessageDialogView({ kind, item, source }: MessageDialog & { sour
     <Dialog title={texts.deleteQuestion} onClose={onClose}>
       <p className="carillon-reply">
         <bdi className="carillon-sender carillon-ellipsis">{name}</bdi>
-        <bdi className="carillon-ellipsis"><Summary content={item.content} /></bdi>
+        <bdi className="carillon-ellipsis">
+          <Summary content={item.content} />
+        </bdi>
       </p>
       <div className="carillon-buttons">
         {may.hide && choice(texts.deleteForMe, () => hideMessages(chat, id, [item.seq!]))}
