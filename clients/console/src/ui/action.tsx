@@ -97,7 +97,9 @@ export function ActionDialog<M extends Method>(props: ActionProps<M> & { onClose
         {read(props.children, form)}
         {kubectl ? (
           <>
-            <Notice>The Kubernetes operator would undo this change. Make it with this command instead.</Notice>
+            <Notice>
+              The Kubernetes operator would undo this change. Make it with this command instead.
+            </Notice>
             <Command>{kubectl}</Command>
           </>
         ) : (
