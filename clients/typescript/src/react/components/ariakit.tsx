@@ -1,6 +1,6 @@
 // The only module that knows the library behind overlays.tsx. Import it only from deferred modules.
 import * as Ariakit from "@ariakit/react";
-import { useId, useLayoutEffect, useState, type ReactNode } from "react";
+import { useId, useLayoutEffect, useMemo, useState, type ReactNode } from "react";
 import { useEnvironment } from "./context.tsx";
 import { Icon, IconButton, ICONS } from "./icons.tsx";
 import { useLayer } from "./layer.ts";
@@ -15,10 +15,14 @@ export function Dialog({ title, onClose, className = "", children }: DialogProps
   // A nested dialog goes beside its parent, which then becomes inert as a whole.
   const layer = useLayer(origin?.closest<HTMLElement>(".carillon-dialog") ?? origin, onClose);
   const [hasInput, setHasInput] = useState(false);
+  // A dialog of Radix locks the page with this style. Ariakit's own lock restores all styles of the body,
+  // so the page would take no more clicks if both dialogs close together.
+  const isLocked = useMemo(() => origin?.ownerDocument.body.style.pointerEvents === "none", [origin]);
   const dialog = layer && (
     <Ariakit.Dialog
       open
       portalElement={layer}
+      preventBodyScroll={!isLocked}
       // A click beside the dialog must not discard a form.
       onInput={event => (event.target as Element).closest("form") && setHasInput(true)}
       hideOnInteractOutside={!hasInput}
