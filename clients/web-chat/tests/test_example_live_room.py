@@ -15,6 +15,8 @@ def test_page_follows_the_crowd_and_the_host_calms_it(visit):
         alice.sees(".carillon-message[data-delivery=sent]", "One more, Reds!")
         save_picture(alice, "live-room")
 
+        # The chat loses height, and its messages wrap.
+        host.resize(340, 600)
         alice.click(".stage [value='500']")
         alice.type(".carillon-input", "Typed in the storm")
         alice.wait_for(f"{NEWEST} > 700", True)

@@ -158,6 +158,7 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
     element.addEventListener("scroll", update);
     return () => element.removeEventListener("scroll", update);
   }, [target, moving]);
+  const widthPx = virtualizer.scrollRect?.width;
   useLayoutEffect(() => {
     if (!following.current) return;
     const scroll = (ownScroll.current = { topPx: 0 });
@@ -165,7 +166,8 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
       onSettled: () => ownScroll.current === scroll && (ownScroll.current = undefined),
     });
     scroll.topPx = scroller.current!.scrollTop;
-  }, [lastId, virtualizer]);
+    // Messages wrap and grow when the timeline becomes narrower, such as on a phone that turns.
+  }, [lastId, widthPx, virtualizer]);
 
   // In a busy room, new messages would push what the user reads out of the window within a second.
   useEffect(() => timeline.keep(following.current || !settled ? undefined : items[startIndex]?.seq));
