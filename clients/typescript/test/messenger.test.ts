@@ -266,6 +266,19 @@ describe("permissions", () => {
     expect(may).toMatchObject({ send: true, leave: false, addMembers: false });
   });
 
+  test("a participant of a room may write if their mute was lifted while they were away", async () => {
+    const store = memoryStore();
+    const [alice, bob] = await Promise.all([open("alice"), open("bob", { store })]);
+    const { id } = await messenger.createConversation(alice, { kind: "CONVERSATION_KIND_ROOM" });
+    await messenger.muteMember(alice, id, bob.user, 3_600);
+    await until(bob.timeline(id), ({ items }) => items.some(({ system }) => system?.muted));
+    await until(messenger.openPermissions(bob, id), ({ sendDenied }) => sendDenied === "muted");
+    await bob.close();
+    await messenger.muteMember(alice, id, bob.user, 0);
+    const returned = await open("bob", { user: bob.user, store });
+    await until(messenger.openPermissions(returned, id), ({ known, send }) => known && send);
+  });
+
   test("a closed app permits nothing that it reserves", () => {
     const facts = {
       user: "bob",

@@ -69,15 +69,22 @@ async function readFacts(chat: Chat, id: string): Promise<Facts> {
   const member = members.find(one => one.user_id === user) ?? {
     user_id: user,
     role: ORDINARY,
-    muted_until_ms: await storedMuteEndMs(chat, id),
+    muted_until_ms: await findMuteEndMs(chat, conversation),
   };
   const roles = members.flatMap(({ user_id, role }) => (role === ORDINARY ? [] : [[user_id, role]]));
   return { conversation, member, roles: Object.fromEntries(roles), changeWindowMs };
 }
 
-async function storedMuteEndMs(chat: Chat, id: string) {
-  const newest = await deviceOf(chat).read(records => records.messages(id, 0, END, SEARCHED_MESSAGES, true));
-  return newest.find(({ system }) => system?.muted?.member_id === chat.user)?.system!.muted!.until_ms;
+async function findMuteEndMs(chat: Chat, { conversation_id, kind }: contract.Conversation) {
+  const muteIn = (messages: readonly contract.Message[] = []) =>
+    messages.find(({ system }) => system?.muted?.member_id === chat.user)?.system!.muted;
+  const stored = muteIn(
+    await deviceOf(chat).read(records => records.messages(conversation_id!, 0, END, SEARCHED_MESSAGES, true)),
+  );
+  if (!stored?.until_ms || kind !== "CONVERSATION_KIND_ROOM") return stored?.until_ms;
+  // No inbox entry reports that a room's mute was lifted while the user was away.
+  const { messages } = await chat.call("ListMessages", { conversation_id, page_size: SEARCHED_MESSAGES });
+  return (muteIn(messages) ?? stored).until_ms;
 }
 
 /** Whether a system message can change what the user may do. */
