@@ -60,3 +60,11 @@ def test_buyer_and_seller_chat_about_an_order_that_only_the_shop_changes(visit):
 
         bob.load()
         bob.sees(".order .status", "shipped")
+
+        # The drawer and the details close together, and the page still takes clicks.
+        bob.click(".order button", "Chat")
+        bob.click(".drawer button", "Details")
+        bob.click("label", "Archive")
+        bob.wait_for("document.querySelectorAll('.order').length", 0)
+        bob.click("button", "Show the archive")
+        bob.sees(".order .status", "shipped")

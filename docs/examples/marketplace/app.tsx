@@ -43,19 +43,29 @@ function Drawer({ order, open }: { order: ConversationRow; open: (id?: string) =
 }
 
 function Shop() {
-  const { rows: orders, hasMore, loadMore } = useConversations(chat);
+  const [archived, setArchived] = useState(false);
+  const { rows, hasMore, loadMore } = useConversations(chat, { archived });
+  const orders = rows.filter(statusOf); // a user's notes are a conversation, too
   const [openId, open] = useState<string>();
   const opened = orders.find(({ id }) => id === openId);
+  function showOrder(id: string) {
+    setArchived(false);
+    open(id);
+  }
+  function switchList() {
+    setArchived(!archived);
+    open(undefined);
+  }
   return (
     <main>
       <h1>Flea market</h1>
       {PRODUCTS.map(({ id, name, price }) => (
         <p key={id} className="line">
           <b>{name}</b> {price}
-          {user !== SELLER && <button onClick={() => askShop("buy", id).then(open, alert)}>Buy</button>}
+          {user !== SELLER && <button onClick={() => askShop("buy", id).then(showOrder, alert)}>Buy</button>}
         </p>
       ))}
-      <h2>Your orders</h2>
+      <h2>{archived ? "Archived orders" : "Your orders"}</h2>
       {orders.map(order => (
         <p key={order.id} className="line order">
           <b>{order.title}</b>
@@ -64,6 +74,7 @@ function Shop() {
         </p>
       ))}
       {hasMore && <button onClick={() => loadMore()}>Older orders</button>}
+      <button onClick={switchList}>{archived ? "Back" : "Show the archive"}</button>
       {opened && <Drawer order={opened} open={open} />}
     </main>
   );
