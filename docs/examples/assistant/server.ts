@@ -27,18 +27,23 @@ const bot = new Chat({
   logger: "warn",
 });
 
-async function* answer(thread: Thread, question: Message): AsyncGenerator<string | StreamChunk> {
+async function* answer(thread: Thread, questions: Message[]): AsyncGenerator<string | StreamChunk> {
+  const content = questions.map(question => question.text).join("\n\n");
+  if (!content.trim()) return yield "I can read only text.";
   yield { type: "plan_update", title: "Thinking…" };
   const history = await carillon.fetchMessages(thread.id, { limit: HISTORY_MESSAGES_MAX });
-  const messages = await toAiMessages(history.messages.filter(({ id }) => id !== question.id));
-  messages.push({ role: "user", content: question.text });
+  const messages = await toAiMessages(history.messages.filter(({ id }) => !questions.some(one => one.id === id)));
+  messages.push({ role: "user", content });
   for await (const part of streamText({ model, messages, abortSignal: thread.signal }).fullStream) {
     if (part.type === "text-delta") yield part.text;
     if (part.type === "error") yield "\n\n**The model failed.** Check `OPENAI_BASE_URL` and the server's log.";
   }
 }
 
-bot.onNewMention(async (thread, question) => void (await thread.post(answer(thread, question))));
+// If several questions have waited, Chat SDK calls this only for the last one.
+bot.onNewMention(async (thread, question, context) => {
+  await thread.post(answer(thread, [...(context?.skipped ?? []), question]));
+});
 
 createServer(async (request, response) => {
   const body = await text(request).catch(() => "");
