@@ -36,5 +36,7 @@ await start(`${CARILLON_BIN_DIR}/carillon`, cluster);
 await start(process.execPath, ["server.ts"], console.log);
 const proxy = { "/api": `http://127.0.0.1:${PORT}` };
 await preview({ preview: { host: "127.0.0.1", port: Number(PAGE_PORT), strictPort: true, proxy } });
+// Vite exits on SIGTERM without waiting for the cluster.
+process.removeAllListeners("SIGTERM").on("SIGTERM", () => stop(0));
 console.log(`The console is at http://127.0.0.1:${Number(PAGE_PORT) + 301}/. Ctrl-C stops everything.`);
 console.log(`Open http://127.0.0.1:${PAGE_PORT}/`);
