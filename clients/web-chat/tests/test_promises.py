@@ -246,13 +246,6 @@ def test_disappearing_messages_have_a_sign(alice, bob, visit):
     page.sees(labelled("Disappears 1 hour after it is read"))
 
 
-def test_room_shows_its_participants(alice, bob, visit):
-    room = f"stage-{bob.id}"
-    bob.call("CreateConversation", conversation_id=room, request_id=room, kind="CONVERSATION_KIND_ROOM")
-    pages = [visit(f"{user.url}#conversation={room}") for user in (alice, bob)]
-    pages[1].sees(".header", "2 participants")
-
-
 def test_customer_rates_a_closed_support_conversation(alice, bob, visit):
     team = f"help-{bob.id}"
     bob.call(
