@@ -1,5 +1,5 @@
 # The commands for developers.
-.PHONY: help run example run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops e2e-autoscaling soak planted-bugs fuzz bench bench-operations generate docs lint lint-charts test-release dist clean
+.PHONY: help run example run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops e2e-autoscaling soak planted-bugs fuzz bench bench-operations generate docs lint lint-charts test-release version dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
@@ -23,6 +23,7 @@ help:
 	@echo 'make lint   check format, code, layers, words, links and dependencies'
 	@echo 'make lint-charts  check the Helm chart, the alerts and their runbooks'
 	@echo 'make test-release  publish a release to a registry on this machine, and check it'
+	@echo 'make version VERSION=1.2.3  set the version in all files'
 	@echo 'make dist   build the archives, Debian packages and container images of a release'
 	@echo 'make clean  remove the build output and the demo cluster'
 
@@ -130,6 +131,12 @@ lint-charts:
 test-release:
 	@scripts/build/install-tools.sh release
 	@tests/release/test_publish.py
+
+version:
+	@scripts/release/version.py '$(VERSION)'
+	@$(ENVIRONMENT) cargo update --workspace --quiet
+	@clients/web-chat/build.sh
+	@clients/console/build.sh
 
 dist:
 	@scripts/build/install-tools.sh dist

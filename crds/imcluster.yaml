@@ -2163,7 +2163,7 @@ spec:
                 type: object
               version:
                 description: |-
-                  Release of Carillon, such as 0.3.0. A change starts a rolling upgrade or rollback. If the
+                  Release of Carillon, such as 0.4.0. A change starts a rolling upgrade or rollback. If the
                   cluster does not support the change, nothing restarts, and the condition UpgradeBlocked says
                   why.
                 pattern: ^[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}(-[0-9A-Za-z.-]{1,32})?$

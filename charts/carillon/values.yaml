@@ -20,7 +20,7 @@ image:
 nodeImage:
   # Required, like image.repository.
   repository: ""
-  # Digests by version, such as "0.3.0": sha256:…. Other versions use their tag. A published chart has
+  # Digests by version, such as "0.4.0": sha256:…. Other versions use their tag. A published chart has
   # the digests of its release and of the earlier ones.
   digests: {}
 

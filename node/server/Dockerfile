@@ -1,5 +1,5 @@
 # The image of a node. Build it in the root of the repository:
-#   docker build --file node/server/Dockerfile --tag REGISTRY/carillon-node:0.3.0 .
+#   docker build --file node/server/Dockerfile --tag REGISTRY/carillon-node:0.4.0 .
 # Without Docker, from existing binaries: scripts/release/build-image.sh node.
 FROM rust:1.95-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1 AS build
 RUN apt-get update \
@@ -18,7 +18,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
 FROM gcr.io/distroless/cc-debian12:nonroot@sha256:9dac0a79194e45a7da0158a9c6da57b217585af0786db3845d1f0ec1a0dd182f
 LABEL org.opencontainers.image.title="carillon-node" \
       org.opencontainers.image.description="A storage node and gateway of a Carillon chat cluster" \
-      org.opencontainers.image.version="0.3.0" \
+      org.opencontainers.image.version="0.4.0" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /root-of-image/ /
 USER 65532:65532

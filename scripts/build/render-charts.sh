@@ -41,9 +41,11 @@ for crd in crds/*.yaml; do
     current "$crd" "$chart/files/$crd"
 done
 
-# Renders without a connection to an API server.
+# Renders without a connection to an API server, and as version 0.0.0, so that a release changes no file.
+cp -r $chart "$work/chart"
+sed -i -E 's/^(version|appVersion): .*/\1: 0.0.0/' "$work/chart/Chart.yaml"
 render() {
-    "$helm" template carillon $chart --namespace $namespace --kube-version 1.34.0 "$@"
+    "$helm" template carillon "$work/chart" --namespace $namespace --kube-version 1.34.0 "$@"
 }
 for values in $chart/tests/cases/*.yaml; do
     render --values "$values" >"$work/rendered.yaml"

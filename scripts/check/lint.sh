@@ -16,6 +16,7 @@ git grep --text -ohE 'docs/[A-Za-z0-9/_-]+\.md(#[a-z0-9_-]+)?' | sort -u | sed "
     "$cache/bin/lychee" --offline --include-fragments --no-progress --default-extension md -
 scripts/check/contract.sh
 scripts/check/base-images.sh
+scripts/release/version.py --check
 scripts/build/unify-features.py --check
 scripts/build/rocksdb.sh --check
 tests/planted-bugs.py --check

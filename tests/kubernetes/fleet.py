@@ -68,7 +68,7 @@ def cluster(number: int) -> dict:
         "apiVersion": "carillon.dev/v1alpha1",
         "kind": "ImCluster",
         "metadata": {"name": f"team{number}"},
-        "spec": {"version": "0.3.0", "storage": {"size": "1Gi"}},
+        "spec": {"version": "0.4.0", "storage": {"size": "1Gi"}},
     }
 
 

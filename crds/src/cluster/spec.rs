@@ -68,7 +68,7 @@ use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ImClusterSpec {
-    /// Release of Carillon, such as 0.3.0. A change starts a rolling upgrade or rollback. If the
+    /// Release of Carillon, such as 0.4.0. A change starts a rolling upgrade or rollback. If the
     /// cluster does not support the change, nothing restarts, and the condition UpgradeBlocked says
     /// why.
     #[schemars(regex(pattern = r"^[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}(-[0-9A-Za-z.-]{1,32})?$"))]

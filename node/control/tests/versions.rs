@@ -130,7 +130,7 @@ fn unsupported_version_error_names_the_release() {
         None
     );
     let why = unsupported_reason(0, 0, ClusterVersion::V1);
-    assert!(why.contains("install Carillon 0.3.0 or later"), "{why}");
+    assert!(why.contains("install Carillon 0.4.0 or later"), "{why}");
     let why = unsupported_reason(1, 1, ClusterVersion(9));
     assert!(why.contains("its other nodes run"), "{why}");
     let why = unsupported_reason(3, 4, ClusterVersion(2));

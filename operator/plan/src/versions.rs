@@ -4,7 +4,7 @@ use std::fmt;
 
 /// Range of cluster versions that known releases support, by major and minor number. See
 /// docs/operate/upgrade.md, "Upgrade".
-const RELEASES: [((u32, u32), (u32, u32)); 1] = [((0, 3), (1, 1))];
+const RELEASES: [((u32, u32), (u32, u32)); 1] = [((0, 4), (1, 1))];
 
 /// A release. Patch and pre-release numbers do not affect compatibility.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,9 +89,9 @@ mod tests {
             ("1.0.0", &["0.9.0"], Some(2), false),
             ("1.1.0", &["0.9.0"], Some(2), true),
             ("2.0.0", &["0.9.0"], Some(2), true),
-            ("0.3.0", &["0.4.0"], Some(1), false),
-            ("0.3.0", &["0.4.0"], Some(2), true),
-            ("0.3.0", &[], None, false),
+            ("0.4.0", &["0.5.0"], Some(1), false),
+            ("0.4.0", &["0.5.0"], Some(2), true),
+            ("0.4.0", &[], None, false),
         ] {
             let reason = unsupported_reason(target, running, cluster);
             assert_eq!(

@@ -256,7 +256,7 @@ fn new_settings_name_their_release() {
         names("", &file.parse().expect("TOML"), &mut written);
     }
     written.retain(|name| {
-        !include_str!("settings-0.3.txt")
+        !include_str!("settings-0.4.txt")
             .lines()
             .any(|line| line == name)
     });

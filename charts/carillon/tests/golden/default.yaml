@@ -11,9 +11,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 spec:
   podSelector:
     matchLabels:
@@ -35,9 +35,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 spec:
   maxUnavailable: 1
   # An unready replica must not block the drain of a Kubernetes node.
@@ -58,9 +58,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 ---
 # Source: carillon/templates/rbac.yaml
 # Cluster-wide, read-only: the zones of the Kubernetes nodes, and whether they exist.
@@ -73,9 +73,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -92,9 +92,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 rules:
   - apiGroups: [carillon.dev]
     resources: [imclusters, imbackupschedules]
@@ -146,9 +146,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
@@ -166,9 +166,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [carillon.dev]
@@ -185,9 +185,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -207,9 +207,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -231,9 +231,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -255,9 +255,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -278,9 +278,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 spec:
   # Headless: Prometheus scrapes each replica.
   clusterIP: None
@@ -303,9 +303,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 spec:
   replicas: 2
   selector:
@@ -323,9 +323,9 @@ spec:
         app.kubernetes.io/instance: carillon
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: carillon
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.0.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: carillon-0.3.0
+        helm.sh/chart: carillon-0.0.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -340,7 +340,7 @@ spec:
       terminationGracePeriodSeconds: 15
       containers:
         - name: operator
-          image: registry.example.com/carillon-operator:0.3.0
+          image: registry.example.com/carillon-operator:0.0.0
           imagePullPolicy: IfNotPresent
           args:
             - --lease-duration-seconds=15

@@ -11,9 +11,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 spec:
   podSelector:
     matchLabels:
@@ -39,9 +39,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 spec:
   maxUnavailable: 1
   # An unready replica must not block the drain of a Kubernetes node.
@@ -62,9 +62,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
   annotations:
     example.com/role: operator
 ---
@@ -79,9 +79,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
     grafana_dashboard: "1"
   annotations:
     grafana_folder: Chat
@@ -99,9 +99,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -118,9 +118,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 rules:
   - apiGroups: [carillon.dev]
     resources: [imclusters, imbackupschedules]
@@ -172,9 +172,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
@@ -192,9 +192,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [carillon.dev]
@@ -211,9 +211,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -233,9 +233,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -257,9 +257,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -281,9 +281,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -304,9 +304,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 spec:
   # Headless: Prometheus scrapes each replica.
   clusterIP: None
@@ -329,9 +329,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 spec:
   replicas: 2
   selector:
@@ -350,9 +350,9 @@ spec:
         app.kubernetes.io/instance: carillon
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: carillon
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.0.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: carillon-0.3.0
+        helm.sh/chart: carillon-0.0.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
         example.com/team: chat
@@ -461,9 +461,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
     release: prometheus
 spec:
   selector:
@@ -486,9 +486,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
     release: prometheus
 spec:
   groups:
@@ -1150,9 +1150,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
     release: prometheus
 spec:
   selector:

@@ -11,9 +11,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 spec:
   podSelector:
     matchLabels:
@@ -35,9 +35,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 ---
 # Source: carillon/templates/rbac.yaml
 # Cluster-wide, read-only: the zones of the Kubernetes nodes, and whether they exist.
@@ -50,9 +50,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -69,9 +69,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
@@ -89,9 +89,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [carillon.dev]
@@ -108,9 +108,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -132,9 +132,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -157,9 +157,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 rules:
   - apiGroups: [carillon.dev]
     resources: [imclusters, imbackupschedules]
@@ -211,9 +211,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -234,9 +234,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -257,9 +257,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 spec:
   # Headless: Prometheus scrapes each replica.
   clusterIP: None
@@ -282,9 +282,9 @@ metadata:
     app.kubernetes.io/instance: carillon
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: carillon
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: carillon-0.3.0
+    helm.sh/chart: carillon-0.0.0
 spec:
   replicas: 1
   selector:
@@ -302,9 +302,9 @@ spec:
         app.kubernetes.io/instance: carillon
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: carillon
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.0.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: carillon-0.3.0
+        helm.sh/chart: carillon-0.0.0
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -319,7 +319,7 @@ spec:
       terminationGracePeriodSeconds: 15
       containers:
         - name: operator
-          image: registry.example.com/carillon-operator:0.3.0
+          image: registry.example.com/carillon-operator:0.0.0
           imagePullPolicy: IfNotPresent
           args:
             - --namespace=chat
