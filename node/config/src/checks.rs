@@ -88,7 +88,7 @@ impl Config {
     }
 
     /// Checks the rules of development mode: no other machine may reach a node without
-    /// authentication.
+    /// authentication, unless the configuration asks for it.
     fn validate_development(&self) -> Result<(), ConfigError> {
         let invalid = |field, problem: String| Err(ConfigError::Invalid { field, problem });
         for (field, is_there) in [("tls", self.tls.is_some()), ("auth", self.auth.is_some())] {
@@ -98,12 +98,14 @@ impl Config {
                 return invalid(field, problem.into());
             }
         }
+        let unless_exposed =
+            |address: Option<std::net::SocketAddr>| address.filter(|_| !self.listen.expose_dev);
         for (field, address) in [
-            ("listen.client", Some(self.listen.client)),
+            ("listen.client", unless_exposed(Some(self.listen.client))),
             ("listen.peer", Some(self.listen.peer)),
             ("listen.admin", self.listen.admin),
-            ("listen.web", self.listen.web),
-            ("listen.console", self.listen.console),
+            ("listen.web", unless_exposed(self.listen.web)),
+            ("listen.console", unless_exposed(self.listen.console)),
         ] {
             if let Some(address) = address.filter(|address| !address.ip().is_loopback()) {
                 let problem = format!(
@@ -122,6 +124,10 @@ impl Config {
             let problem = "is missing: a node needs certificates; start it with --dev to \
                            try it on this machine without them";
             return invalid("tls", problem.into());
+        }
+        if self.listen.expose_dev {
+            let problem = "is only for development mode (--dev): remove it";
+            return invalid("listen.expose_dev", problem.into());
         }
         if !carillon_auth::identity::is_name(&self.cluster_name) {
             let problem = "must be letters, digits, '.', '_' and '-': it is part of the \

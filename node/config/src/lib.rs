@@ -94,7 +94,7 @@ const ENVIRONMENT_PREFIX: &str = "CARILLON_NODE";
 pub enum Mode {
     /// The node requires both.
     Production,
-    /// The node has neither, and listens on loopback addresses only.
+    /// The node has neither. Without `listen.expose_dev`, it listens on loopback addresses only.
     Development,
 }
 
@@ -198,7 +198,7 @@ pub struct Config {
     pub search: Option<SearchConfig>,
 }
 
-/// Addresses that the node listens on, `ip:port`. In development mode only loopback addresses.
+/// Addresses that the node listens on, `ip:port`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Listen {
@@ -214,6 +214,9 @@ pub struct Listen {
     pub console: Option<SocketAddr>,
     /// HTTP/1.1 for `/metrics`, `/healthz` and `/readyz`.
     pub http: SocketAddr,
+    /// In development mode, allows other than loopback addresses for `client`, `web` and `console`.
+    #[serde(default)]
+    pub expose_dev: bool,
 }
 
 /// Addresses that others use to reach this node, `host:port`.

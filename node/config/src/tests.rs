@@ -405,6 +405,9 @@ fn only_development_mode_works_without_certificates() {
     let secured = format!("{MINIMAL}{tls}{auth}");
     let open = secured.replace("127.0.0.1:1\"", "0.0.0.0:1\"");
     assert_ne!(open, secured);
+    let exposed = |text: &str| text.replace("[listen]", "[listen]\nexpose_dev = true");
+    let open_client = exposed(&MINIMAL.replace("127.0.0.1:1\"", "0.0.0.0:1\""));
+    load(&open_client, Mode::Development).expect("valid on request");
     for (text, mode, says) in [
         (MINIMAL.to_owned(), Mode::Production, "tls: is missing"),
         (
@@ -421,6 +424,16 @@ fn only_development_mode_works_without_certificates() {
             MINIMAL.replace("127.0.0.1:1\"", "0.0.0.0:1\""),
             Mode::Development,
             "listen.client: 0.0.0.0:1 is not a loopback address",
+        ),
+        (
+            open_client.replace("127.0.0.1:2\"", "0.0.0.0:2\""),
+            Mode::Development,
+            "listen.peer: 0.0.0.0:2 is not a loopback address",
+        ),
+        (
+            exposed(&secured),
+            Mode::Production,
+            "listen.expose_dev: is only for development",
         ),
         (
             secured.replace("cluster_name = \"t\"", "cluster_name = \"a b\""),

@@ -56,7 +56,7 @@ struct Arguments {
     disk_bytes: Option<u64>,
     /// Run in development mode: no TLS, no authentication
     ///
-    /// The node accepts connections from this machine only.
+    /// The node accepts connections from this machine only, unless `listen.expose_dev` is set.
     #[arg(long, global = true, env = "CARILLON_DEV")]
     dev: bool,
     /// Start although the data is older than what this node has confirmed

@@ -26,7 +26,12 @@ struct JoiningNode {
 }
 
 /// Runs the node until Ctrl-C.
-pub async fn run(dir: &Path, fresh: bool, output: Output) -> anyhow::Result<ExitCode> {
+pub async fn run(
+    dir: &Path,
+    fresh: bool,
+    is_exposed: bool,
+    output: Output,
+) -> anyhow::Result<ExitCode> {
     let mut stop = Stop::listen()?;
     let binary = super::processes::find_node_binary()?;
     let layout = layout::made(dir)?;
@@ -46,6 +51,7 @@ pub async fn run(dir: &Path, fresh: bool, output: Output) -> anyhow::Result<Exit
     let peers: Vec<String> = plans.iter().map(NodePlan::peer_address).collect();
     let joining = next(&layout, dir, fresh)?;
     let mut plans = [joining.plan];
+    plans[0].is_exposed = is_exposed;
     layout::write_joining(&plans[0], &peers, &token)?;
     layout::check_ports(&plans)?;
     let mut processes = Processes::start(&binary, &plans)?;

@@ -7,7 +7,7 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Read, Seek, Write};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -39,6 +39,8 @@ pub struct Layout {
 pub struct NodePlan {
     pub node_id: u64,
     pub dir: PathBuf,
+    /// Whether the node listens on all addresses, and not only on those below.
+    pub is_exposed: bool,
     client: SocketAddr,
     peer: SocketAddr,
     http: SocketAddr,
@@ -69,12 +71,19 @@ impl NodePlan {
     }
 
     fn listen(&self) -> Listen {
+        let at = |mut address: SocketAddr| {
+            if self.is_exposed {
+                address.set_ip(Ipv4Addr::UNSPECIFIED.into());
+            }
+            address
+        };
         Listen {
-            client: self.client,
+            client: at(self.client),
             peer: self.peer,
-            http: self.http,
-            web: self.web,
-            console: self.console,
+            http: at(self.http),
+            web: at(self.web),
+            console: at(self.console),
+            expose_dev: self.is_exposed,
         }
     }
 
@@ -101,6 +110,7 @@ struct NodeConfig<'a> {
     cluster_name: &'a str,
     data_dir: &'a Path,
     listen: Listen,
+    advertise: Advertise,
     cluster: ClusterConfig,
     media: Files,
     cold: ColdTier,
@@ -126,6 +136,7 @@ struct JoiningConfig<'a> {
     cluster_name: &'a str,
     data_dir: &'a Path,
     listen: Listen,
+    advertise: Advertise,
     media: Files,
     cold: ColdTier,
     search: Search,
@@ -183,6 +194,14 @@ struct Listen {
     http: SocketAddr,
     web: SocketAddr,
     console: SocketAddr,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    expose_dev: bool,
+}
+
+/// A loopback address, which also reaches a published port of a container.
+#[derive(Debug, Serialize)]
+struct Advertise {
+    client: SocketAddr,
 }
 
 #[derive(Debug, Serialize)]
@@ -315,11 +334,15 @@ pub fn prepare(
     layout: &Layout,
     dir: &Path,
     restore: Option<&Restore>,
+    is_exposed: bool,
 ) -> anyhow::Result<Vec<NodePlan>> {
     let dir = fs::canonicalize(dir)
         .with_context(|| format!("cannot find the data directory {}", dir.display()))?;
     keep_shape(layout, &dir)?;
-    let plans = plan(layout, &dir);
+    let mut plans = plan(layout, &dir);
+    for plan in &mut plans {
+        plan.is_exposed = is_exposed;
+    }
     for plan in &plans {
         fs::create_dir_all(&plan.dir)
             .with_context(|| format!("cannot create {}", plan.dir.display()))?;
@@ -375,6 +398,7 @@ pub fn node(layout: &Layout, dir: &Path, number: u64) -> NodePlan {
     NodePlan {
         node_id: number,
         dir: dir.join(format!("node-{number}")),
+        is_exposed: false,
         client: at(0),
         peer: at(100),
         http: at(200),
@@ -433,6 +457,9 @@ pub fn write_joining(plan: &NodePlan, peers: &[String], token: &str) -> anyhow::
         cluster_name: CLUSTER_NAME,
         data_dir: &plan.dir,
         listen: plan.listen(),
+        advertise: Advertise {
+            client: plan.client,
+        },
         media: Files::beside(plan, MEDIA_DIR),
         cold: ColdTier::beside(plan),
         search: Search {},
@@ -464,6 +491,9 @@ fn config(
         cluster_name: CLUSTER_NAME,
         data_dir: &plan.dir,
         listen: plan.listen(),
+        advertise: Advertise {
+            client: plan.client,
+        },
         cluster: ClusterConfig {
             shards: layout.shards,
             replication_factor: layout.nodes.min(REPLICATION_FACTOR_MAX),
@@ -483,12 +513,13 @@ fn config(
 /// Fails if another program listens on a port of a node.
 pub fn check_ports(plans: &[NodePlan]) -> anyhow::Result<()> {
     for plan in plans {
+        let listen = plan.listen();
         for (what, address) in [
-            ("clients", plan.client),
-            ("peers", plan.peer),
-            ("HTTP", plan.http),
-            ("browsers", plan.web),
-            ("the console", plan.console),
+            ("clients", listen.client),
+            ("peers", listen.peer),
+            ("HTTP", listen.http),
+            ("browsers", listen.web),
+            ("the console", listen.console),
         ] {
             if let Err(error) = TcpListener::bind(address) {
                 return Err(advised(
@@ -537,7 +568,7 @@ mod tests {
     #[test]
     fn node_configuration_has_all_required_fields() {
         let scratch = Scratch::new("config");
-        let plans = prepare(&layout(), &scratch.0, None).expect("prepared");
+        let plans = prepare(&layout(), &scratch.0, None, false).expect("prepared");
         let text = fs::read_to_string(plans[1].config_path()).expect("written");
         let value: toml::Table = toml::from_str(&text).expect("TOML");
         assert_eq!(value["node_id"].as_integer(), Some(2));
@@ -559,11 +590,25 @@ mod tests {
     }
 
     #[test]
+    fn exposed_node_advertises_loopback_and_keeps_its_peer_port_there() {
+        let scratch = Scratch::new("exposed");
+        let plans = prepare(&layout(), &scratch.0, None, true).expect("prepared");
+        let text = fs::read_to_string(plans[0].config_path()).expect("written");
+        let value: toml::Table = toml::from_str(&text).expect("TOML");
+        assert_eq!(value["listen"]["web"].as_str(), Some("0.0.0.0:7801"));
+        assert_eq!(value["listen"]["peer"].as_str(), Some("127.0.0.1:7501"));
+        assert_eq!(
+            value["advertise"]["client"].as_str(),
+            Some("127.0.0.1:7401")
+        );
+    }
+
+    #[test]
     fn all_nodes_share_a_web_push_key_that_survives_restarts() {
         let scratch = Scratch::new("push");
         let mut keys = Vec::new();
         for _ in 0..2 {
-            for plan in prepare(&layout(), &scratch.0, None).expect("prepared") {
+            for plan in prepare(&layout(), &scratch.0, None, false).expect("prepared") {
                 let text = fs::read_to_string(plan.config_path()).expect("written");
                 let value: toml::Table = toml::from_str(&text).expect("TOML");
                 let file = value["push"]["web"]["key_file"].as_str().expect("a path");
@@ -577,18 +622,18 @@ mod tests {
     #[test]
     fn cluster_settings_are_fixed_until_fresh() {
         let scratch = Scratch::new("shape");
-        prepare(&layout(), &scratch.0, None).expect("prepared");
-        prepare(&layout(), &scratch.0, None).expect("same settings are accepted");
+        prepare(&layout(), &scratch.0, None, false).expect("prepared");
+        prepare(&layout(), &scratch.0, None, false).expect("same settings are accepted");
         let other = Layout {
             shards: 4,
             ..layout()
         };
-        let error = prepare(&other, &scratch.0, None).expect_err("rejected");
+        let error = prepare(&other, &scratch.0, None, false).expect_err("rejected");
         assert!(error.to_string().contains("--shards 16"), "{error}");
         fs::write(scratch.0.join("mine.txt"), "kept").expect("written");
         fs::create_dir(scratch.0.join("node-notes")).expect("made");
         remove_nodes(&scratch.0).expect("removed");
-        prepare(&other, &scratch.0, None).expect("fresh cluster accepts new settings");
+        prepare(&other, &scratch.0, None, false).expect("fresh cluster accepts new settings");
         assert!(scratch.0.join("mine.txt").exists() && scratch.0.join("node-notes").exists());
     }
 

@@ -5,6 +5,7 @@
 
 mod join;
 mod layout;
+mod listen;
 mod processes;
 mod progress;
 mod push;
@@ -25,6 +26,7 @@ use crate::demo;
 use crate::failure::advised;
 use crate::output::{self, Paint};
 use layout::{Layout, NodePlan};
+use listen::Listen;
 use processes::{ExitedNode, Processes};
 use progress::Progress;
 
@@ -85,6 +87,12 @@ pub struct DevArguments {
     /// probes, + 300 + N for the console, and + 400 + N for browsers.
     #[arg(long, default_value_t = PORT_BASE, value_parser = clap::value_parser!(u16).range(1024..=65000))]
     port_base: u16,
+    /// Where the nodes listen
+    ///
+    /// Everyone who reaches a node can act as any user, and as an admin. The image of the node sets
+    /// `container`, which stays on 127.0.0.1 with `--network host` and in a Pod.
+    #[arg(long, value_enum, default_value_t = Listen::Loopback, env = "CARILLON_DEV_LISTEN")]
+    listen: Listen,
 }
 
 fn parse_time(text: &str) -> Result<String, humantime::TimestampError> {
@@ -93,9 +101,10 @@ fn parse_time(text: &str) -> Result<String, humantime::TimestampError> {
 
 /// Runs the cluster until Ctrl-C.
 pub async fn run(arguments: DevArguments, output: Output) -> anyhow::Result<ExitCode> {
+    let is_exposed = arguments.listen.is_exposed();
     if arguments.join {
         let dir = join::directory(arguments.data)?;
-        return join::run(&dir, arguments.fresh, output).await;
+        return join::run(&dir, arguments.fresh, is_exposed, output).await;
     }
     let mut stop = Stop::listen()?;
     let binary = processes::find_node_binary()?;
@@ -121,8 +130,11 @@ pub async fn run(arguments: DevArguments, output: Output) -> anyhow::Result<Exit
     let restore = restore
         .map(|from| layout::restore(from, arguments.target_time.as_deref(), &dir))
         .transpose()?;
-    let plans = layout::prepare(&layout, &dir, restore.as_ref())?;
+    let plans = layout::prepare(&layout, &dir, restore.as_ref(), is_exposed)?;
     layout::check_ports(&plans)?;
+    if let Some(note) = arguments.listen.note(layout.port_base) {
+        output::note(&note)?;
+    }
     let mut processes = Processes::start(&binary, &plans)?;
     let progress = Progress::new();
     let outcome = tokio::select! {
@@ -264,7 +276,15 @@ fn web_addresses(plans: &[NodePlan]) -> String {
 fn hints(arguments: &DevArguments, endpoints: &[String], nodes: &[StartedNode]) -> String {
     let paint = Paint::for_stdout();
     let mut rows = Vec::new();
-    if let Some(directory) = directory_to_add() {
+    let is_in_container = arguments.listen == Listen::Container;
+    if is_in_container {
+        let program = directory_to_add().unwrap_or_default().join("carillon");
+        let exec = "docker exec -it -e CARILLON_ENDPOINTS CONTAINER";
+        rows.push((
+            format!("alias carillon='{exec} {}'", program.display()),
+            "first: with the name of this container",
+        ));
+    } else if let Some(directory) = directory_to_add() {
         rows.push((
             format!("export PATH=\"$PATH:{}\"", directory.display()),
             "first: add carillon to PATH",
@@ -280,8 +300,9 @@ fn hints(arguments: &DevArguments, endpoints: &[String], nodes: &[StartedNode]) 
         "chat in the terminal",
     ));
     rows.push(("carillon admin status".to_owned(), "cluster health"));
-    // With three nodes, a majority remains.
-    if let Some(pid) = nodes.last().filter(|_| nodes.len() > 2).and_then(|n| n.pid) {
+    // With three nodes, a majority remains. Outside of a container, the ID is another process's.
+    let can_kill = nodes.len() > 2 && !is_in_container;
+    if let Some(pid) = nodes.last().filter(|_| can_kill).and_then(|n| n.pid) {
         rows.push((format!("kill -9 {pid}"), "kill a node: the chat continues"));
     }
     // A single long line must not widen the column for all others.
@@ -293,7 +314,11 @@ fn hints(arguments: &DevArguments, endpoints: &[String], nodes: &[StartedNode]) 
         let pad = " ".repeat(width.saturating_sub(command.len()));
         text.push_str(&format!("  {}{pad}   # {what}\n", paint.bold(&command)));
     }
-    text.push_str("\nCtrl-C stops the cluster. Its data remains for the next start.");
+    text.push_str(if is_in_container {
+        "\nCtrl-C stops the cluster. Its data remains in the container, or in its volume."
+    } else {
+        "\nCtrl-C stops the cluster. Its data remains for the next start."
+    });
     text
 }
 
