@@ -1,5 +1,5 @@
 # The commands for developers.
-.PHONY: help run example run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops e2e-autoscaling soak planted-bugs fuzz bench bench-operations generate docs lint lint-charts test-release version dist clean
+.PHONY: help run example run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops e2e-autoscaling test-upgrade soak planted-bugs fuzz bench bench-operations generate docs lint lint-charts test-release version dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
@@ -13,6 +13,7 @@ help:
 	@echo 'make e2e    start Kubernetes on this machine, and run the tests that need it; SUITE=short for some'
 	@echo 'make e2e-gitops  run the example with ten clusters in Git; GITOPS=argocd uses Argo CD'
 	@echo 'make e2e-autoscaling  run the example with a HorizontalPodAutoscaler on real metrics'
+	@echo 'make test-upgrade  upgrade from the baseline commit to this build on Kubernetes, and roll back'
 	@echo 'make soak   inject random faults into random clusters, for MINUTES=120'
 	@echo 'make planted-bugs  plant six bugs in a copy of the node, and show which tests find them'
 	@echo 'make fuzz   fuzz the parsers, for MINUTES=15 in all; TARGETS="segment backup" selects some'
@@ -75,6 +76,13 @@ e2e-autoscaling:
 	@scripts/build/install-tools.sh charts
 	@scripts/build/dev.sh all
 	@tests/kubernetes/autoscaling/run.sh
+
+# Runs on a test bed of its own. BASELINE=COMMIT starts from another commit than tests/baseline/commit.
+test-upgrade:
+	@KUBECONFIG= scripts/build/install-tools.sh e2e
+	@scripts/build/install-tools.sh helm
+	@scripts/build/dev.sh all
+	@tests/kubernetes/upgrade/run.sh
 
 soak: MINUTES ?= 120
 soak:
@@ -146,4 +154,4 @@ clean:
 	-tests/kubernetes/cluster/down
 	@$(ENVIRONMENT) rm -rf .cargo/local.toml "$$CARGO_TARGET_DIR" "$$CARILLON_CACHE/venv" "$$CARILLON_CACHE/go" \
 		"$$CARILLON_CACHE/bin" "$$CARILLON_CACHE/conda" "$$CARILLON_CACHE/kubernetes" "$$CARILLON_CACHE/rocksdb" \
-		"$$CARILLON_CACHE/docs" "$$CARILLON_CACHE/keycloak" "$$HOME/.local/share/carillon/dev"
+		"$$CARILLON_CACHE/baseline" "$$CARILLON_CACHE/docs" "$$CARILLON_CACHE/keycloak" "$$HOME/.local/share/carillon/dev"

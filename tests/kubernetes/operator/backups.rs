@@ -57,7 +57,7 @@ async fn expire(endpoint: &str, prefix: &str, part: &str) -> anyhow::Result<()> 
 }
 
 /// Waits until a backup is in this phase.
-async fn reaches(
+pub async fn reaches(
     chat: &ChatCluster,
     name: &str,
     phase: BackupPhase,

@@ -3,6 +3,7 @@
 //! Kubernetes nodes runs alone; `carillon_e2e::turn` has the order.
 
 mod backups;
+mod baseline;
 mod command;
 mod connections;
 mod create;

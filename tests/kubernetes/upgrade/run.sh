@@ -1,0 +1,60 @@
+#!/usr/bin/env bash
+# make test-upgrade: starts the test bed, installs the baseline's operator, runs operator/baseline.rs, and removes
+# the test bed in any case. build-baseline.sh explains BASELINE and BASELINE_BIN_DIR.
+#   KEEP=1   keep the test bed running
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+cd "$here/../../.."
+. scripts/environment.sh
+. "$here/../setup.sh"
+export PATH=$CARILLON_CACHE/bin:$PATH
+# Helm prefers these variables to the kubeconfig.
+unset "${!HELM_KUBE@}"
+
+reason=$("$bed/lib/why-no-nodes.sh")
+if [ -n "$reason" ]; then
+    echo "error: the test bed cannot run Pods here: $reason" >&2
+    echo "  do:  see tests/kubernetes/README.md for what it needs" >&2
+    exit 1
+fi
+baseline=$("$here/build-baseline.sh")
+export CARILLON_BASELINE_PROGRAMS=${BASELINE_BIN_DIR:-$baseline/bin} CARILLON_PRESENT_PROGRAMS=$CARILLON_BIN_DIR
+export CARILLON_PRESENT_CHART=$PWD/charts/carillon
+CARILLON_BASELINE_RELEASE=$("$baseline/source/scripts/release/version.py")
+export CARILLON_BASELINE_RELEASE
+
+# The present build has no newer cluster version than the baseline, so a failpoint supplies one. The operator
+# accepts that version only from a later release. With a real version, remove the failpoint, and take the release
+# from scripts/release/version.py.
+next_version=CARILLON_FAILPOINTS=cluster.next_version=error
+CARILLON_PRESENT_RELEASE=$(awk -F . '{print $1 "." $2 + 1 ".0"}' <<<"$CARILLON_BASELINE_RELEASE")
+export CARILLON_PRESENT_RELEASE
+
+# build_images TAG SOURCE PROGRAMS [VARIABLE=VALUE]: each build packs its images with its own script.
+build_images() {
+    local -x CARILLON_IMAGE_BIN_DIR=$3
+    "$2/scripts/release/build-image.sh" node "carillon.test/node:$1" "$work/node-$1.tar" "${@:4}"
+    "$2/scripts/release/build-image.sh" operator "carillon.test/operator:$1" "$work/operator-$1.tar"
+}
+build_images baseline "$baseline/source" "$CARILLON_BASELINE_PROGRAMS"
+build_images present . "$CARILLON_PRESENT_PROGRAMS" $next_version
+
+start_bed
+"$bed/load" "$work"/*.tar
+rm "$work"/*.tar
+# The test kills the leader of two operators often, so its Lease is short.
+helm install carillon "$baseline/source/charts/carillon" --namespace carillon-system --create-namespace \
+    --set image.repository=carillon.test/operator,image.tag=baseline,nodeImage.repository=carillon.test/node \
+    --set replicas=2,leaseDurationSeconds=5,resources.requests.cpu=500m --wait --timeout 5m >/dev/null
+start_s3
+
+export CARILLON_NODE_IMAGE=carillon.test/node:baseline CARILLON_COMMAND=$CARILLON_BIN_DIR/carillon
+# ../run.sh explains these two.
+export RUST_LIB_BACKTRACE=0 RUST_MIN_STACK=$((16 << 20))
+read -ra select <<<"$CARILLON_TESTED"
+cargo test "${select[@]}" --locked --test operator -- --include-ignored --nocapture baseline:: 2>&1 | tee "$work/output"
+# A test that is skipped, or that the filter misses, also counts as a success.
+if grep -q '^SKIPPED' "$work/output" || grep -q '^running 0 tests' "$work/output"; then
+    echo "error: the upgrade was not tested; the output above says why" >&2
+    exit 1
+fi
