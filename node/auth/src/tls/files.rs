@@ -3,11 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustls::client::verify_server_name;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier};
+use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use super::{Clock, TlsConfigs};
@@ -33,7 +35,8 @@ pub struct TlsFiles {
     pub ca: PathBuf,
     /// The certificate that this node presents to other nodes and operators.
     pub own: CertificateFiles,
-    /// The certificate that this node presents to clients. `None` uses `own`.
+    /// The certificate that this node presents to clients, unless they ask for a name that only
+    /// `own` has. `None` uses `own`.
     pub clients: Option<CertificateFiles>,
 }
 
@@ -63,6 +66,33 @@ struct LoadedCertificate {
     bytes: [Vec<u8>; 2],
 }
 
+/// Chooses the certificate of a port by the name that the client asks for (SNI). So clients that
+/// use an internal name can trust the cluster's CA, while all others see the public certificate.
+#[derive(Debug, Clone)]
+struct Certificates {
+    own: Arc<CertifiedKey>,
+    clients: Option<Arc<CertifiedKey>>,
+}
+
+impl ResolvesServerCert for Certificates {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let is_internal = |clients: &CertifiedKey| {
+            let name = hello.server_name();
+            name.is_some_and(|name| !has_name(clients, name) && has_name(&self.own, name))
+        };
+        let clients = self.clients.as_ref().filter(|key| !is_internal(key));
+        Some(clients.unwrap_or(&self.own).clone())
+    }
+}
+
+fn has_name(key: &CertifiedKey, name: &str) -> bool {
+    let leaf = key.end_entity_cert().and_then(ParsedCertificate::try_from);
+    match (leaf, ServerName::try_from(name)) {
+        (Ok(leaf), Ok(name)) => verify_server_name(&leaf, &name).is_ok(),
+        _ => false,
+    }
+}
+
 impl TlsFiles {
     pub(super) fn read(&self, cluster: &str, clock: Clock) -> Result<TlsConfigs, TlsError> {
         let ca_bytes = read(&self.ca)?;
@@ -85,7 +115,13 @@ impl TlsFiles {
         let mut expires_at_s = own.expires_at_s(path)?;
         let mut bytes = vec![ca_bytes];
         bytes.extend(own.bytes.clone());
+        let internal = Certificates {
+            own: own.certified_key(path)?,
+            clients: None,
+        };
+        let mut public = internal.clone();
         if let (Some(files), Some(serving)) = (&self.clients, &clients) {
+            public.clients = Some(serving.certified_key(&files.certificate)?);
             expires_at_s = expires_at_s.min(serving.expires_at_s(&files.certificate)?);
             bytes.extend(serving.bytes.clone());
         }
@@ -100,19 +136,15 @@ impl TlsFiles {
                 .build()
                 .map_err(|error| TlsError::new(&self.ca, error))
         };
-        let (serving, serving_path) = match (&clients, &self.clients) {
-            (Some(serving), Some(files)) => (serving, &files.certificate),
-            _ => (&own, path),
-        };
         let no_client_auth = WebPkiClientVerifier::no_client_auth();
-        let mut pages = server(serving, serving_path, no_client_auth, clock)?;
+        let mut pages = server(public.clone(), path, no_client_auth, clock)?;
         pages.alpn_protocols = vec![ALPN_HTTP1.to_vec()];
         // The server's order decides. Browsers and proxies keep HTTP/1.1, which WebSockets need.
         let mut web = pages.clone();
         web.alpn_protocols.push(ALPN_HTTP2.to_vec());
         Ok(TlsConfigs {
-            closed: Arc::new(server(&own, path, verifier(false)?, clock)?),
-            open: Arc::new(server(serving, serving_path, verifier(true)?, clock)?),
+            closed: Arc::new(server(internal, path, verifier(false)?, clock)?),
+            open: Arc::new(server(public, path, verifier(true)?, clock)?),
             pages: Arc::new(pages),
             web: Arc::new(web),
             dial: Arc::new(client(&own, path, roots, clock)?),
@@ -146,13 +178,20 @@ impl CertificateFiles {
 }
 
 impl LoadedCertificate {
+    /// Fails if the key does not belong to the certificate.
+    fn certified_key(&self, path: &Path) -> Result<Arc<CertifiedKey>, TlsError> {
+        CertifiedKey::from_der(self.chain.clone(), self.key.clone_key(), &provider())
+            .map(Arc::new)
+            .map_err(|error| TlsError::new(path, error))
+    }
+
     fn expires_at_s(&self, path: &Path) -> Result<i64, TlsError> {
         not_after_s(&self.chain[0]).map_err(|error| TlsError::new(path, error))
     }
 }
 
 fn server(
-    serving: &LoadedCertificate,
+    certificates: Certificates,
     path: &Path,
     verifier: Arc<dyn ClientCertVerifier>,
     clock: Clock,
@@ -161,8 +200,7 @@ fn server(
         .with_safe_default_protocol_versions()
         .map_err(|error| TlsError::new(path, error))?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(serving.chain.clone(), serving.key.clone_key())
-        .map_err(|error| TlsError::new(path, error))?;
+        .with_cert_resolver(Arc::new(certificates));
     config.alpn_protocols = vec![ALPN_HTTP2.to_vec()];
     config.time_provider = Arc::new(clock);
     Ok(config)

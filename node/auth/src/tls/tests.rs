@@ -46,11 +46,21 @@ async fn meet(
     policy: ClientCertPolicy,
     connector: Arc<ClientConfig>,
 ) -> std::io::Result<Option<Identity>> {
+    meet_at("127.0.0.1", server, policy, connector).await
+}
+
+/// Like [`meet`], for a client that knows the server by `host`.
+async fn meet_at(
+    host: &'static str,
+    server: &Arc<Tls>,
+    policy: ClientCertPolicy,
+    connector: Arc<ClientConfig>,
+) -> std::io::Result<Option<Identity>> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
     let client = tokio::spawn(async move {
         let stream = TcpStream::connect(address).await?;
-        let name = rustls::pki_types::ServerName::try_from("127.0.0.1").expect("a name");
+        let name = rustls::pki_types::ServerName::try_from(host).expect("a name");
         let connector = tokio_rustls::TlsConnector::from(connector);
         let mut stream = connector.connect(name, stream).await?;
         stream.write_all(b"hello").await?;
@@ -143,6 +153,36 @@ async fn client_port_accepts_connection_without_certificate() {
             .await
             .expect_err("needs a certificate");
     }
+}
+
+#[tokio::test]
+async fn clients_see_the_public_certificate_unless_they_ask_for_an_internal_name() {
+    use ClientCertPolicy::{Clients, Operators, Pages, Web};
+    let (ca, public_ca) = (CertificateAuthority::new(), CertificateAuthority::new());
+    let (internal, both) = ("chat-client.prod.svc", "chat-0.example.com");
+    let folder = tempfile::tempdir().expect("a folder");
+    let own = ca.issue(&[NODE], &[internal, both, "localhost", "127.0.0.1"]);
+    let mut files = write(folder.path(), &ca, &own);
+    let public = public_ca.issue(&[], &["*.example.com", "127.0.0.1"]);
+    let public_folder = tempfile::tempdir().expect("a folder");
+    files.clients = Some(write(public_folder.path(), &public_ca, &public).own);
+    let server = Arc::new(Tls::load("demo", files).expect("usable"));
+    for (host, trusted) in [
+        (internal, &ca),
+        ("localhost", &ca),
+        ("api.example.com", &public_ca),
+        (both, &public_ca),
+        // A client sends no name for an address.
+        ("127.0.0.1", &public_ca),
+    ] {
+        for policy in [Clients, Pages, Web] {
+            let met = meet_at(host, &server, policy, client_config(trusted, None)).await;
+            assert!(met.is_ok(), "{host} at {policy:?}: {met:?}");
+        }
+    }
+    let admin = with_certificate(&ca, &ca.issue(&["carillon://demo/admin/olga"], &["x"]));
+    let met = meet_at(both, &server, Operators, admin).await;
+    met.expect("operators see the node's own certificate");
 }
 
 #[tokio::test]
