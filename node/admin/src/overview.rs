@@ -40,6 +40,8 @@ impl AdminService {
         let quorums = quorums(&statuses);
         let shards = meta.map.shards.iter();
         let available = shards.filter(|shard| quorums.contains_key(&shard.shard_id));
+        let meta_leader = quorums.get(&META_SHARD).map(|quorum| quorum.leader);
+        let of_leader = meta_leader.and_then(|leader| statuses.get(&leader)?.as_ref());
         Ok(GetClusterResponse {
             cluster_id: meta.cluster_id.clone(),
             cluster_name: meta.cluster_name.clone(),
@@ -54,7 +56,7 @@ impl AdminService {
                 0
             },
             placement: reported_work(&meta, &statuses),
-            meta_leader_node_id: quorums.get(&META_SHARD).map_or(0, |quorum| quorum.leader.0),
+            meta_leader_node_id: meta_leader.map_or(0, |leader| leader.0),
             history_generation: meta.history_generation(),
             answering_node_id: cluster.me().0,
             canary: meta.canary_at(now()).map(crate::canary::to_proto),
@@ -66,6 +68,7 @@ impl AdminService {
             } else {
                 Vec::new()
             },
+            finalize_upgrade_at_ms: of_leader.map_or(0, |status| status.finalize_upgrade_at_ms),
             standby: meta.standby.as_ref().map(standby_to_proto),
             promotion: meta
                 .promotion

@@ -1,6 +1,6 @@
 //! The elements of a plan. Owns no state.
 
-use carillon_core::ids::{LogPosition, NodeId, Replica, ShardId};
+use carillon_core::ids::{LogPosition, NodeId, Replica, ShardId, TimestampMs};
 use carillon_core::merge::MergeId;
 
 use super::Forecast;
@@ -151,6 +151,8 @@ pub struct Plan {
     pub blockers: Vec<Blocker>,
     /// The work that is still needed, including the work that is running.
     pub remaining: Forecast,
+    /// When the upgrade to the next cluster version is due; none if it is not scheduled.
+    pub finalize_upgrade_at: Option<TimestampMs>,
 }
 
 impl Plan {

@@ -11,7 +11,13 @@ impl Planner<'_> {
     pub(super) fn plan_version(&mut self) {
         let to = self.state.cluster_version.next();
         let after_ms = u64::from(self.state.settings.finalize_upgrade_after_s) * 1_000;
-        if after_ms == 0 || self.observed.next_version_ms < after_ms {
+        let supported_ms = self.observed.next_version_ms;
+        if after_ms == 0 || supported_ms == 0 {
+            return;
+        }
+        let left_ms = after_ms.saturating_sub(supported_ms) as i64;
+        self.plan.finalize_upgrade_at = Some(self.observed.now.later(left_ms));
+        if left_ms > 0 {
             return;
         }
         let blockers = upgrade_blockers(self.state, |node| self.observed.supported(node));

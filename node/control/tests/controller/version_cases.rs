@@ -52,6 +52,20 @@ fn cluster_version_rises_after_all_nodes_supported_it_long_enough() {
 }
 
 #[test]
+fn plan_says_when_the_upgrade_is_finalized() {
+    let (mut state, mut observed) = upgraded();
+    observed.next_version_ms = DAY_MS - 5_000;
+    let due = plan(&state, &observed).finalize_upgrade_at;
+    assert_eq!(due, Some(AT.later(5_000)));
+    // A node does not support the next version, and automatic upgrades are disabled.
+    for (supported_ms, after_s) in [(0, 60), (1_000, 0)] {
+        observed.next_version_ms = supported_ms;
+        state.settings.finalize_upgrade_after_s = after_s;
+        assert_eq!(plan(&state, &observed).finalize_upgrade_at, None);
+    }
+}
+
+#[test]
 fn cluster_version_stays_within_supported_versions() {
     let (mut state, observed) = upgraded();
     state.cluster_version = NEXT;

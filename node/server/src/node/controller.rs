@@ -175,6 +175,7 @@ impl Node {
                 *self.liveness.lock().await = NodeLiveness::default();
                 self.blockers.lock().clear();
                 *self.remaining_work.lock() = None;
+                *self.finalize_upgrade_at_ms.lock() = None;
                 self.unreachable.lock().clear();
                 continue;
             };
@@ -189,6 +190,7 @@ impl Node {
                 .collect();
             let planned = plan(&meta, &observed);
             *self.remaining_work.lock() = Some(remaining_work(&meta, &planned));
+            *self.finalize_upgrade_at_ms.lock() = planned.finalize_upgrade_at.map(|at| at.0);
             *self.blockers.lock() = planned.blockers;
             if !meta.moves.is_empty() || !meta.splits.is_empty() {
                 next_check = tokio::time::Instant::now() + CHECK_INTERVAL_MOVING;

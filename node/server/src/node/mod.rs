@@ -161,6 +161,8 @@ pub struct Node {
     blockers: Mutex<Vec<Blocker>>,
     /// The remaining work of the controller's last plan, while this node leads the meta group.
     remaining_work: Mutex<Option<PlacementSummary>>,
+    /// When that plan finalizes the upgrade, in milliseconds since the Unix epoch.
+    finalize_upgrade_at_ms: Mutex<Option<i64>>,
     /// Unreachable nodes at the controller's last check, with the time since their last answer in
     /// milliseconds.
     unreachable: Mutex<Vec<(NodeId, u64)>>,
@@ -211,6 +213,7 @@ carillon_process::shareable! {
         liveness,
         blockers,
         remaining_work,
+        finalize_upgrade_at_ms,
         unreachable,
         ready,
         has_served,
@@ -608,6 +611,7 @@ impl Node {
             liveness: tokio::sync::Mutex::default(),
             blockers: Mutex::default(),
             remaining_work: Mutex::default(),
+            finalize_upgrade_at_ms: Mutex::default(),
             unreachable: Mutex::default(),
             ready: watch::Sender::new(false),
             has_served: AtomicBool::new(false),

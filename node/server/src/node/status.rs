@@ -350,6 +350,7 @@ impl Node {
             },
             blockers: self.controller_blockers(),
             placement: self.remaining_work.lock().clone(),
+            finalize_upgrade_at_ms: self.finalize_upgrade_at_ms.lock().unwrap_or_default(),
             sending: self.snapshot_sends.progress(),
             unreachable_nodes: {
                 let unreachable = self.unreachable.lock();

@@ -185,6 +185,10 @@ fn version_line(cluster: &proto::GetClusterResponse, nodes: &[proto::NodeStatus]
                 }
             }
         }
+        if cluster.finalize_upgrade_at_ms > 0 {
+            let at = format::format_time(cluster.finalize_upgrade_at_ms);
+            text.push_str(&format!("; finalized automatically at {at}"));
+        }
     }
     text
 }
@@ -291,6 +295,9 @@ mod tests {
             line(&seen),
             "1, 3 nodes on 0.3.0; 2 is possible: carillon admin finalize-upgrade"
         );
+        seen.cluster.finalize_upgrade_at_ms = 1_800_000_000_000;
+        assert!(line(&seen).contains("; finalized automatically at 2027-01-1"));
+        seen.cluster.finalize_upgrade_at_ms = 0;
         seen.nodes[2].version = "0.4.0".to_owned();
         seen.cluster.upgrade_blockers = vec!["node 1 is old".to_owned(), "more".to_owned()];
         assert_eq!(
