@@ -30,7 +30,7 @@ pub use placement::{Placement, PlacementRule, Rebalancing, RemainingWork, Splitt
 pub use pod_template::PodTemplate;
 pub use push::{Apns, Fcm, Push, PushApp, WebPush};
 pub use security::{
-    Auth, NetworkPolicySettings, Rotation, SecretKey, SecretRef, ServingCertificate, Tls, TlsMode,
+    Auth, NetworkPolicySettings, Rotation, SecretKey, SecretRef, ServingCertificate, Tls,
     TokenIssuer,
 };
 pub use spec::{
@@ -43,6 +43,6 @@ pub use status::{
     OperationStatus, OperationType, ProblemSeverity, ProblemStatus, ScalingState, ScalingStatus,
     ShardsStatus,
 };
-pub use status::{RoleStatus, StandbyStatus};
-pub use web::{Web, WebIngress, WebRoute};
+pub use status::{RoleStatus, StandbyStatus, UpgradeStatus};
+pub use web::{Route, Web, WebIngress};
 pub use webhooks::{FailurePolicy, Review, ReviewKind, WebhookEvent, Webhooks};

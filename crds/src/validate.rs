@@ -11,12 +11,12 @@ use std::time::Duration;
 use crate::ImCluster;
 use crate::cluster::change::RESERVED_CLAIM_PREFIXES;
 use crate::cluster::{
-    Auth, Console, Media, Placement, Push, Role, ServiceType, Storage, Tls, TlsMode, WebhookEvent,
+    Auth, Console, Media, Placement, Push, Role, ServiceType, Storage, WebhookEvent,
 };
 use crate::limits::{
-    ARCHIVE_INTERVAL_MIN, NAME_BYTES_MAX, NODES_MAX, OFFLOAD_AFTER_MIN, OVERLAP_MAX,
-    REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN, REPLICATION_FACTOR_MAX, SESSION_TTL_MAX,
-    SESSION_TTL_MIN, SHARDS_MAX, UPLOAD_BYTES_MAX, URL_TTL_MAX, URL_TTL_MIN,
+    ARCHIVE_INTERVAL_MIN, FINALIZE_AFTER_MAX, NAME_BYTES_MAX, NODES_MAX, OFFLOAD_AFTER_MIN,
+    OVERLAP_MAX, REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN, REPLICATION_FACTOR_MAX,
+    SESSION_TTL_MAX, SESSION_TTL_MIN, SHARDS_MAX, UPLOAD_BYTES_MAX, URL_TTL_MAX, URL_TTL_MIN,
 };
 use crate::quantity;
 use crate::schedule::Schedule;
@@ -107,14 +107,9 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
     }
     check_claim_metadata(&spec.storage, &mut check);
     check(
-        tls_matches(&spec.tls),
-        "spec.tls.secret",
-        "must be set when spec.tls.mode is Secret, and only then",
-    );
-    check(
-        spec.tls.mode != TlsMode::Secret || spec.tls.rotation.revision.is_none(),
+        spec.tls.secret.is_none() || spec.tls.rotation.revision.is_none(),
         "spec.tls.rotation.revision",
-        "requires mode Operator; with mode Secret, put a new CA into the Secret to start a rotation",
+        "cannot be used with spec.tls.secret; put a new CA into the Secret to start a rotation",
     );
     check(
         Duration::from(spec.tls.rotation.overlap) <= OVERLAP_MAX,
@@ -215,6 +210,12 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
             "must be Primary during a restore in place: create a new cluster for a standby",
         );
     }
+    let delay = spec.update_strategy.finalize_delay();
+    check(
+        delay.is_ok_and(|delay| delay.map(Duration::from) <= Some(FINALIZE_AFTER_MAX)),
+        "spec.updateStrategy.finalizeAfter",
+        "must be at most 28d, or never",
+    );
     let after = Duration::from(spec.failure_replacement.after);
     check(
         (REPLACEMENT_AFTER_MIN..=REPLACEMENT_AFTER_MAX).contains(&after),
@@ -469,10 +470,6 @@ fn check_media(media: &Media, check: &mut impl FnMut(bool, &'static str, &str)) 
         "spec.media.retention",
         "must be at least spec.media.orphanTtl; leave it unset to keep files without limit",
     );
-}
-
-fn tls_matches(tls: &Tls) -> bool {
-    tls.secret.is_some() == (tls.mode == TlsMode::Secret)
 }
 
 fn is_label(name: &str) -> bool {

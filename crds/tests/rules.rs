@@ -175,33 +175,15 @@ fn cel_and_rust_rules_reject_the_same_objects() {
             "spec.storage.labels and spec.storage.annotations must not",
         ),
         (
-            vec![("spec/tls", json!({"mode": "Secret"}))],
-            "spec.tls.secret must be set",
-        ),
-        (
-            vec![(
-                "spec/tls",
-                json!({"mode": "Secret", "secret": {"name": "chat-ca"}}),
-            )],
+            vec![("spec/tls", json!({"secret": {"name": "chat-ca"}}))],
             "spec.tls.secret.name must not be",
         ),
         (
             vec![(
                 "spec/tls",
-                json!({"mode": "Operator", "secret": {"name": "ca"}}),
+                json!({"secret": {"name": "ca"}, "rotation": {"revision": "2"}}),
             )],
-            "spec.tls.secret must be set",
-        ),
-        (
-            vec![(
-                "spec/tls",
-                json!({
-                    "mode": "Secret",
-                    "secret": {"name": "ca"},
-                    "rotation": {"revision": "2"},
-                }),
-            )],
-            "spec.tls.rotation.revision requires mode Operator",
+            "spec.tls.rotation.revision cannot be used",
         ),
         (
             vec![("spec/tls", json!({"rotation": {"overlap": "721h"}}))],
@@ -392,6 +374,8 @@ fn rules_read_days() {
     // A field, a valid and an invalid value.
     for (field, valid, invalid) in [
         ("/spec/failureReplacement/after", "6d24h", "7d1s"),
+        ("/spec/updateStrategy/finalizeAfter", "28d", "28d1s"),
+        ("/spec/updateStrategy/finalizeAfter", "never", "673h"),
         ("/spec/tls/rotation/overlap", "30d", "31d"),
         ("/spec/cold/offloadAfter", "1d", "0d23h59m"),
         ("/spec/cold/offloadAfterByKind/group", "365d", "0d"),
@@ -482,22 +466,13 @@ fn rejects_changes_of_immutable_fields() {
         ),
         (
             vec![],
-            vec![(
-                "spec/tls",
-                json!({"mode": "Secret", "secret": {"name": "ca"}}),
-            )],
-            "spec.tls.mode and spec.tls.secret cannot be changed",
+            vec![("spec/tls", json!({"secret": {"name": "ca"}}))],
+            "spec.tls.secret cannot be added, changed or removed",
         ),
         (
-            vec![(
-                "spec/tls",
-                json!({"mode": "Secret", "secret": {"name": "ca"}}),
-            )],
-            vec![(
-                "spec/tls",
-                json!({"mode": "Secret", "secret": {"name": "other"}}),
-            )],
-            "spec.tls.mode and spec.tls.secret cannot be changed",
+            vec![("spec/tls", json!({"secret": {"name": "ca"}}))],
+            vec![("spec/tls", json!({"secret": {"name": "other"}}))],
+            "spec.tls.secret cannot be added, changed or removed",
         ),
         (
             vec![("spec/restore", json!({"store": "s3://backups"}))],
@@ -535,7 +510,7 @@ fn accepts_changes_of_mutable_fields() {
         ("spec/hibernated", json!(true)),
         (
             "spec/tls",
-            json!({"mode": "Operator", "servingCertificate": {"secret": {"name": "public"}}}),
+            json!({"servingCertificate": {"secret": {"name": "public"}}}),
         ),
         (
             "spec/tls",

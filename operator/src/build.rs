@@ -73,7 +73,7 @@ pub const NODE_ANNOTATION: &str = "carillon.dev/node-id";
 pub const CLUSTER_ID_ANNOTATION: &str = "carillon.dev/cluster-id";
 /// On a claim: part of the member's data is on its second volume.
 pub const WARM_ANNOTATION: &str = "carillon.dev/warm-volume";
-/// On a claim: `spec.nodePool` at its creation.
+/// On a claim: `spec.topology.nodePool` at its creation.
 pub const NODE_POOL_ANNOTATION: &str = "carillon.dev/node-pool";
 /// On a claim: the storage class that the operator has asked for, as with [`IMAGE_ANNOTATION`].
 pub const STORAGE_CLASS_ANNOTATION: &str = "carillon.dev/storage-class";

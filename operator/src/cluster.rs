@@ -45,6 +45,10 @@ pub struct MemberAddresses<'a> {
 pub struct ClusterReport {
     pub cluster: ClusterObservation,
     pub cluster_version: u32,
+    /// Whether a node supports a newer cluster version; `None` if only an unreachable one may.
+    pub has_newer_node: Option<bool>,
+    /// When the cluster finalizes the upgrade, if that is scheduled.
+    pub finalize_time: Option<Timestamp>,
     pub shards: ShardsStatus,
     /// For a standby: the ID of its source, and the time through which it has replicated.
     pub source: Option<(String, Option<Timestamp>)>,

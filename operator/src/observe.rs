@@ -508,7 +508,7 @@ fn parse_claim(cluster: &ImCluster, claim: &PersistentVolumeClaim) -> plan::Clai
             .map(NodeId),
         warm: annotations.contains_key(WARM_ANNOTATION),
         is_superseded: has_other_class(cluster, claim, Volume::Data)
-            || annotations.get(NODE_POOL_ANNOTATION) != cluster.spec.node_pool.as_ref(),
+            || annotations.get(NODE_POOL_ANNOTATION) != cluster.spec.topology.node_pool.as_ref(),
         host: annotations.get(SELECTED_NODE).cloned().map(HostName),
     }
 }

@@ -4,7 +4,6 @@
 //! ImCluster owns (decision 0057).
 
 use carillon_crds::ImCluster;
-use carillon_crds::cluster::TlsMode;
 use carillon_operator_plan::MemberName;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt};
@@ -78,7 +77,7 @@ pub fn member(cluster: &str, kind: Kind, object: &ObjectMeta) -> Option<MemberNa
 /// Whether the CA Secret is deleted with the ImCluster. An own CA stays with the volumes, so
 /// clients trust a cluster that is recreated on them.
 pub fn owns_ca(cluster: &ImCluster) -> bool {
-    owns_volumes(cluster) || cluster.spec.tls.mode == TlsMode::Secret
+    owns_volumes(cluster) || cluster.spec.tls.secret.is_some()
 }
 
 /// A change of an object's owner references.

@@ -74,7 +74,7 @@ pub enum ReconcileError {
     #[error("{0}; set the size in spec.storage back, or allow expansion in the storage class")]
     NotExpandable(ApplyError),
     #[error(
-        "the API server has no {0} in version v1; install the Gateway API 1.4 or later, or remove spec.web.route"
+        "the API server has no {0} in version v1; install the Gateway API 1.4 or later, or remove spec.service.route and spec.web.route"
     )]
     MissingApi(&'static str),
     #[error("the cluster keeps its settings, because it rejects those of the spec: {0}")]

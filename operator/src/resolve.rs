@@ -189,15 +189,16 @@ pub fn desired(
                 .canary
                 .as_ref()
                 .and_then(canary_clients),
+            finalize_after_s: match spec.update_strategy.finalize_delay() {
+                // To the cluster, 0 means never.
+                Ok(Some(delay)) => u32::try_from(delay.as_secs().max(1)).unwrap_or(u32::MAX),
+                Ok(None) | Err(_) => 0,
+            },
         },
         replacement: Replacement {
             after_s: u32::try_from(whole_seconds(spec.failure_replacement.after))
                 .unwrap_or(u32::MAX),
-            at_once: if spec.failure_replacement.enabled {
-                spec.failure_replacement.max_at_once
-            } else {
-                0
-            },
+            at_once: spec.failure_replacement.max_at_once,
         },
         paused: spec.paused,
         hibernated: spec.hibernated,

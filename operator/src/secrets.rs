@@ -10,7 +10,6 @@ use kube::api::PostParams;
 use kube::{Api, Client};
 use serde_json::json;
 
-use carillon_crds::cluster::TlsMode;
 use carillon_operator_plan::MemberName;
 
 use crate::apply::{Applier, ApplyError, check_ownership};
@@ -63,7 +62,7 @@ pub struct CaSecret {
     secret: Secret,
     pub ca_state: CaState,
     pub wanted: DesiredCa,
-    /// The provided CA, with mode Secret.
+    /// The CA of `spec.tls.secret`.
     given: Option<CertificateAuthority>,
 }
 
@@ -180,8 +179,7 @@ impl<'a> Secrets<'a> {
     }
 
     async fn given(&self) -> Result<Option<CertificateAuthority>, SecretsError> {
-        let settings = &self.context.cluster.spec.tls;
-        let (TlsMode::Secret, Some(secret)) = (settings.mode, &settings.secret) else {
+        let Some(secret) = &self.context.cluster.spec.tls.secret else {
             return Ok(None);
         };
         let found = self.api.get_opt(&secret.name).await?;

@@ -10,6 +10,7 @@
 mod hibernation;
 mod placement;
 mod release;
+mod upgrade;
 use std::collections::BTreeSet;
 
 use carillon_crds::ImClusterStatus;
@@ -120,6 +121,10 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
             .cluster
             .map(|report| report.cluster_version)
             .or(before.cluster_version),
+        upgrade: match facts.cluster {
+            Some(report) => Some(upgrade::of(report, before)),
+            None => before.upgrade.clone(),
+        },
         client_address: Some(format!(
             "{}:{CLIENT_PORT}",
             names::host(&names::client_service(facts.name), facts.namespace)

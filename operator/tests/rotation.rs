@@ -70,7 +70,7 @@ struct World {
     rng: Rng,
     now_s: u64,
     pool: Pool,
-    /// With mode Secret: the index of the provided CA.
+    /// With `spec.tls.secret`: the index of the provided CA.
     given: Option<usize>,
     revision: u64,
     ends_soon: bool,

@@ -6,9 +6,9 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::schema::{DURATION_PATTERN, yes};
-use crate::duration::{Duration, cel_at_least, cel_at_most};
-use crate::limits::{REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN};
+use super::schema::{DURATION_OR_NEVER_PATTERN, DURATION_PATTERN};
+use crate::duration::{Duration, InvalidDuration, cel_at_least, cel_at_most};
+use crate::limits::{FINALIZE_AFTER_MAX, REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN};
 use crate::quantity::SIZE_PATTERN;
 use crate::schedule::SCHEDULE_PATTERN;
 
@@ -116,6 +116,31 @@ pub struct UpdateStrategy {
     /// unset, such a change waits for the next rollout. Changes of the spec never wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maintenance_window: Option<MaintenanceWindow>,
+    /// How long you can roll back an upgrade, from when all nodes run the new release: at most 28d,
+    /// or never. Then the cluster finalizes the upgrade, which enables the new features and CANNOT
+    /// BE UNDONE; see status.upgrade. With never, it waits until you set 0s or run 'kubectl carillon
+    /// admin NAME finalize-upgrade'. A change restarts no node.
+    #[serde(default = "finalize_after_default")]
+    #[schemars(regex(pattern = DURATION_OR_NEVER_PATTERN), length(max = 24))]
+    #[x_kube(validation = Rule::new(format!("self == 'never' || {}", cel_at_most(FINALIZE_AFTER_MAX))).message("spec.updateStrategy.finalizeAfter must be at most 28d, or never"))]
+    pub finalize_after: String,
+}
+
+impl UpdateStrategy {
+    /// The value of `finalize_after`; `None` for never.
+    ///
+    /// # Errors
+    /// [`InvalidDuration`].
+    pub fn finalize_delay(&self) -> Result<Option<Duration>, InvalidDuration> {
+        match self.finalize_after.as_str() {
+            "never" => Ok(None),
+            text => text.parse().map(Some),
+        }
+    }
+}
+
+fn finalize_after_default() -> String {
+    Duration::from_secs(24 * 3600).to_string()
 }
 
 /// A recurring period in which the operator may restart nodes for its own changes.
@@ -145,6 +170,7 @@ impl Default for UpdateStrategy {
             min_ready_duration: min_ready_duration_default(),
             canary: None,
             maintenance_window: None,
+            finalize_after: finalize_after_default(),
         }
     }
 }
@@ -213,10 +239,6 @@ impl Default for ScaleIn {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct FailureReplacement {
-    /// False: the operator replaces a node only after you have marked it as lost with 'carillon
-    /// admin mark-lost'.
-    #[serde(default = "yes")]
-    pub enabled: bool,
     /// How long a node must be unreachable before its replicas are rebuilt on a new node with a new
     /// volume. Its shards get new leaders within two seconds in any case.
     #[serde(default = "after_default")]
@@ -224,9 +246,10 @@ pub struct FailureReplacement {
     #[x_kube(validation = Rule::new(format!("{} && {}", cel_at_least(REPLACEMENT_AFTER_MIN), cel_at_most(REPLACEMENT_AFTER_MAX))).message("spec.failureReplacement.after must be from 30s to 168h"))]
     pub after: Duration,
     /// Maximum number of nodes that are lost and not yet replaced. If more nodes are unreachable,
-    /// the operator waits: a failure of the network or of a zone is more likely then.
+    /// the operator waits: a failure of the network or of a zone is more likely then. 0: the operator
+    /// replaces a node only after you have marked it as lost with 'carillon admin mark-lost'.
     #[serde(default = "max_at_once_default")]
-    #[schemars(range(min = 1, max = 100))]
+    #[schemars(range(min = 0, max = 100))]
     pub max_at_once: u32,
 }
 
@@ -241,7 +264,6 @@ fn max_at_once_default() -> u32 {
 impl Default for FailureReplacement {
     fn default() -> FailureReplacement {
         FailureReplacement {
-            enabled: true,
             after: after_default(),
             max_at_once: max_at_once_default(),
         }

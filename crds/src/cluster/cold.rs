@@ -4,7 +4,7 @@ use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
 use super::encryption::Encryption;
-use super::schema::DURATION_PATTERN;
+use super::schema::{DURATION_OR_NEVER_PATTERN, DURATION_PATTERN};
 use super::security::{SecretKey, SecretRef};
 use crate::duration::{Duration, cel_at_least};
 use crate::limits::OFFLOAD_AFTER_MIN;
@@ -58,20 +58,12 @@ pub struct ColdTier {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1_000), inner(length(min = 1, max = 256)))]
     pub excluded_conversations: Vec<String>,
-    /// Number of newest entries of each conversation that are never offloaded.
-    #[serde(default = "hot_entries_min_default")]
-    #[schemars(range(min = 1, max = 1_000_000))]
-    pub hot_entries_min: u32,
     /// Maximum size of a shard's state on a node's volume. In larger shards, messages are offloaded
     /// at the minimum age. If unset, only the age counts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = SIZE_PATTERN), length(max = 24))]
     pub hot_shard_size_max: Option<String>,
 }
-
-/// An age, or `never`.
-const AGE_PATTERN: &str =
-    "^(never|([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*)$";
 
 fn age_rule() -> String {
     format!("self == 'never' || {}", cel_at_least(OFFLOAD_AFTER_MIN))
@@ -84,32 +76,32 @@ fn age_rule() -> String {
 pub struct OffloadAfterByKind {
     /// Direct conversations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(regex(pattern = AGE_PATTERN), length(max = 24))]
+    #[schemars(regex(pattern = DURATION_OR_NEVER_PATTERN), length(max = 24))]
     #[x_kube(validation = Rule::new(age_rule()).message("spec.cold.offloadAfterByKind.direct must be at least 24h, or never"))]
     pub direct: Option<String>,
     /// Groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(regex(pattern = AGE_PATTERN), length(max = 24))]
+    #[schemars(regex(pattern = DURATION_OR_NEVER_PATTERN), length(max = 24))]
     #[x_kube(validation = Rule::new(age_rule()).message("spec.cold.offloadAfterByKind.group must be at least 24h, or never"))]
     pub group: Option<String>,
     /// Channels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(regex(pattern = AGE_PATTERN), length(max = 24))]
+    #[schemars(regex(pattern = DURATION_OR_NEVER_PATTERN), length(max = 24))]
     #[x_kube(validation = Rule::new(age_rule()).message("spec.cold.offloadAfterByKind.channel must be at least 24h, or never"))]
     pub channel: Option<String>,
     /// Support conversations of customers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(regex(pattern = AGE_PATTERN), length(max = 24))]
+    #[schemars(regex(pattern = DURATION_OR_NEVER_PATTERN), length(max = 24))]
     #[x_kube(validation = Rule::new(age_rule()).message("spec.cold.offloadAfterByKind.support must be at least 24h, or never"))]
     pub support: Option<String>,
     /// Support teams.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(regex(pattern = AGE_PATTERN), length(max = 24))]
+    #[schemars(regex(pattern = DURATION_OR_NEVER_PATTERN), length(max = 24))]
     #[x_kube(validation = Rule::new(age_rule()).message("spec.cold.offloadAfterByKind.team must be at least 24h, or never"))]
     pub team: Option<String>,
     /// Broadcasts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(regex(pattern = AGE_PATTERN), length(max = 24))]
+    #[schemars(regex(pattern = DURATION_OR_NEVER_PATTERN), length(max = 24))]
     #[x_kube(validation = Rule::new(age_rule()).message("spec.cold.offloadAfterByKind.broadcast must be at least 24h, or never"))]
     pub broadcast: Option<String>,
 }
@@ -132,8 +124,4 @@ impl OffloadAfterByKind {
 
 fn offload_after_default() -> Duration {
     Duration::from_secs(90 * 24 * 3600)
-}
-
-fn hot_entries_min_default() -> u32 {
-    64
 }

@@ -13,6 +13,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::security::SecretRef;
+
 /// Name of the node's container. Admission webhooks may add others, also before it.
 pub const NODE_CONTAINER: &str = "node";
 /// Names of the volumes that the operator may give to a Pod.
@@ -55,6 +57,10 @@ pub struct PodTemplate {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub annotations: BTreeMap<String, String>,
+    /// Secrets of type kubernetes.io/dockerconfigjson for pulling the images.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8))]
+    pub image_pull_secrets: Vec<SecretRef>,
     /// Required labels of the Kubernetes nodes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
@@ -128,6 +134,7 @@ impl Default for PodTemplate {
         PodTemplate {
             labels: BTreeMap::new(),
             annotations: BTreeMap::new(),
+            image_pull_secrets: Vec::new(),
             node_selector: BTreeMap::new(),
             tolerations: Vec::new(),
             priority_class_name: None,

@@ -10,7 +10,6 @@ use crate::duration::Duration;
 
 /// The IDs of Apple's keys and teams.
 const APPLE_ID_PATTERN: &str = "^[A-Z0-9]{10}$";
-const PROVIDER_URL_PATTERN: &str = r"^https://[^\s?]+$";
 /// A host name, an address or a CIDR, without scheme and port.
 const HOST_PATTERN: &str =
     "^([A-Za-z0-9._-]+|([0-9.]+|[0-9A-Fa-f:.]*:[0-9A-Fa-f]*:[0-9A-Fa-f:.]*)(/[0-9]{1,3})?)$";
@@ -106,14 +105,6 @@ pub struct Apns {
     /// ID of your team at Apple: ten upper-case letters and digits.
     #[schemars(regex(pattern = APPLE_ID_PATTERN), length(max = 10))]
     pub team_id: String,
-    /// URL for production tokens. If unset: Apple's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(regex(pattern = PROVIDER_URL_PATTERN), length(max = 2048))]
-    pub url: Option<String>,
-    /// URL for development tokens. If unset: Apple's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(regex(pattern = PROVIDER_URL_PATTERN), length(max = 2048))]
-    pub sandbox_url: Option<String>,
 }
 
 /// Access to Firebase Cloud Messaging.
@@ -122,8 +113,4 @@ pub struct Apns {
 pub struct Fcm {
     /// The key of a service account of the Firebase project: the content of its JSON file.
     pub service_account: SecretKey,
-    /// URL of the API. If unset: Google's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(regex(pattern = PROVIDER_URL_PATTERN), length(max = 2048))]
-    pub url: Option<String>,
 }

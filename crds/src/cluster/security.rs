@@ -12,18 +12,14 @@ use crate::limits::OVERLAP_MAX;
 /// them without a restart.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[x_kube(
-    validation = Rule::new("has(self.secret) == (self.mode == 'Secret')").message("spec.tls.secret must be set when spec.tls.mode is Secret, and only then"),
-    validation = Rule::new("self.mode != 'Secret' || !has(self.rotation) || !has(self.rotation.revision)").message("spec.tls.rotation.revision requires mode Operator; with mode Secret, put a new CA into the Secret to start a rotation"),
-    validation = Rule::new("self.mode == oldSelf.mode && has(self.secret) == has(oldSelf.secret) && (!has(self.secret) || self.secret == oldSelf.secret)").message("spec.tls.mode and spec.tls.secret cannot be changed: nodes with certificates of two CAs do not trust each other")
+    validation = Rule::new("!has(self.secret) || !has(self.rotation) || !has(self.rotation.revision)").message("spec.tls.rotation.revision cannot be used with spec.tls.secret; put a new CA into the Secret to start a rotation"),
+    validation = Rule::new("has(self.secret) == has(oldSelf.secret) && (!has(self.secret) || self.secret == oldSelf.secret)").message("spec.tls.secret cannot be added, changed or removed: nodes with certificates of two CAs do not trust each other")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct Tls {
-    /// Operator: the operator creates a CA for this cluster and stores it in the Secret NAME-ca.
-    /// Secret: you provide the CA; see spec.tls.secret.
-    #[serde(default)]
-    pub mode: TlsMode,
-    /// With mode Secret: a Secret of type kubernetes.io/tls with the CA that signs the nodes'
-    /// certificates. A new CA in it starts a rotation; see spec.tls.rotation.
+    /// Secret of type kubernetes.io/tls with your CA, which signs the nodes' certificates. A new CA
+    /// in it starts a rotation; see spec.tls.rotation. If unset, the operator creates a CA for this
+    /// cluster, and stores it in the Secret NAME-ca.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<SecretRef>,
     /// Rotation of the CA. The nodes trust the old and the new CA until all certificates are from
@@ -41,24 +37,18 @@ pub struct Tls {
         )
     )]
     pub extra_names: Vec<String>,
-    /// Certificate that clients see. If unset: the nodes' own certificates.
+    /// Certificate for the public names of the cluster. Clients that use a name that only the
+    /// nodes' own certificates have, such as status.clientAddress, still see these.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub serving_certificate: Option<ServingCertificate>,
-}
-
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum TlsMode {
-    #[default]
-    Operator,
-    Secret,
 }
 
 /// Rotation of the CA.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Rotation {
-    /// With mode Operator: any text, such as a date. Change it to create a new CA. The operator
-    /// also creates one a year before the old one expires.
+    /// Without spec.tls.secret: any text, such as a date. Change it to create a new CA. The
+    /// operator also creates one a year before the old one expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub revision: Option<String>,
@@ -83,7 +73,7 @@ impl Default for Rotation {
     }
 }
 
-/// Certificate that clients see, for example from a public CA.
+/// Certificate for public names, for example from a public CA.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ServingCertificate {

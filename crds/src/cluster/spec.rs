@@ -16,9 +16,9 @@ use super::placement::{Placement, REPLICATION_FACTOR_CHANGE_RULE};
 use super::pod_template::PodTemplate;
 use super::push::Push;
 use super::schema::yes;
-use super::security::{Auth, NetworkPolicySettings, SecretRef, Tls};
+use super::security::{Auth, NetworkPolicySettings, Tls};
 use super::status::{AWAKE, Condition, HIBERNATED, ImClusterStatus};
-use super::web::{HOSTNAME_PATTERN, Web};
+use super::web::{HOSTNAME_PATTERN, Route, Web};
 use super::webhooks::Webhooks;
 use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
 
@@ -78,10 +78,6 @@ pub struct ImClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
-    /// Secrets of type kubernetes.io/dockerconfigjson for pulling the image.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 8))]
-    pub image_pull_secrets: Vec<SecretRef>,
     /// Desired number of nodes. New nodes join and get their share of the replicas. To remove
     /// nodes, the operator first moves their replicas elsewhere (see scaleIn); until then you can
     /// restore the old number.
@@ -114,12 +110,6 @@ pub struct ImClusterSpec {
     /// Failure domains, and how the nodes are spread over them.
     #[serde(default)]
     pub topology: Topology,
-    /// Any name for the machines and volumes of the members. After a change, new members replace
-    /// the old ones one by one, instead of a restart. Change it together with
-    /// podTemplate.nodeSelector if the volumes cannot follow their Pods.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 63))]
-    pub node_pool: Option<String>,
     /// The volume of each node.
     pub storage: Storage,
     /// CPU and memory of each node's container. Without a request or limit, it requests 100m of CPU
@@ -158,12 +148,6 @@ pub struct ImClusterSpec {
     /// Cold tier: an object store for old messages. If unset, they stay on the nodes' volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cold: Option<ColdTier>,
-    /// Former stores of spec.cold or spec.media whose files are LOST or no longer wanted, exactly as
-    /// the condition Stalled names them. The cluster then accepts another store without these files,
-    /// or none. A change restarts the nodes one by one.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 4), inner(length(min = 1, max = 4096)))]
-    pub abandoned_stores: Vec<String>,
     /// Access to the object stores of backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backups: Option<Backups>,
@@ -258,6 +242,12 @@ pub struct Topology {
     /// shard would survive more failures with it.
     #[serde(default = "yes")]
     pub repair: bool,
+    /// Any name for the machines and volumes of the members. After a change, new members replace
+    /// the old ones one by one, instead of a restart. Change it together with
+    /// podTemplate.nodeSelector if the volumes cannot follow their Pods.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 63))]
+    pub node_pool: Option<String>,
 }
 
 fn zone_key_default() -> String {
@@ -270,6 +260,7 @@ impl Default for Topology {
             zone_key: zone_key_default(),
             spread: Spread::default(),
             repair: true,
+            node_pool: None,
         }
     }
 }
@@ -312,6 +303,12 @@ pub struct NodeConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 1024))]
     pub worker_threads: Option<u32>,
+    /// Former stores of spec.cold or spec.media whose files are LOST or no longer wanted, exactly as
+    /// the condition Stalled names them. The cluster then accepts another store without these files,
+    /// or none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 4), inner(length(min = 1, max = 4096)))]
+    pub abandoned_stores: Vec<String>,
     /// Section [raft]: replication.
     #[serde(default, skip_serializing_if = "Section::is_empty")]
     #[schemars(schema_with = "section")]
@@ -483,6 +480,10 @@ pub struct ClientService {
     /// cluster chooses for them. A change of the domain restarts the nodes one by one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_member: Option<PerMember>,
+    /// Creates a GRPCRoute and a BackendTLSPolicy for gRPC clients. It needs the Gateway API 1.4 or
+    /// later. Give it another hostname than spec.web.route: a listener may reject one of the two.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub route: Option<Route>,
 }
 
 /// Public names of the members. With the type LoadBalancer, each member also gets a Service

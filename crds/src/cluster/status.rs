@@ -54,7 +54,12 @@ pub struct ImClusterStatus {
     /// that does not support it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_version: Option<u32>,
-    /// Address for clients inside the Kubernetes cluster, host:port.
+    /// Whether you can still roll back an upgrade, and until when. While the cluster does not
+    /// answer: the last state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<UpgradeStatus>,
+    /// Address for clients inside the Kubernetes cluster, host:port. They trust ca.crt of the Secret
+    /// NAME-ca.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_address: Option<String>,
     /// Address of the web console: spec.console.url, or else that of its Service. Unset without
@@ -151,6 +156,22 @@ pub enum RoleStatus {
     Demoted,
     Replaced,
     Resuming,
+}
+
+/// Whether you can still roll back an upgrade, and until when.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct UpgradeStatus {
+    /// False: a node runs a release with a newer cluster version, which the cluster does not use
+    /// yet, so you can roll back. True: no upgrade is pending, and you cannot go back to a release
+    /// without status.clusterVersion.
+    pub finalized: bool,
+    /// When the cluster finalizes the upgrade; see spec.updateStrategy.finalizeAfter. A new leader
+    /// of the meta group postpones it. Unset with never, and until all nodes run the new release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finalize_time: Option<Time>,
+    /// The state in words.
+    pub message: String,
 }
 
 /// The progress of a standby.

@@ -31,7 +31,7 @@ pub struct Web {
     pub origins: Vec<String>,
     /// Creates an HTTPRoute and a BackendTLSPolicy. It needs the Gateway API 1.4 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub route: Option<WebRoute>,
+    pub route: Option<Route>,
     /// Creates an Ingress, with the annotations that ingress-nginx and HAProxy need.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ingress: Option<WebIngress>,
@@ -40,8 +40,8 @@ pub struct Web {
 /// A route of the Gateway API.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
-pub struct WebRoute {
-    /// The name under which browsers reach the cluster, such as api.chat.example.com.
+pub struct Route {
+    /// The name under which clients reach the cluster, such as api.chat.example.com.
     #[schemars(regex(pattern = HOSTNAME_PATTERN), length(max = 253))]
     pub hostname: String,
     /// The Gateways of the route.

@@ -28,7 +28,6 @@ spec:
     clients:
       connections_max: 50000
   tls:
-    mode: Operator
     servingCertificate:
       secret:
         name: chat-public-tls
@@ -59,6 +58,7 @@ spec:
       schedule: 0 2 * * SAT
       timeZone: Europe/Berlin
       duration: 4h
+    finalizeAfter: 7d
   failureReplacement:
     after: 10m
     maxAtOnce: 1

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use carillon_crds::ImCluster;
 use clap::Args;
 use serde_json::json;
 use tokio::signal::ctrl_c;
@@ -65,9 +64,8 @@ pub(super) async fn port_forward(
         local_port,
         ca_file,
     } = arguments;
-    let cluster = connection.cluster(name).await?;
+    connection.cluster(name).await?;
     if let Some(file) = ca_file {
-        require_own_ca(&cluster)?;
         let pem = ca_certificate(connection, name).await?;
         std::fs::write(file, pem).map_err(|error| {
             let what = format!("cannot write {}", file.display());
@@ -78,7 +76,7 @@ pub(super) async fn port_forward(
     let endpoint = forward.endpoint();
     match output {
         Output::Table => {
-            for line in how_to(name, &endpoint, ca_file.as_deref(), &cluster) {
+            for line in how_to(name, &endpoint, ca_file.as_deref()) {
                 output::line(&line)?;
             }
         }
@@ -124,18 +122,10 @@ fn news(before: &State, now: &State) -> Option<String> {
         .then(|| format!("forwarding connections to {through}"))
 }
 
-fn how_to(name: &str, endpoint: &str, ca: Option<&Path>, cluster: &ImCluster) -> Vec<String> {
+fn how_to(name: &str, endpoint: &str, ca: Option<&Path>) -> Vec<String> {
     let mut lines = vec![format!(
         "forwarding {endpoint} (127.0.0.1 only) to {name}; press Ctrl-C to stop"
     )];
-    if cluster.spec.tls.serving_certificate.is_some() {
-        lines.push(
-            "clients must connect with a host name of the certificate in \
-             spec.tls.servingCertificate"
-                .to_owned(),
-        );
-        return lines;
-    }
     let file = ca.map_or_else(|| "ca.crt".to_owned(), |path| path.display().to_string());
     lines.push(format!(
         "  carillon chat --endpoint {endpoint} --ca {file} --token-file FILE --as USER"
@@ -144,20 +134,6 @@ fn how_to(name: &str, endpoint: &str, ca: Option<&Path>, cluster: &ImCluster) ->
         lines.push("use --ca-file ca.crt to create that file".to_owned());
     }
     lines
-}
-
-/// Fails if the cluster has a serving certificate: that one does not include the host name of a
-/// port-forward.
-pub(super) fn require_own_ca(cluster: &ImCluster) -> anyhow::Result<()> {
-    match &cluster.spec.tls.serving_certificate {
-        None => Ok(()),
-        Some(_) => Err(advised(
-            "the cluster uses the certificate of spec.tls.servingCertificate, and the operator \
-             does not know its CA",
-            "connect with a host name of that certificate: carillon chat --endpoint NAME:PORT, \
-             with --ca FILE or --ca system",
-        )),
-    }
 }
 
 /// Chats through a port-forward.
@@ -192,7 +168,6 @@ async fn forward_for_client(
     given: &Cluster,
 ) -> anyhow::Result<(Forward, Cluster)> {
     let cluster = connection.cluster(name).await?;
-    require_own_ca(&cluster)?;
     if cluster.spec.auth.is_none() {
         return Err(advised(
             format!("{name} accepts no tokens: spec.auth is not set"),
@@ -245,24 +220,10 @@ mod tests {
 
     #[test]
     fn connect_instructions_use_the_given_ca_file() {
-        let cluster = |tls: serde_json::Value| -> ImCluster {
-            serde_json::from_value(json!({
-                "apiVersion": "carillon.dev/v1alpha1",
-                "kind": "ImCluster",
-                "metadata": {"name": "chat"},
-                "spec": {"version": "0.3.0", "storage": {"size": "10Gi"}, "tls": tls},
-            }))
-            .expect("an ImCluster")
-        };
-        let own = cluster(json!({}));
-        let lines = how_to("chat", "localhost:4711", Some(Path::new("my.pem")), &own);
+        let lines = how_to("chat", "localhost:4711", Some(Path::new("my.pem")));
         assert_eq!(
             lines[1],
             "  carillon chat --endpoint localhost:4711 --ca my.pem --token-file FILE --as USER"
         );
-        assert!(require_own_ca(&own).is_ok());
-        let public = cluster(json!({"servingCertificate": {"secret": {"name": "public"}}}));
-        assert!(!how_to("chat", "localhost:4711", None, &public)[1].contains("--ca"));
-        assert!(require_own_ca(&public).is_err());
     }
 }

@@ -33,7 +33,6 @@ use tokio::net::TcpListener;
 use tokio::signal::ctrl_c;
 
 use super::access::{ca_certificate, explained};
-use super::clients::require_own_ca;
 use super::connect::Connection;
 use super::forward::Forward;
 use super::pods::{CLIENT_PORT, WEB_PORT};
@@ -60,7 +59,6 @@ struct Backend {
 /// Creates the demo's conversations, and serves the web chat until Ctrl-C.
 pub(super) async fn run(connection: &Connection, name: &str, output: Output) -> anyhow::Result<()> {
     let cluster = connection.cluster(name).await?;
-    require_own_ca(&cluster)?;
     let signer = Signer::read(connection, &cluster).await?.ok_or_else(|| {
         let what = format!("spec.auth.jwks of {name} has no HS256 key with the kid \"{KEY_ID}\"");
         advised(what, EXAMPLE_ADVICE)

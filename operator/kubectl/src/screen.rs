@@ -160,6 +160,9 @@ fn head(cluster: &ImCluster, namespace: &str, now_s: i64, paint: Paint) -> Vec<S
         });
     }
     lines.push(format!("  {}", facts.join("   ")));
+    if let Some(upgrade) = status.upgrade.as_ref().filter(|one| !one.finalized) {
+        lines.push(format!("  upgrade: {}", printable(&upgrade.message)));
+    }
     if let Some(operation) = &status.operation {
         let mut now = format!("  now: {}", operation.summary);
         if let Some(percent) = operation.percent {

@@ -141,6 +141,8 @@ pub struct UpdateStrategy {
     pub soak_s: Option<u64>,
     /// The clients that connect to that member meanwhile. `None`: any clients.
     pub canary_clients: Option<CanaryClients>,
+    /// Seconds until the cluster finalizes an upgrade that all nodes support; 0: never.
+    pub finalize_after_s: u32,
 }
 
 /// Settings of the replacement of lost members.

@@ -254,6 +254,8 @@ pub struct ClusterSettings {
     pub lost_after_s: u32,
     /// Maximum number of lost nodes that are not replaced yet.
     pub lost_nodes_max: u32,
+    /// Seconds until an upgrade is finalized; 0: never.
+    pub finalize_upgrade_after_s: u32,
     pub replication_factor: u32,
     pub shards: ShardSettings,
     /// The operator's rules by name. Administrators may have added others.

@@ -4,7 +4,7 @@
 //! Invariants:
 //! * The replication factor rises only when enough members serve.
 //! * While the spec names a member or a zone that the cluster does not have, only the settings of
-//!   the replacement of lost nodes change.
+//!   the replacement of lost nodes and of upgrades change.
 //! * A standby gets no setting that splits or merges shards.
 //! * The plan is not empty until the shards meet the settings.
 
@@ -91,6 +91,7 @@ impl Capacity {
         let mut next = ClusterSettings {
             lost_after_s: desired.replacement.after_s,
             lost_nodes_max: desired.replacement.at_once,
+            finalize_upgrade_after_s: desired.update_strategy.finalize_after_s,
             ..current.clone()
         };
         let rule_members = self.rule_members(desired);

@@ -55,7 +55,7 @@ pub fn unsupported_reason(
         if cluster < oldest {
             return Some(format!(
                 "release {target} supports cluster versions from {oldest}, and the cluster is at \
-                 {cluster}: first finish the last upgrade with 'carillon admin finalize-upgrade'"
+                 {cluster}: first finalize the last upgrade; see spec.updateStrategy.finalizeAfter"
             ));
         }
     }

@@ -198,8 +198,8 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
     if let Some(cold) = &spec.cold {
         set("cold", merged(&spec.config.cold, self::cold(cold)));
     }
-    if !spec.abandoned_stores.is_empty() {
-        set("abandoned_stores", json!(spec.abandoned_stores));
+    if !spec.config.abandoned_stores.is_empty() {
+        set("abandoned_stores", json!(spec.config.abandoned_stores));
     }
     let archive = spec.backups.as_ref();
     if let Some(own) = archive.and_then(|backups| backups.encryption.as_ref()) {
@@ -307,7 +307,6 @@ fn cold(cold: &ColdTier) -> Value {
     let mut table = json!({
         "store": cold.store,
         "offload_after": cold.offload_after.to_string(),
-        "hot_entries_min": cold.hot_entries_min,
     });
     let by_kind: Map<String, Value> = cold
         .offload_after_by_kind

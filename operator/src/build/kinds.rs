@@ -49,6 +49,11 @@ pub const HTTP_ROUTE: Kind = Kind {
     kind: "HTTPRoute",
     plural: "httproutes",
 };
+pub const GRPC_ROUTE: Kind = Kind {
+    kind: "GRPCRoute",
+    plural: "grpcroutes",
+    ..HTTP_ROUTE
+};
 pub const BACKEND_TLS_POLICY: Kind = Kind {
     kind: "BackendTLSPolicy",
     plural: "backendtlspolicies",
@@ -80,7 +85,7 @@ pub const SHARD: Kind = Kind {
 };
 
 /// Kinds whose API may not be installed.
-pub const OPTIONAL: [Kind; 3] = [POD_MONITOR, HTTP_ROUTE, BACKEND_TLS_POLICY];
+pub const OPTIONAL: [Kind; 4] = [POD_MONITOR, HTTP_ROUTE, GRPC_ROUTE, BACKEND_TLS_POLICY];
 
 /// Kinds that the operator watches for external changes: all that are not [`OPTIONAL`].
 pub const WATCHED: [Kind; 7] = [

@@ -65,6 +65,11 @@ pub fn web(cluster: &str) -> String {
     format!("{cluster}-web")
 }
 
+/// Name of the objects that lead gRPC clients to the cluster.
+pub fn grpc(cluster: &str) -> String {
+    format!("{cluster}-grpc")
+}
+
 pub fn ca(cluster: &str) -> String {
     format!("{cluster}-ca")
 }

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::config::{BOOTSTRAP_FILE, JOIN_FILE, NodeFiles};
 use super::kinds::{
-    BACKEND_TLS_POLICY, CONFIG_MAP, DISRUPTION_BUDGET, HTTP_ROUTE, INGRESS, Kind, NETWORK_POLICY,
-    Object, POD_MONITOR, SERVICE, SERVICE_ACCOUNT,
+    BACKEND_TLS_POLICY, CONFIG_MAP, DISRUPTION_BUDGET, GRPC_ROUTE, HTTP_ROUTE, INGRESS, Kind,
+    NETWORK_POLICY, Object, POD_MONITOR, SERVICE, SERVICE_ACCOUNT,
 };
 use super::{
     ADMIN_PORT, CLIENT_PORT, CONSOLE_PORT, Context, HTTP_PORT, MEMBER_LABEL, PEER_PORT, WEB_PORT,
@@ -21,7 +21,7 @@ use super::{
 const EXTERNAL_DNS_ANNOTATION: &str = "external-dns.alpha.kubernetes.io/hostname";
 
 /// Kinds of which the operator deletes every object that is not in [`all`].
-pub const PRUNED: [Kind; 8] = [
+pub const PRUNED: [Kind; 9] = [
     SERVICE,
     CONFIG_MAP,
     DISRUPTION_BUDGET,
@@ -29,6 +29,7 @@ pub const PRUNED: [Kind; 8] = [
     POD_MONITOR,
     INGRESS,
     HTTP_ROUTE,
+    GRPC_ROUTE,
     BACKEND_TLS_POLICY,
 ];
 

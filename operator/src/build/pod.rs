@@ -357,8 +357,8 @@ fn spec(context: &Context<'_>, files: &NodeFiles, member: &MemberName, start: &S
     if let Some(class) = &template.priority_class_name {
         pod["priorityClassName"] = json!(class);
     }
-    if !spec.image_pull_secrets.is_empty() {
-        pod["imagePullSecrets"] = json!(spec.image_pull_secrets);
+    if !template.image_pull_secrets.is_empty() {
+        pod["imagePullSecrets"] = json!(template.image_pull_secrets);
     }
     apply_template(context, &mut pod);
     pod
@@ -576,7 +576,7 @@ pub fn claim(context: &Context<'_>, member: &MemberName, volume: Volume, bytes: 
     let mut metadata = context.retainable_metadata(&name, is_owned);
     metadata["labels"][MEMBER_LABEL] = json!(member.as_str());
     claim_metadata::add(&context.cluster.spec.storage, &mut metadata);
-    if let Some(pool) = &context.cluster.spec.node_pool {
+    if let Some(pool) = &context.cluster.spec.topology.node_pool {
         metadata["annotations"][NODE_POOL_ANNOTATION] = json!(pool);
     }
     let mut spec = json!({

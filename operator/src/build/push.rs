@@ -51,14 +51,12 @@ fn app(app: &PushApp) -> Value {
             "key_file": path(&apns_file(app)),
             "key_id": apns.key_id,
             "team_id": apns.team_id,
-            "url": apns.url,
-            "sandbox_url": apns.sandbox_url,
         })
     });
     let fcm = app
         .fcm
         .as_ref()
-        .map(|fcm| json!({"service_account_file": path(&fcm_file(app)), "url": fcm.url}));
+        .map(|_| json!({"service_account_file": path(&fcm_file(app))}));
     json!({"id": app.id, "apns": apns, "fcm": fcm})
 }
 

@@ -1,10 +1,10 @@
-//! The way from a Gateway or an Ingress controller to the port for browsers.
+//! The way from a Gateway or an Ingress controller to the ports for clients.
 
-use carillon_crds::cluster::{WebIngress, WebRoute};
+use carillon_crds::cluster::{Route, WebIngress};
 use serde_json::{Value, json};
 
-use super::kinds::{BACKEND_TLS_POLICY, CONFIG_MAP, HTTP_ROUTE, INGRESS, Object};
-use super::{Context, WEB_PORT, names};
+use super::kinds::{BACKEND_TLS_POLICY, CONFIG_MAP, GRPC_ROUTE, HTTP_ROUTE, INGRESS, Kind, Object};
+use super::{CLIENT_PORT, Context, WEB_PORT, names};
 
 /// What proxies need: HTTPS to the nodes, time for a call that waits, and the largest request.
 const INGRESS_ANNOTATIONS: [(&str, &str); 5] = [
@@ -15,46 +15,58 @@ const INGRESS_ANNOTATIONS: [(&str, &str); 5] = [
     ("haproxy.org/timeout-server", "120s"),
 ];
 
-/// The objects that `spec.web` asks for. `ca` has the certificates that clients must trust (PEM),
-/// once there are any.
+/// The objects that `spec.service.route` and `spec.web` ask for. `ca` has the certificates that
+/// clients must trust (PEM), once there are any.
 pub fn all(context: &Context<'_>, ca: Option<&str>) -> Vec<Object> {
-    let Some(web) = &context.cluster.spec.web else {
-        return Vec::new();
+    let (spec, service) = (&context.cluster.spec, names::client_service(context.name));
+    let mut all = Vec::new();
+    if let Some(route) = &spec.service.route {
+        let name = names::grpc(context.name);
+        let rule = json!({"backendRefs": [{"name": service, "port": CLIENT_PORT}]});
+        all.push(object(context, GRPC_ROUTE, &name, route_body(route, &rule)));
+        all.extend(backend_tls(context, &name, "client", ca));
+    }
+    let Some(web) = &spec.web else {
+        return all;
     };
-    let of_route = web.route.iter().flat_map(|spec| route(context, spec, ca));
-    let of_ingress = web.ingress.iter().map(|spec| ingress(context, spec));
-    of_route.chain(of_ingress).collect()
+    if let Some(route) = &web.route {
+        let name = names::web(context.name);
+        let rule = json!({
+            "backendRefs": [{"name": service, "port": WEB_PORT}],
+            // Streams have no end, and the nodes limit the time of all other calls.
+            "timeouts": {"request": "0s"},
+        });
+        all.push(object(context, HTTP_ROUTE, &name, route_body(route, &rule)));
+        all.extend(backend_tls(context, &name, "web", ca));
+    }
+    all.extend(web.ingress.iter().map(|spec| ingress(context, spec)));
+    all
 }
 
-fn route(context: &Context<'_>, route: &WebRoute, ca: Option<&str>) -> Vec<Object> {
-    let (name, service) = (
-        names::web(context.name),
-        names::client_service(context.name),
-    );
-    let object = |kind, rest: Value| Object::new(kind, name.clone(), context.metadata(&name), rest);
-    let rule = json!({
-        "backendRefs": [{"name": service, "port": WEB_PORT}],
-        // Streams have no end, and the nodes limit the time of all other calls.
-        "timeouts": {"request": "0s"},
-    });
-    let spec =
-        json!({"parentRefs": route.parent_refs, "hostnames": [route.hostname], "rules": [rule]});
-    let mut all = vec![object(HTTP_ROUTE, json!({"spec": spec}))];
-    let validation = match &context.cluster.spec.tls.serving_certificate {
-        Some(_) => json!({"hostname": route.hostname, "wellKnownCACertificates": "System"}),
-        None => {
-            // A Gateway must not read the CA's Secret, which has its key.
-            all.extend(ca.map(|ca| object(CONFIG_MAP, json!({"data": {"ca.crt": ca}}))));
-            json!({
-                "hostname": names::host(&service, context.namespace),
-                "caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": name}],
-            })
-        }
-    };
-    let target = json!({"group": "", "kind": "Service", "name": service, "sectionName": "web"});
-    let spec = json!({"targetRefs": [target], "validation": validation});
-    all.push(object(BACKEND_TLS_POLICY, json!({"spec": spec})));
-    all
+fn object(context: &Context<'_>, kind: Kind, name: &str, rest: Value) -> Object {
+    Object::new(kind, name.to_owned(), context.metadata(name), rest)
+}
+
+fn route_body(route: &Route, rule: &Value) -> Value {
+    let (parents, hostname) = (&route.parent_refs, &route.hostname);
+    json!({"spec": {"parentRefs": parents, "hostnames": [hostname], "rules": [rule]}})
+}
+
+/// Makes a Gateway encrypt its connections to a port, and verify the nodes. It asks for the name of
+/// the Service, so it sees their own certificates even if there is a serving certificate.
+fn backend_tls(context: &Context<'_>, name: &str, port: &str, ca: Option<&str>) -> Vec<Object> {
+    let service = names::client_service(context.name);
+    let policy = json!({"spec": {
+        "targetRefs": [{"group": "", "kind": "Service", "name": service, "sectionName": port}],
+        "validation": {
+            "hostname": names::host(&service, context.namespace),
+            "caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": name}],
+        },
+    }});
+    // A Gateway must not read the CA's Secret, which has its key.
+    let ca = ca.map(|ca| object(context, CONFIG_MAP, name, json!({"data": {"ca.crt": ca}})));
+    let policy = object(context, BACKEND_TLS_POLICY, name, policy);
+    ca.into_iter().chain([policy]).collect()
 }
 
 fn ingress(context: &Context<'_>, ingress: &WebIngress) -> Object {

@@ -100,6 +100,10 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
             (standby.source_cluster_id.clone(), through)
         }),
         cluster_version: answers.cluster.cluster_version,
+        has_newer_node: has_newer_node(answers),
+        finalize_time: Some(answers.cluster.finalize_upgrade_at_ms / 1000)
+            .filter(|at_s| *at_s > 0)
+            .and_then(|at_s| Timestamp::from_second(at_s).ok()),
         shards,
         shard_list: listed.map(|shard| shard_report(shard, &names)).collect(),
         remaining_work: work.and_then(settings::remaining_work),
@@ -115,6 +119,13 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
             })
             .collect(),
     }
+}
+
+fn has_newer_node(answers: &Answers) -> Option<bool> {
+    let (nodes, version) = (&answers.nodes, answers.cluster.cluster_version);
+    let is_known = |node: &proto::NodeStatus| node.up || node.state() == proto::NodeState::Lost;
+    let is_newer = nodes.iter().any(|node| node.cluster_version_max > version);
+    (is_newer || nodes.iter().all(is_known)).then_some(is_newer)
 }
 
 fn cluster_role(cluster: &proto::GetClusterResponse) -> ClusterRole {

@@ -46,6 +46,7 @@ pub fn request(
     proto::UpdateClusterSettingsRequest {
         lost_after_s: Some(next.lost_after_s),
         lost_nodes_max: Some(next.lost_nodes_max),
+        finalize_upgrade_after_s: Some(next.finalize_upgrade_after_s),
         replication_factor: Some(next.replication_factor),
         shards_min: shards.shards_min,
         shards_max: shards.shards_max,
@@ -90,6 +91,7 @@ pub fn parse(addresses: &MemberAddresses<'_>, all: &proto::ClusterSettings) -> C
     ClusterSettings {
         lost_after_s: all.lost_after_s,
         lost_nodes_max: all.lost_nodes_max,
+        finalize_upgrade_after_s: all.finalize_upgrade_after_s,
         replication_factor: all.replication_factor,
         shards: ShardSettings {
             shards_min: managed!(shards_min),

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use carillon_crds::cluster::TlsMode;
 use serde_json::json;
 
 use super::{Observation, ReconcileError, Reconciler};
@@ -42,7 +41,7 @@ impl<C: Connect> Reconciler<C> {
             .rotation
             .as_ref()
             .is_some_and(|rotation| rotation.retry_at <= now);
-        let given = context.cluster.spec.tls.mode == TlsMode::Secret;
+        let given = context.cluster.spec.tls.secret.is_some();
         let looks = !cache.checked_recently();
         let mut certificates = Ok(());
         if !current || rotates || (given && looks) {

@@ -156,7 +156,6 @@ fn nodes_get_cold_tier_and_backup_settings() {
     let wanted = toml::toml! {
         store = "s3://chat/old"
         offload_after = "7776000s"
-        hot_entries_min = 64
         hot_shard_bytes_max = 1_073_741_824
         excluded_conversations = ["news"]
         offload_after_by_kind = { direct = "never", channel = "744h" }

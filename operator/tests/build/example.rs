@@ -21,14 +21,9 @@ fn push() -> Value {
             "apns": {
                 "key": {"name": "push", "key": "apple"},
                 "keyId": "ABCDE12345",
-                "teamId": "FGHIJ67890",
-                "url": "https://apns.example.com",
-                "sandboxUrl": "https://sandbox.example.com"
+                "teamId": "FGHIJ67890"
             },
-            "fcm": {
-                "serviceAccount": {"name": "push", "key": "google"},
-                "url": "https://fcm.example.com"
-            }
+            "fcm": {"serviceAccount": {"name": "push", "key": "google"}}
         }]
     })
 }
@@ -157,9 +152,9 @@ pub(crate) fn cluster(change: impl Fn(&mut Value)) -> ImCluster {
                 "annotations": {"restart": "1"},
                 "nodeSelector": {"disk": "ssd"},
                 "tolerations": [{"key": "im", "operator": "Exists"}],
-                "priorityClassName": "high"
-            },
-            "imagePullSecrets": [{"name": "registry"}]
+                "priorityClassName": "high",
+                "imagePullSecrets": [{"name": "registry"}]
+            }
         }
     });
     object["spec"]["push"] = push();

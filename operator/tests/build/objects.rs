@@ -192,6 +192,37 @@ fn web_port_exists_only_with_browser_access() {
     }
 }
 
+/// The example has a serving certificate, which a Gateway does not see at the name of the Service.
+#[test]
+fn routes_lead_to_their_ports_and_verify_the_nodes_with_the_own_ca() {
+    let route = |hostname: &str| json!({"hostname": hostname, "parentRefs": [{"name": "public"}]});
+    let objects = all(&cluster(|object| {
+        object["spec"]["service"]["route"] = route("grpc.example.com");
+        object["spec"]["web"]["route"] = route("api.example.com");
+    }));
+    let body = |kind: &str, name: &str| {
+        let mut objects = objects.iter();
+        let found = objects.find(|object| object.kind.kind == kind && object.name == name);
+        found.expect("the object exists").body.clone()
+    };
+    let ports = body("Service", "chat-client")["spec"]["ports"].clone();
+    for (kind, name, hostname, port) in [
+        ("GRPCRoute", "chat-grpc", "grpc.example.com", &ports[0]),
+        ("HTTPRoute", "chat-web", "api.example.com", &ports[1]),
+    ] {
+        let route = body(kind, name)["spec"].clone();
+        assert_eq!(route["hostnames"], json!([hostname]));
+        assert_eq!(route["parentRefs"], json!([{"name": "public"}]));
+        let backends = json!([{"name": "chat-client", "port": port["port"]}]);
+        assert_eq!(route["rules"][0]["backendRefs"], backends);
+        let policy = body("BackendTLSPolicy", name)["spec"].clone();
+        assert_eq!(policy["targetRefs"][0]["sectionName"], port["name"]);
+        assert_eq!(policy["validation"]["hostname"], "chat-client.prod.svc");
+        assert_eq!(policy["validation"]["caCertificateRefs"][0]["name"], name);
+        assert_eq!(body("ConfigMap", name)["data"], json!({"ca.crt": "PEM"}));
+    }
+}
+
 /// Members that are being removed have replicas until the removal is complete.
 #[test]
 fn disruption_budget_counts_existing_members() {

@@ -51,7 +51,10 @@ fn revision_changes_only_with_settings_that_need_a_restart() {
         ("paused", json!(true)),
         ("hibernated", json!(true)),
         ("deletionPolicy", json!("Delete")),
-        ("updateStrategy", json!({"paused": true})),
+        (
+            "updateStrategy",
+            json!({"paused": true, "finalizeAfter": "never"}),
+        ),
         ("scaleIn", json!({"candidates": ["chat-1"]})),
         ("service", json!({"type": "LoadBalancer"})),
         ("monitoring", json!({"enabled": false})),

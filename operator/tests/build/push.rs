@@ -46,12 +46,9 @@ fn nodes_get_all_settings_and_keys() {
                 "key_file": "/etc/carillon/push/apps/com.example.chat/apns.p8",
                 "key_id": "ABCDE12345",
                 "team_id": "FGHIJ67890",
-                "url": "https://apns.example.com",
-                "sandbox_url": "https://sandbox.example.com",
             },
             "fcm": {
                 "service_account_file": "/etc/carillon/push/apps/com.example.chat/fcm.json",
-                "url": "https://fcm.example.com",
             },
         }],
     });

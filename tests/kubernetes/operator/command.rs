@@ -197,6 +197,13 @@ pub async fn sign_in_to_console(trial: &Trial, ca: &str) -> anyhow::Result<()> {
     console.end().await
 }
 
+/// Checks that `chat` reaches the cluster with the CA that the command finds itself.
+pub async fn chat_connects(trial: &Trial) -> anyhow::Result<()> {
+    let folder = Folder::create(trial)?;
+    let token = token_file(trial, &folder)?;
+    typed_chat(trial, &token).await.map(drop)
+}
+
 /// A directory with files of a test. It is deleted with this value.
 struct Folder(PathBuf);
 
@@ -453,6 +460,14 @@ async fn logs(trial: &Trial, member: &str) -> anyhow::Result<()> {
 
 async fn chat(trial: &Trial, token: &str) -> anyhow::Result<()> {
     rejected(trial, &["chat", NAME, "--user", ANN], "requires a token").await?;
+    let stdout = typed_chat(trial, token).await?;
+    let earlier = stdout.contains("after a Pod was recreated");
+    ensure!(earlier, "the chat does not show the conversation: {stdout}");
+    Ok(())
+}
+
+/// Types a message into `chat`, and returns its output.
+async fn typed_chat(trial: &Trial, token: &str) -> anyhow::Result<String> {
     let arguments = [
         "chat",
         NAME,
@@ -484,9 +499,7 @@ async fn chat(trial: &Trial, token: &str) -> anyhow::Result<()> {
     } = ended.context("the chat did not end")??;
     let (stdout, stderr) = (String::from_utf8(stdout)?, String::from_utf8(stderr)?);
     ensure!(status.success(), "the chat exited with {status}: {stderr}");
-    let earlier = stdout.contains("after a Pod was recreated");
-    ensure!(earlier, "the chat does not show the conversation: {stdout}");
-    Ok(())
+    Ok(stdout)
 }
 
 #[tokio::test(flavor = "multi_thread")]

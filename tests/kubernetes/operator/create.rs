@@ -1,4 +1,4 @@
-//! A new `ImCluster` with an own CA, up to clients that chat.
+//! A new `ImCluster` with an own CA and a serving certificate, up to clients that chat.
 
 use std::collections::BTreeSet;
 
@@ -9,13 +9,14 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::DeleteParams;
 use serde_json::json;
 
-use crate::command::sign_in_to_console;
+use crate::command::{chat_connects, printed, sign_in_to_console};
 use crate::rolling_update::restart_pod;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn new_cluster_in_three_zones_serves_clients() -> anyhow::Result<()> {
     const OWN: &str = "own-ca";
+    const PUBLIC_HOST: &str = "api.example.com";
     const PAGE: &str = "https://chat.example.com";
     let test = "a cluster of three zones";
     // A Secret like those of cert-manager.
@@ -25,13 +26,22 @@ async fn new_cluster_in_three_zones_serves_clients() -> anyhow::Result<()> {
         "type": "kubernetes.io/tls",
         "stringData": {"tls.crt": authority.pem(), "tls.key": authority.key_pem()},
     });
+    let public_authority = CertificateAuthority::new()?;
+    let issued = public_authority.issue_at(PUBLIC_HOST, "node", "public")?;
+    let public = json!({
+        "metadata": {"name": "public"},
+        "type": "kubernetes.io/tls",
+        "stringData": {"tls.crt": issued.pem, "tls.key": issued.key_pem},
+    });
     let spec = json!({
-        "tls": {"mode": "Secret", "secret": {"name": OWN}},
+        "tls": {"secret": {"name": OWN}, "servingCertificate": {"secret": {"name": "public"}}},
+        "updateStrategy": {"finalizeAfter": "never"},
         "web": {"origins": [PAGE]},
         "console": {},
     });
     Test::new(test, spec, Kind::Planned)
         .with_secret(own.clone())
+        .with_secret(public)
         .created_while_operators_are_killed()
         .run(async |trial| {
             let seen = trial.chat.ready().await?;
@@ -58,6 +68,22 @@ async fn new_cluster_in_three_zones_serves_clients() -> anyhow::Result<()> {
             let (page, strange) = (PAGE, "https://elsewhere.example.com");
             ensure!(trial.chat.answers_page(page).await? == 200);
             ensure!(trial.chat.answers_page(strange).await? == 403);
+            // The load uses status.clientAddress and the own CA. The public name has the other CA.
+            let internal = format!("{NAME}-client.{}.svc:7400", trial.chat.namespace.name);
+            ensure!(status.client_address == Some(internal), "{status:?}");
+            let public = trial
+                .chat
+                .answers_page_at(PUBLIC_HOST, public_authority.pem(), page);
+            ensure!(public.await? == 200);
+            chat_connects(trial).await?;
+            let settings = printed(trial, &["admin", NAME, "settings"]).await?;
+            let is_manual = |line: &str| {
+                line.contains("finalize-upgrade-after-s")
+                    && line.split_whitespace().any(|word| word == "0")
+            };
+            ensure!(settings.lines().any(is_manual), "{settings}");
+            let is_finalized = status.upgrade.as_ref().is_some_and(|one| one.finalized);
+            ensure!(is_finalized, "{status:?}");
             ensure!(status.console_url.is_some(), "{status:?}");
             sign_in_to_console(trial, &trusted).await?;
             // No member may have restarted, because nothing has disturbed the cluster.

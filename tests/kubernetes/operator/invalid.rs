@@ -36,8 +36,8 @@ fn wrong_from_the_start() -> Vec<(Value, &'static str)> {
             "autoGrow.maxSize must be at least",
         ),
         (
-            json!({"tls": {"mode": "Secret"}}),
-            "spec.tls.secret must be set",
+            json!({"updateStrategy": {"finalizeAfter": "29d"}}),
+            "finalizeAfter must be at most 28d",
         ),
         (
             json!({"auth": {"apiKeys": null}}),
@@ -88,8 +88,8 @@ fn wrong_later() -> Vec<(Value, &'static str)> {
             "restore in place deletes all data",
         ),
         (
-            json!({"tls": {"mode": "Secret", "secret": {"name": "x"}}}),
-            "cannot be changed",
+            json!({"tls": {"secret": {"name": "x"}}}),
+            "spec.tls.secret cannot be added",
         ),
     ]
 }

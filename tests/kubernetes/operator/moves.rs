@@ -40,7 +40,9 @@ async fn members_move_to_another_storage_class() -> anyhow::Result<()> {
                 "{before:?} became {now:?}"
             );
 
-            let moves = chat.becomes(json!({"storage": {"className": "zonal"}, "nodePool": "new"}));
+            let moves = chat.becomes(
+                json!({"storage": {"className": "zonal"}, "topology": {"nodePool": "new"}}),
+            );
             let seen = while_operators_are_killed("the members move", MOVE_SHORTEST, moves).await?;
             ensure!(is(&seen, "Spread", "True"), "{}", message(&seen, "Spread"));
             let claims = chat.namespace.api::<PersistentVolumeClaim>();

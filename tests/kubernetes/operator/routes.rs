@@ -1,4 +1,4 @@
-//! The objects that lead browsers to a cluster. No Pod and no proxy runs in this test.
+//! The objects that lead clients and browsers to a cluster. No Pod and no proxy runs in this test.
 
 use std::env;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use serde_json::json;
 
 const WEB: &str = "chat-web";
+const GRPC: &str = "chat-grpc";
 /// Time limit for a reconciliation. It includes the longest back-off, and a change of the leader.
 const LIMIT: Duration = Duration::from_secs(180);
 
@@ -27,7 +28,10 @@ async fn route_and_ingress_are_created_and_removed() -> anyhow::Result<()> {
         "nodes": 1,
         "replicationFactor": 1,
         "podTemplate": {"nodeSelector": {"carillon.test/nowhere": "true"}},
-        "service": {"ipFamilyPolicy": "PreferDualStack"},
+        "service": {
+            "ipFamilyPolicy": "PreferDualStack",
+            "route": {"hostname": "grpc.example.com", "parentRefs": [{"name": "public"}]},
+        },
         "web": {
             "origins": ["https://chat.example.com"],
             "route": {"hostname": "api.example.com", "parentRefs": [{"name": "public"}]},
@@ -50,36 +54,42 @@ async fn route_and_ingress_are_created_and_removed() -> anyhow::Result<()> {
         chat.namespace.api::<ConfigMap>(),
         chat.namespace.api::<Ingress>(),
     );
-    let ca = until(&config_maps, WEB, "to be created", LIMIT, |_| true).await?;
-    let ca = ca.data.unwrap_or_default();
-    ensure!(ca.len() == 1 && ca["ca.crt"].starts_with("-----BEGIN CERTIFICATE"));
+    for name in [WEB, GRPC] {
+        let ca = until(&config_maps, name, "to be created", LIMIT, |_| true).await?;
+        let ca = ca.data.unwrap_or_default();
+        ensure!(ca.len() == 1 && ca["ca.crt"].starts_with("-----BEGIN CERTIFICATE"));
+    }
     until(&ingresses, WEB, "to be created", LIMIT, |_| true).await?;
     let of_route = [
-        ("HTTPRoute", "httproutes"),
-        ("BackendTLSPolicy", "backendtlspolicies"),
+        ("HTTPRoute", "httproutes", WEB),
+        ("BackendTLSPolicy", "backendtlspolicies", WEB),
+        ("GRPCRoute", "grpcroutes", GRPC),
+        ("BackendTLSPolicy", "backendtlspolicies", GRPC),
     ];
-    let of_route = of_route.map(|(kind, plural)| {
+    let of_route = of_route.map(|(kind, plural, name)| {
         let kind = GroupVersionKind::gvk("gateway.networking.k8s.io", "v1", kind);
         let resource = ApiResource::from_gvk_with_plural(&kind, plural);
         let client = cluster.client.clone();
-        Api::<DynamicObject>::namespaced_with(client, &chat.namespace.name, &resource)
+        let all = Api::<DynamicObject>::namespaced_with(client, &chat.namespace.name, &resource);
+        (all, name)
     });
-    for all in &of_route {
-        all.get(WEB).await?;
+    for (all, name) in &of_route {
+        all.get(name).await?;
     }
 
-    chat.change(json!({"web": {"route": null, "ingress": null}}))
+    chat.change(json!({"service": {"route": null}, "web": {"route": null, "ingress": null}}))
         .await?;
     until_gone(&config_maps, WEB, LIMIT).await?;
+    until_gone(&config_maps, GRPC, LIMIT).await?;
     until_gone(&ingresses, WEB, LIMIT).await?;
-    for all in of_route {
+    for (all, name) in of_route {
         if let Some(uid) = all
-            .get_opt(WEB)
+            .get_opt(name)
             .await?
             .and_then(|object| object.metadata.uid)
         {
             let is_deleted = kube::runtime::conditions::is_deleted(&uid);
-            let deleted = kube::runtime::wait::await_condition(all, WEB, is_deleted);
+            let deleted = kube::runtime::wait::await_condition(all, name, is_deleted);
             tokio::time::timeout(LIMIT, deleted).await??;
         }
     }

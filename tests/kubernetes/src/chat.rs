@@ -242,12 +242,23 @@ impl ChatCluster {
 
     /// Sends a call from a web page of this origin, and returns the HTTP status.
     pub async fn answers_page(&self, origin: &str) -> anyhow::Result<u16> {
-        let (host, address) = (self.host(), self.address().await?);
         let authority = self.authority().await?;
+        self.answers_page_at(&self.host(), &authority, origin).await
+    }
+
+    /// Like [`ChatCluster::answers_page`], for a browser that asks for `host` and trusts only
+    /// `authority` (PEM).
+    pub async fn answers_page_at(
+        &self,
+        host: &str,
+        authority: &str,
+        origin: &str,
+    ) -> anyhow::Result<u16> {
+        let address = self.address().await?;
         let authority = reqwest::Certificate::from_pem(authority.as_bytes())?;
         let client = reqwest::Client::builder()
             .tls_certs_only([authority])
-            .resolve(&host, address.parse()?)
+            .resolve(host, address.parse()?)
             .timeout(CALL_LIMIT)
             .build()?;
         let url = format!("https://{host}:{WEB_PORT}/carillon.v1.Chat/ListConversations");

@@ -71,7 +71,12 @@ impl CertificateAuthority {
 
     /// Issues a certificate for `carillon://test/ROLE/NAME`, valid for nodes on loopback addresses.
     pub fn issue(&self, role: &str, name: &str) -> Result<IssuedCertificate> {
-        let mut params = CertificateParams::new(vec![LOOPBACK.to_string()])?;
+        self.issue_at(&LOOPBACK.to_string(), role, name)
+    }
+
+    /// Like [`CertificateAuthority::issue`], for a node at `host`.
+    pub fn issue_at(&self, host: &str, role: &str, name: &str) -> Result<IssuedCertificate> {
+        let mut params = CertificateParams::new(vec![host.to_owned()])?;
         let uri = format!("carillon://{CLUSTER}/{role}/{name}");
         params.subject_alt_names.push(SanType::URI(uri.try_into()?));
         params.extended_key_usages = vec![

@@ -27,7 +27,7 @@ const SETTINGS: Record<Name, [meaning: string, spec?: Spec]> = {
   unavailable_after_s: ["Seconds until an unreachable node gets no new replicas"],
   lost_after_s: ["Seconds until an unreachable node is marked as lost", ["failureReplacement.after", seconds => `${seconds}s`]],
   lost_nodes_max: ["Lost nodes that are not replaced yet", ["failureReplacement.maxAtOnce"]],
-  finalize_upgrade_after_s: ["Seconds until an upgrade is finalized; 0: never"],
+  finalize_upgrade_after_s: ["Seconds until an upgrade is finalized; 0: never", ["updateStrategy.finalizeAfter", seconds => (seconds === "0" ? "never" : `${seconds}s`)]],
 };
 
 function textOf(settings: ClusterSettings, name: Name) {
@@ -40,8 +40,6 @@ function requestOf(name: Name, text = ""): UpdateClusterSettingsRequest {
 }
 
 function specOf(name: Name, text = "") {
-  // The `ImCluster` has a switch in place of a limit of 0.
-  if (name === "lost_nodes_max" && text === "0") return { failureReplacement: { enabled: false } };
   const [path, value = Number] = SETTINGS[name][1]!;
   return path.split(".").reduceRight((inner, field) => ({ [field]: inner }), value(text)) as object;
 }

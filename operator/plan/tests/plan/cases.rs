@@ -52,6 +52,7 @@ pub fn desired(nodes: u32) -> DesiredState {
             min_ready_s: 10,
             soak_s: None,
             canary_clients: None,
+            finalize_after_s: 0,
         },
         replacement: Replacement {
             after_s: 600,

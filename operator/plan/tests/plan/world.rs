@@ -94,6 +94,7 @@ impl World {
                 update_strategy: UpdateStrategy {
                     paused: false,
                     min_ready_s: 2,
+                    finalize_after_s: 0,
                     soak_s: rng.chance(30).then_some(12),
                     canary_clients: Some(CanaryClients {
                         percent: 10,

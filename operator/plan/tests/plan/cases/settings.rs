@@ -45,6 +45,17 @@ fn factor_rises_after_the_members_have_joined_and_before_restarts() {
     assert!(planned.steps.is_empty() && is_blocked_by(&planned, BlockerKind::Placing));
 }
 
+/// Otherwise the cluster could finalize an upgrade that the same change of the spec keeps open.
+#[test]
+fn finalization_changes_before_restarts() {
+    let mut seen = observed(3);
+    cluster(&mut seen).settings.finalize_upgrade_after_s = 1;
+    pod_of(&mut seen, 0).revision = Revision("old".to_owned());
+    let planned = plan(&desired(3), &seen);
+    let after_s = sent(&planned).map(|settings| settings.finalize_upgrade_after_s);
+    assert_eq!((after_s, planned.steps.len()), (Some(0), 1));
+}
+
 #[test]
 fn members_leave_only_after_the_factor_is_lower() {
     let mut seen = observed(5);
