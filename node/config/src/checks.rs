@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use carillon_control::map::{ClusterVersion, NODE_TEXT_BYTES_MAX, SHARDS_MAX};
+use carillon_control::map::{NODE_TEXT_BYTES_MAX, SHARDS_MAX};
 use carillon_control::placement::{REPLICATION_FACTOR_MAX, WEIGHT_MAX};
 
-use crate::{Config, ConfigError, Mode, newest_version};
+use crate::{Config, ConfigError, Mode};
 
 /// A smaller memtable would be flushed continuously.
 const MEMTABLE_BYTES_MIN: u64 = 512 << 10;
@@ -260,17 +260,6 @@ impl Config {
     /// Validates all fields. The error names the first invalid one.
     pub(super) fn validate(&self, mode: Mode) -> Result<(), ConfigError> {
         let invalid = |field, problem: String| Err(ConfigError::Invalid { field, problem });
-        let versions = ClusterVersion::MIN.0..=newest_version().0;
-        if !versions.contains(&self.cluster_version_max) {
-            let (min, max) = (versions.start(), versions.end());
-            return invalid(
-                "cluster_version_max",
-                format!(
-                    "is {}, but this build supports {min} to {max}",
-                    self.cluster_version_max
-                ),
-            );
-        }
         if let Some(join) = &self.join {
             if self.node_id != 0 || !self.initial_peers.is_empty() {
                 let problem = "cannot be used with node_id or initial_peers: the cluster \

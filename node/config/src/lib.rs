@@ -129,10 +129,6 @@ pub struct Config {
     /// Placement of replicas on this node.
     #[serde(default)]
     pub placement: PlacementConfig,
-    /// The newest cluster version that this node supports. A lower value than the release's newest
-    /// version keeps the cluster at that version. Default: the release's newest version.
-    #[serde(default = "default_cluster_version_max")]
-    pub cluster_version_max: u32,
     /// Shards and replicas of the cluster. Only the first start reads this.
     #[serde(default)]
     pub cluster: ClusterShape,
@@ -619,8 +615,9 @@ pub fn newest_version() -> ClusterVersion {
     }
 }
 
-fn default_cluster_version_max() -> u32 {
-    newest_version().0
+/// Why this release cannot apply log entries of a cluster version, and what to do; none if it can.
+pub fn unsupported_reason(version: ClusterVersion) -> Option<String> {
+    SupportedVersions::through(newest_version()).unsupported_reason(version)
 }
 
 fn default_shutdown_timeout() -> Duration {
@@ -764,7 +761,7 @@ impl Config {
 
     /// The cluster versions that this node supports.
     pub fn supported(&self) -> SupportedVersions {
-        SupportedVersions::through(ClusterVersion(self.cluster_version_max))
+        SupportedVersions::through(newest_version())
     }
 
     /// The address of this node for clients.

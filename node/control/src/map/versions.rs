@@ -49,7 +49,7 @@ impl SupportedVersions {
         };
         Some(format!(
             "the cluster is at version {version}, and this node supports versions {} to {}; \
-             install {install}, and check cluster_version_max in its configuration",
+             install {install}",
             self.min, self.max
         ))
     }
