@@ -1,20 +1,21 @@
 #!/usr/bin/env python3
 """Checks that the CRDs accept all objects of the last release (decision 0062).
 
-    scripts/check/crds.py              compares crds/*.yaml with the last release tag
-    scripts/check/crds.py REVISION     compares them with this revision
+    scripts/check/crds.py              compares crds/*.yaml with their baseline, crds/released
+    scripts/check/crds.py --release    also makes them the new baseline
     scripts/check/crds.py --self-test  checks that the script finds incompatible changes
 """
 
 import copy
 import json
 import os
-import re
+import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+CRDS = Path(__file__).resolve().parents[2] / "crds"
 YQ = Path(os.environ.get("CARILLON_CACHE", Path.home() / ".cache/carillon")) / "bin/yq"
 
 # Findings that are compatible, such as a wider pattern: the printed line, and the reason.
@@ -27,13 +28,10 @@ RESTRICTIONS = LOWER_BOUNDS | UPPER_BOUNDS | {"enum", "pattern", "format"}
 TEXTS = {"description", "title", "example"}
 
 
-def run(*command, text=None):
-    return subprocess.run(command, input=text, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=True).stdout
-
-
-def parse(texts):
-    crds = [json.loads(run(YQ, "--output-format=json", text=text)) for text in texts]
-    return {crd["metadata"]["name"]: crd["spec"] for crd in crds}
+def read(directory):
+    """The specs of the CRDs in a directory, by name."""
+    outputs = [subprocess.check_output([YQ, "--output-format=json", path]) for path in sorted(directory.glob("*.yaml"))]
+    return {crd["metadata"]["name"]: crd["spec"] for crd in map(json.loads, outputs)}
 
 
 def is_compatible(keyword, old, new):
@@ -103,7 +101,25 @@ def findings(old, new):
     return found + [f"{name} {text}" for name in old if name in new for text in crd_findings(old[name], new[name])]
 
 
-def self_test(crds):
+def check(directory):
+    """Why the CRDs in a directory are incompatible with their baseline, or None."""
+    released = read(directory / "released")
+    if not released:
+        return "error: crds/released is missing; it has the baseline of the CRDs\n  do:  restore it from Git"
+    found = [text for text in findings(released, read(directory)) if text not in ACCEPTED]
+    advice = "do:  only add (decision 0062); if a change is compatible, list it in ACCEPTED of this script"
+    return "\n  ".join(["error: the CRDs are incompatible with crds/released:", *found, advice]) if found else None
+
+
+def store(directory):
+    released = directory / "released"
+    shutil.rmtree(released, ignore_errors=True)
+    released.mkdir()
+    for path in directory.glob("*.yaml"):
+        shutil.copy(path, released)
+
+
+def self_test():
     def expect(text, old, new):
         found = findings({"crd": old}, {"crd": new} if new else {})
         if not (len(found) == 1 and text in found[0] if text else not found):
@@ -147,33 +163,41 @@ def self_test(crds):
     expect("schema differs", steps[0], release(one, two | {"schema": {}}))
     expect("crd removed", steps[0], None)
 
-    real = crds["imclusters.carillon.dev"]
+    real = read(CRDS)["imclusters.carillon.dev"]
     expect(None, real, real)
     changed = copy.deepcopy(real)
     for version in changed["versions"]:
         del version["subresources"]["scale"]
     expect("subresource scale changed", real | {"versions": real["versions"][:1]}, changed)
 
-
-def last_release():
-    tags = run("git", "tag", "--merged", "HEAD", "--sort=-version:refname").split()
-    return next((tag for tag in tags if re.fullmatch(r"v\d+\.\d+\.\d+", tag)), None)
+    with tempfile.TemporaryDirectory() as name:
+        directory = Path(name)
+        file = Path(shutil.copy(CRDS / "imcluster.yaml", directory))
+        results = [check(directory)]
+        store(directory)
+        results.append(check(directory))
+        file.write_text(file.read_text().replace(" hibernated:", " asleep:"))
+        results.append(check(directory))
+    for text, result in zip(["is missing", "None", "spec.hibernated: removed"], results):
+        if text not in str(result):
+            sys.exit(f"error: scripts/check/crds.py should report {text}, but reports {result}")
 
 
 def main():
-    crds = parse(path.read_text() for path in sorted(ROOT.glob("crds/*.yaml")))
-    if sys.argv[1:] == ["--self-test"]:
-        return self_test(crds)
-    revision = sys.argv[1] if sys.argv[1:] else last_release()
-    if not revision:
-        return print("crds: not compared, because the history of this clone has no release tag")
-    files = [file for file in run("git", "ls-tree", "--name-only", revision, "crds/").split() if file.endswith(".yaml")]
-    released = parse(run("git", "show", f"{revision}:{file}") for file in files)
-    found = [text for text in findings(released, crds) if text not in ACCEPTED]
-    if found:
-        print(f"error: the CRDs are incompatible with {revision}:", *found, sep="\n  ", file=sys.stderr)
-        sys.exit("  do:  only add (decision 0062); if a change is compatible, list it in ACCEPTED of this script")
-    print(f"crds: compatible with {revision}")
+    match sys.argv[1:]:
+        case []:
+            if error := check(CRDS):
+                sys.exit(error)
+            print("crds: compatible with crds/released")
+        case ["--release"]:
+            if (CRDS / "released").exists() and (error := check(CRDS)):
+                sys.exit(error)
+            store(CRDS)
+            print("stored the baseline of the CRDs in crds/released")
+        case ["--self-test"]:
+            self_test()
+        case _:
+            sys.exit(__doc__)
 
 
 if __name__ == "__main__":
