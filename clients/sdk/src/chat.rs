@@ -36,7 +36,7 @@ impl Chat {
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` for invalid options or the directory of another user, `STORE_LOCKED`,
-    /// `STORE_FAILED`.
+    /// `STORE_TOO_NEW`, `STORE_FAILED`.
     pub async fn open(options: Options) -> Result<Self> {
         let worker = Worker::start(options).await?;
         Ok(Self {

@@ -42,6 +42,8 @@ impl Error {
     pub const STORE_LOCKED: &str = "STORE_LOCKED";
     /// The database cannot be read or written.
     pub const STORE_FAILED: &str = "STORE_FAILED";
+    /// A newer SDK has written the store. It is unchanged, and that SDK can open it again.
+    pub const STORE_TOO_NEW: &str = "STORE_TOO_NEW";
     /// A file cannot be read or written.
     pub const FILE_FAILED: &str = "FILE_FAILED";
     /// The cluster responds, but the object store does not take a file.

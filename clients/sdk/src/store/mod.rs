@@ -4,6 +4,7 @@ mod conversations;
 mod incoming;
 mod messages;
 mod outbox;
+mod schema;
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -18,21 +19,6 @@ pub(crate) use self::outbox::{Action, OutboxEntry, Outgoing, Preview};
 use crate::error::{Error, Result};
 use crate::lock::{IfLocked, lock_file};
 
-const SCHEMA_VERSION: u32 = 4;
-/// The version after `incoming.sql`.
-const INCOMING_SCHEMA_VERSION: u32 = 3;
-/// The version of `schema.sql`.
-const FIRST_SCHEMA_VERSION: u32 = 2;
-/// Upgrades a database of version 1.
-const UPGRADE_TO_2: &str = "BEGIN;
-    ALTER TABLE account ADD COLUMN history_generation TEXT NOT NULL DEFAULT '';
-    PRAGMA user_version = 2;
-    COMMIT";
-/// Upgrades a database of version 3.
-const UPGRADE_TO_4: &str = "BEGIN;
-    ALTER TABLE outbox ADD COLUMN rejection_until_ms INTEGER;
-    PRAGMA user_version = 4;
-    COMMIT";
 /// Prepared statements that a connection keeps: more than the store has.
 const STATEMENTS_MAX: usize = 64;
 
@@ -76,38 +62,14 @@ impl Store {
         self.open.is_some()
     }
 
-    /// Takes the lock, and opens or creates the database.
+    /// Takes the lock, and opens, migrates or creates the database.
     pub(crate) fn open(&mut self) -> Result<()> {
         let lock = self.lock()?;
         let mut database = Connection::open(self.directory.join("chat.sqlite"))?;
         database.set_prepared_statement_cache_capacity(STATEMENTS_MAX);
         // `secure_delete` overwrites deleted messages, where that costs no further writes.
         database.execute_batch("PRAGMA journal_mode = WAL; PRAGMA secure_delete = FAST")?;
-        let version: u32 = database.pragma_query_value(None, "user_version", |row| row.get(0))?;
-        match version {
-            0 => {
-                let creation = database.transaction()?;
-                creation.execute_batch(include_str!("schema.sql"))?;
-                let device = format!("{:032x}", rand::random::<u128>());
-                let insert = "INSERT INTO account (user, device) VALUES (?, ?)";
-                creation.execute(insert, [&self.user, &device])?;
-                creation.pragma_update(None, "user_version", FIRST_SCHEMA_VERSION)?;
-                creation.commit()?;
-            }
-            1 => database.execute_batch(UPGRADE_TO_2)?,
-            FIRST_SCHEMA_VERSION..=SCHEMA_VERSION => {}
-            newer => {
-                return Err(Error::store(format!(
-                    "a newer SDK wrote its version {newer}"
-                )));
-            }
-        }
-        if version < INCOMING_SCHEMA_VERSION {
-            database.execute_batch(include_str!("incoming.sql"))?;
-        }
-        if version < SCHEMA_VERSION {
-            database.execute_batch(UPGRADE_TO_4)?;
-        }
+        schema::prepare(&mut database, &self.user, schema::MIGRATIONS)?;
         let owner: String = database.query_row("SELECT user FROM account", [], |row| row.get(0))?;
         if owner != self.user {
             return Err(Error::invalid(format!(

@@ -1,3 +1,4 @@
+-- The schema of SDK 0.4.0. Do not change it: add a migration to schema.rs.
 -- Blobs are the contract's protobuf, so a new field needs no migration.
 
 -- One row.
@@ -10,7 +11,8 @@ CREATE TABLE account (
     inbox_skips INTEGER NOT NULL DEFAULT 0,
     clock_offset_ms INTEGER NOT NULL DEFAULT 0,
     unread_total INTEGER NOT NULL DEFAULT 0,
-    history_generation TEXT NOT NULL DEFAULT ''
+    history_generation TEXT NOT NULL DEFAULT '',
+    has_incoming INTEGER NOT NULL DEFAULT 0
 );
 
 CREATE TABLE conversation (
@@ -65,7 +67,8 @@ CREATE TABLE outbox (
     text TEXT NOT NULL,
     body BLOB NOT NULL,
     rejection_reason TEXT,
-    rejection_message TEXT
+    rejection_message TEXT,
+    rejection_until_ms INTEGER
 );
 
 CREATE TABLE profile (
@@ -73,3 +76,20 @@ CREATE TABLE profile (
     fetched_at_ms INTEGER NOT NULL,
     body BLOB NOT NULL
 ) WITHOUT ROWID;
+
+-- The incoming messages that the app has not acknowledged.
+CREATE TABLE incoming (
+    position INTEGER PRIMARY KEY AUTOINCREMENT,
+    body BLOB NOT NULL
+);
+
+-- `IncomingCursor` describes the columns.
+CREATE TABLE incoming_cursor (
+    conversation TEXT PRIMARY KEY,
+    seq INTEGER,
+    last_seq INTEGER NOT NULL,
+    unread INTEGER NOT NULL,
+    sent_at_ms INTEGER NOT NULL,
+    skipped_through_ms INTEGER NOT NULL
+) WITHOUT ROWID;
+CREATE INDEX incoming_behind ON incoming_cursor (conversation) WHERE seq < last_seq OR unread > 0;

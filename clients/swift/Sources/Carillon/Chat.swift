@@ -39,7 +39,7 @@ public final class Chat {
     ///   - token: Returns the user's token. The chat calls it before it connects, and again when
     ///     the cluster rejects the token. Development mode needs none. Capture the owner of the
     ///     chat weakly, or it is never released.
-    /// - Throws: `INVALID_ARGUMENT`, `STORE_LOCKED`, `STORE_FAILED`.
+    /// - Throws: `INVALID_ARGUMENT`, `STORE_LOCKED`, `STORE_TOO_NEW`, `STORE_FAILED`.
     public init(
         endpoints: [String],
         user: String,
