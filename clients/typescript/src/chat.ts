@@ -49,7 +49,7 @@ function limitsOf(options: ChatOptions) {
 
 /**
  * Opens the chat of a user from its store, without a network, and connects in the background.
- * Fails with `STORE_OF_OTHER_USER`, `INVALID_ID`, or the error of the store.
+ * Fails with `STORE_OF_OTHER_USER`, `STORE_TOO_NEW`, `INVALID_ID`, or the error of the store.
  */
 export async function openChat(options: ChatOptions): Promise<Chat> {
   const user = checked(options.user, USER_ID);

@@ -8,7 +8,8 @@ import type { DeviceRecord } from "./core/model.ts";
 import { CarillonError, closedError } from "./errors.ts";
 import { randomId } from "./ids.ts";
 import { noChanges, Records } from "./store/records.ts";
-import type { Store } from "./store/store.ts";
+import type { Store, TransactionMode } from "./store/store.ts";
+import { migrate, newestVersion } from "./store/versions.ts";
 import { Leader } from "./sync/leader.ts";
 import { Tabs } from "./tabs.ts";
 import { batched } from "./tasks.ts";
@@ -66,13 +67,16 @@ export class Device implements Context {
   static async open(options: ChatOptions, store: Store, limits: Limits) {
     const { user } = options;
     const counts = { unreadTotal: 0, epoch: 0, outboxCount: 0, outboxPlace: 0, storedSincePrune: 0 };
-    const initial = { user, device: randomId(), ...counts };
+    const initial = { version: newestVersion(), user, device: randomId(), ...counts };
     const load = async (mode: "read" | "durable") =>
-      store.transaction(mode, transaction =>
-        Records.run(transaction, initial, async records => records.device, mode !== "read"),
-      );
+      store.transaction(mode, transaction => {
+        const isWriting = mode !== "read";
+        const work = async ({ device }: Records) => (isWriting ? migrate(transaction, device) : device);
+        return Records.run(transaction, initial, work, isWriting);
+      });
     let [record] = await load("read");
-    if (record.device === initial.device) [record] = await load("durable");
+    if (record.device === initial.device || record.version !== initial.version)
+      [record] = await load("durable");
     if (record.user !== user) {
       const message = `cannot open the chat of ${user}: the store belongs to ${record.user}; use one store for each user`;
       throw new CarillonError("failed_precondition", message, "STORE_OF_OTHER_USER");
@@ -119,18 +123,23 @@ export class Device implements Context {
   call: Context["call"] = (method, request, generation) =>
     this.closing ? Promise.reject(closedError()) : this.#calls.call(method, request, generation);
 
-  read: Context["read"] = async work => {
+  async #run<Result>(mode: TransactionMode, work: (records: Records) => Promise<Result>) {
     if (this.closing) throw closedError();
-    return (
-      await this.store.transaction("read", transaction => Records.run(transaction, this.#record, work, false))
-    )[0];
-  };
+    try {
+      return await this.store.transaction(mode, transaction =>
+        Records.run(transaction, this.#record, work, mode !== "read"),
+      );
+    } catch (error) {
+      // The tab with the newer SDK must get the lead.
+      if (error instanceof CarillonError && error.reason === "STORE_TOO_NEW") this.#stop("closed", error);
+      throw error;
+    }
+  }
+
+  read: Context["read"] = async work => (await this.#run("read", work))[0];
 
   write: Context["write"] = async (work, mode) => {
-    if (this.closing) throw closedError();
-    const [result, changes] = await this.store.transaction(mode ?? "write", transaction =>
-      Records.run(transaction, this.#record, work, true),
-    );
+    const [result, changes] = await this.#run(mode ?? "write", work);
     if (Object.values(changes).some(ids => ids === true || ids.size)) this.post({ type: "changed", changes });
     return result;
   };

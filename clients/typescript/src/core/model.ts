@@ -8,6 +8,8 @@ export type BadgeSteps = Readonly<Record<number, number>>;
 
 /** The device as a whole. */
 export interface DeviceRecord {
+  /** The version of all records: see ../store/versions.ts. Unset: 1. */
+  version?: number;
   user: string;
   device: string;
   /** The history generation of all that came from the cluster; unset if it is not known. */

@@ -1,4 +1,5 @@
 // The layout of the store. A key is a letter and its parts, with spaces between them: ids have none.
+// A change that another release would misread needs a migration in versions.ts.
 //
 //     d                           the device
 //     c CONVERSATION              the key of its row
@@ -17,6 +18,7 @@ import type { DeviceRecord, History, OutboxEntry, StoredMessage, Summary } from 
 import { buffered, type BufferedTransaction } from "./buffered.ts";
 import { unreadOf, withBadgeOf } from "../core/rows.ts";
 import type { KeyRange, Transaction } from "./store.ts";
+import { checkVersion } from "./versions.ts";
 
 /** A number beyond every `seq` and time. */
 export const END = Number.MAX_SAFE_INTEGER;
@@ -80,6 +82,8 @@ export class Records {
     isWriting: boolean,
   ): Promise<[Result, Changes]> {
     const records = new Records(transaction, (await transaction.get("d")) ?? { ...initial });
+    // Another tab may run a newer SDK, and migrate the store at any time.
+    checkVersion(records.device);
     const result = await work(records);
     if (isWriting) transaction.put("d", records.device);
     return [result, records.changes];

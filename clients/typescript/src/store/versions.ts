@@ -1,0 +1,26 @@
+// The versions of the store's records. SDK 0.4.0 writes version 1.
+import type { DeviceRecord } from "../core/model.ts";
+import { CarillonError } from "../errors.ts";
+import type { Transaction } from "./store.ts";
+
+/**
+ * Each function leads to the next version. Only append to the list. A new kind of outbox entry needs one too,
+ * which may do nothing: an older SDK must refuse the store.
+ */
+export const MIGRATIONS: ((transaction: Transaction, device: DeviceRecord) => Promise<void>)[] = [];
+
+export const newestVersion = () => 1 + MIGRATIONS.length;
+
+/** Fails if a newer SDK has written the store. */
+export function checkVersion({ version = 1 }: DeviceRecord) {
+  if (version <= newestVersion()) return;
+  const message = `the store has version ${version}, but this SDK reads at most ${newestVersion()}; update the app, or reload the page`;
+  throw new CarillonError("failed_precondition", message, "STORE_TOO_NEW");
+}
+
+/** Brings the records to the newest version. The caller stores `device` in the same transaction. */
+export async function migrate(transaction: Transaction, device: DeviceRecord) {
+  for (const step of MIGRATIONS.slice((device.version ?? 1) - 1)) await step(transaction, device);
+  device.version = newestVersion();
+  return device;
+}
