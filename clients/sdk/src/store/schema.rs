@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 const BASELINE_VERSION: usize = 4;
 /// Each script leads to the next version, also in a new database. Only append to the list.
 ///
-/// A new kind of outbox entry needs a script too, which may be empty: an older SDK must refuse the
+/// A new kind of outbox entry needs a script too, which may be empty: an older SDK must reject the
 /// store.
 pub(super) const MIGRATIONS: &[&str] = &[];
 

@@ -5,7 +5,7 @@ import type { Transaction } from "./store.ts";
 
 /**
  * Each function leads to the next version. Only append to the list. A new kind of outbox entry needs one too,
- * which may do nothing: an older SDK must refuse the store.
+ * which may do nothing: an older SDK must reject the store.
  */
 export const MIGRATIONS: ((transaction: Transaction, device: DeviceRecord) => Promise<void>)[] = [];
 
