@@ -3,7 +3,8 @@
 //! `cluster_name`, `data_dir`, `listen`, and either `node_id` with `initial_peers` or `join` are
 //! required. All other fields have a default. Unknown fields are errors. An environment variable
 //! overrides a field: its name is `CARILLON_NODE__` and the path in upper case with `__` between
-//! the parts, for example `CARILLON_NODE__LISTEN__CLIENT=127.0.0.1:7401`.
+//! the parts, for example `CARILLON_NODE__LISTEN__CLIENT=127.0.0.1:7401`. A list is written
+//! as in TOML.
 //!
 //! This crate is the lowest layer of the node's server: all other layers may use it, and it uses
 //! none of them.
@@ -620,6 +621,13 @@ pub fn unsupported_reason(version: ClusterVersion) -> Option<String> {
     SupportedVersions::through(newest_version()).unsupported_reason(version)
 }
 
+/// The value of an environment variable, if it is a list in TOML.
+fn parse_list(text: &str) -> Option<config::Value> {
+    let file = config::File::from_str(&format!("list = {text}"), config::FileFormat::Toml);
+    let value = config::Source::collect(&file).ok()?.remove("list")?;
+    matches!(value.kind, config::ValueKind::Array(_)).then_some(value)
+}
+
 fn default_shutdown_timeout() -> Duration {
     Duration::from_secs(30)
 }
@@ -722,19 +730,20 @@ impl Config {
             path: path.to_owned(),
             source: without_input(source),
         };
-        config::Config::builder()
+        let environment = environment
+            .prefix_separator("__")
+            .separator("__")
+            .try_parsing(true);
+        let variables = config::Source::collect(&environment).map_err(read)?;
+        let mut builder = config::Config::builder()
             .add_source(config::File::from(path).format(config::FileFormat::Toml))
-            .add_source(
-                environment
-                    .prefix_separator("__")
-                    .separator("__")
-                    .list_separator(",")
-                    .with_list_parse_key("clients.reserved_attributes")
-                    .with_list_parse_key("clients.reserved_calls")
-                    .with_list_parse_key("clients.reserved_kinds")
-                    .with_list_parse_key("clients.reserved_prefixes")
-                    .try_parsing(true),
-            )
+            .add_source(environment);
+        for (key, value) in variables {
+            if let Some(list) = parse_list(&value.to_string()) {
+                builder = builder.set_override(key, list).map_err(read)?;
+            }
+        }
+        builder
             .build()
             .and_then(config::Config::try_deserialize)
             .map_err(read)

@@ -151,7 +151,15 @@ fn environment_overrides_configuration_fields() {
         ("CARILLON_NODE__RAFT__HEARTBEAT_INTERVAL", "20ms"),
         ("CARILLON_NODE__CLIENTS__CONNECTIONS_MAX", "9"),
         ("CARILLON_NODE__CLUSTER_NAME", "other"),
-        ("CARILLON_NODE__CLIENTS__RESERVED_KINDS", "direct,posts"),
+        (
+            "CARILLON_NODE__CLIENTS__RESERVED_KINDS",
+            r#"["direct", "posts"]"#,
+        ),
+        (
+            "CARILLON_NODE__CLIENTS__LIMITS",
+            r#"[{user = "bot", sends_per_s = 200}]"#,
+        ),
+        ("CARILLON_NODE__LISTEN__HTTP", "[::1]:9"),
         ("UNRELATED__LISTEN__PEER", "127.0.0.1:8"),
     ])
     .expect("valid");
@@ -161,6 +169,8 @@ fn environment_overrides_configuration_fields() {
     assert_eq!(config.clients.connections_max, 9);
     assert_eq!(config.cluster_name, "other");
     assert_eq!(config.clients.reserved_kinds.len(), 2);
+    assert_eq!(config.clients.limits.len(), 1);
+    assert_eq!(config.listen.http.port(), 9, "an address is no list");
     assert!(load(&[("CARILLON_NODE__RAFT__SURPRISE", "1")]).is_err());
     let error = load(&[("CARILLON_NODE__CLIENTS__HEARTBEAT", "0s")]).expect_err("too short");
     assert!(error.to_string().contains("clients.heartbeat"), "{error}");
