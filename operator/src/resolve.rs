@@ -46,8 +46,12 @@ pub fn target(
         .map(|(version, _)| version.as_str())
         .collect();
     let unsupported_upgrade = versions::unsupported_reason(&version, &releases, cluster_version);
+    // A rollback may have replaced a Pod just before the upgrade was finalized. That Pod cannot start.
     let oldest = running
         .iter()
+        .filter(|(version, _)| {
+            versions::unsupported_reason(version, &[], cluster_version).is_none()
+        })
         .min_by_key(|(version, _)| versions::Release::parse(version));
     match (unsupported_upgrade, oldest) {
         (Some(reason), Some((version, image))) => Target {
@@ -85,6 +89,21 @@ impl NodeImages {
 
 fn whole_seconds(duration: Duration) -> u64 {
     duration.as_secs()
+}
+
+/// The cluster setting, in which 0 means never. A requested rollback stops the finalization at once:
+/// its first restart may have to wait.
+fn finalize_after_s(cluster: &ImCluster) -> u32 {
+    let requested = versions::Release::parse(&cluster.spec.version);
+    let members = cluster.status.iter().flat_map(|status| &status.members);
+    let mut releases = members.filter_map(|member| member.version.as_deref());
+    let is_rollback = releases.any(|version| versions::Release::parse(version) > requested);
+    match cluster.spec.update_strategy.finalize_delay() {
+        Ok(Some(delay)) if !is_rollback => {
+            u32::try_from(delay.as_secs().max(1)).unwrap_or(u32::MAX)
+        }
+        _ => 0,
+    }
 }
 
 fn canary_clients(canary: &Canary) -> Option<CanaryClients> {
@@ -189,11 +208,7 @@ pub fn desired(
                 .canary
                 .as_ref()
                 .and_then(canary_clients),
-            finalize_after_s: match spec.update_strategy.finalize_delay() {
-                // To the cluster, 0 means never.
-                Ok(Some(delay)) => u32::try_from(delay.as_secs().max(1)).unwrap_or(u32::MAX),
-                Ok(None) | Err(_) => 0,
-            },
+            finalize_after_s: finalize_after_s(context.cluster),
         },
         replacement: Replacement {
             after_s: u32::try_from(whole_seconds(spec.failure_replacement.after))
@@ -247,6 +262,22 @@ mod tests {
         let status = json!({"currentVersion": "0.3.0", "currentImage": "node:0.3.0"});
         let running = [("0.4.0".to_owned(), "node:0.3.0".to_owned())];
         let target = target(&cluster("0.5.0", status), &images(), &running, Some(1));
+        assert!(target.unsupported_upgrade.is_some(), "{target:?}");
+    }
+
+    #[test]
+    fn requested_rollback_stops_the_finalization() {
+        let member =
+            json!({"name": "chat-0", "state": "Ready", "updated": true, "version": "0.5.0"});
+        let after_s = |version| finalize_after_s(&cluster(version, json!({"members": [member]})));
+        assert_eq!((after_s("0.5.0"), after_s("0.4.0")), (86_400, 0));
+    }
+
+    #[test]
+    fn rollback_after_the_finalization_keeps_the_new_release() {
+        let running = ["0.4.0", "0.5.0"].map(|version| (version.to_owned(), "node".to_owned()));
+        let target = target(&cluster("0.4.0", json!({})), &images(), &running, Some(2));
+        assert_eq!(target.version, "0.5.0");
         assert!(target.unsupported_upgrade.is_some(), "{target:?}");
     }
 
