@@ -66,6 +66,9 @@ def schema_findings(path, old, new):
             yield from (f"{path}: new rule {rule['rule']}" for rule in after or [] if rule["rule"] not in known)
         elif keyword in ("items", "additionalProperties") and isinstance(before, dict) and isinstance(after, dict):
             yield from schema_findings(f"{path}[]", before, after)
+        elif keyword == "enum" and before != after and path.split(".")[1] == "status":
+            # The previous operator and plugin could not read an object with a new value.
+            yield f"{path}: the values of a status must not change; add a field"
         elif not is_compatible(keyword, before, after):
             yield f"{path}: {keyword} changed from {json.dumps(before)} to {json.dumps(after)}"
 
@@ -152,6 +155,10 @@ def self_test():
         (None, {"enum": ["A"], "maxLength": 8, "pattern": "A"}, {"enum": ["A", "B"], "maxLength": 9}),
     ]:
         expect(text, release(**old), release(**new))
+
+    states = [{"enum": ["A"]}, {"enum": ["A", "B"]}]
+    old, new = ({"name": "v1", "schema": {"openAPIV3Schema": {"properties": {"status": one}}}} for one in states)
+    expect("values of a status", release(old), release(new))
 
     one, two = {"name": "v1"}, {"name": "v2"}
     steps = [release(one), release(one, two), release(two, one | {"deprecated": True}), release(two)]
