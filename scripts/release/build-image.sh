@@ -1,15 +1,14 @@
 #!/usr/bin/env bash
 # Creates a container image from existing binaries, without a daemon (scripts/release/pack-image.sh). The image
-# has the program, its libraries, CA certificates, and a user other than root. It is reproducible: the
-# same binaries give the same image. Load it with docker load, podman load or ctr images import.
+# has the programs, a user other than root, and the libraries and CA certificates of this machine. The same
+# files give the same image. Load it with docker load, podman load or ctr images import.
 #   scripts/release/build-image.sh node|operator [NAME:TAG [FILE.tar [VARIABLE=VALUE]...]]
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/environment.sh
-# By default the release binaries; tests use others.
-programs_dir=${CARILLON_IMAGE_BIN_DIR:-$CARGO_TARGET_DIR/release}
+# The unpacked archive of a release also has the licences of the dependencies. Tests use development binaries.
+programs_dir=$(realpath -m "${CARILLON_IMAGE_BIN_DIR:-$CARGO_TARGET_DIR/release}")
 
-# The user ID in the image; keep it equal to the Dockerfiles.
 USER_ID=65532
 version=$(sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' Cargo.toml)
 what=${1:?usage: scripts/release/build-image.sh node|operator [NAME:TAG [FILE.tar [VARIABLE=VALUE]...]]}
@@ -17,9 +16,12 @@ packing=()
 case $what in
     node)
         image=carillon-node
-        programs=(carillon-node carillon)
+        # The first program is the entry point. The operator names carillon-node as the command of its Pods.
+        programs=(carillon carillon-node)
         description="A storage node and gateway of a Carillon chat cluster"
         packing+=(--writable /var/lib/carillon --port 7400 --port 7500 --port 7600 --port 7700)
+        # For `carillon dev`, which keeps its data in $XDG_DATA_HOME/carillon/dev.
+        packing+=(--env XDG_DATA_HOME=/var/lib --env CARILLON_DEV_LISTEN=container)
         ;;
     operator)
         image=carillon-operator
@@ -56,14 +58,32 @@ trap 'rm -rf "$work"' EXIT
 root=$work/root
 # Permissions are part of the image, so they must not depend on the umask of the caller.
 umask 022
+# Files of the system. dpkg may know a file of /usr/lib under /lib.
+borrowed=(/usr/share/ca-certificates/mozilla)
 for program in "${programs[@]}"; do
     install -D --mode 755 "$programs_dir/$program" "$root/usr/local/bin/$program"
-    # All shared libraries and the loader. Programs may share them.
-    ldd "$programs_dir/$program" | grep -oE '/[^ ]+' | while read -r library; do
-        install -D --mode 755 "$(readlink -f "$library")" "$root$library"
+    # All shared libraries and the loader. A library beside the programs stays beside them.
+    for library in $(ldd "$programs_dir/$program" | grep -oE '/[^ ]+'); do
+        file=$(readlink -f "$library")
+        install -D --mode 755 "$file" "$root${library/#"$programs_dir"//usr/local/bin}"
+        borrowed+=("$file" "${file#/usr}")
     done
 done
 install -D --mode 644 $ca_bundle "$root$ca_bundle"
+
+install -D --mode 644 LICENSE "$root/usr/share/doc/carillon/LICENSE"
+licences=$programs_dir/THIRD-PARTY-LICENSES.txt
+[ ! -e "$licences" ] || install --mode 644 "$licences" "$root/usr/share/doc/carillon/"
+# The licences of the system's files, and the versions of their packages, where scanners look for them.
+if command -v dpkg-query >/dev/null; then
+    cp -rL --parents --no-preserve=mode /etc/os-release /usr/share/common-licenses "$root"
+    for package in $(dpkg-query --search "${borrowed[@]}" 2>/dev/null | sed -n 's|^\([^ ]*\): /.*|\1|p' | sort -u); do
+        dpkg-query --status "$package" | install -D --mode 644 /dev/stdin "$root/var/lib/dpkg/status.d/${package%:*}"
+        copyright=/usr/share/doc/${package%:*}/copyright
+        # Some small systems leave out /usr/share/doc. Only the image of a release needs the file.
+        [[ ! -e $copyright && ! -e $licences ]] || install -D --mode 644 "$copyright" "$root$copyright"
+    done
+fi
 install -D --mode 644 /dev/stdin "$root/etc/passwd" <<END
 root:x:0:0:root:/:/nologin
 carillon:x:$USER_ID:$USER_ID:carillon:/:/nologin
