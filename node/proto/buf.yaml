@@ -1,9 +1,8 @@
-# For scripts/check/contract.sh. Only carillon.v1 is a promise to clients.
+# For scripts/check/contract.sh. carillon.v1 and carillon.admin.v1 are promises to clients.
 version: v2
 modules:
   - path: proto
     excludes:
-      - proto/carillon/admin
       - proto/carillon/internal
 breaking:
   use:
