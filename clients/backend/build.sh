@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds and lints packages, and installs each in an app as docs/backend/packages.md tells users to. The app has
+# Builds and lints packages, and installs each in an app, as a user would. The app has
 # the examples and the tests' runner. Skips a package whose inputs are unchanged.
 # Usage: build.sh DIRECTORY LANGUAGE...
 set -euo pipefail

@@ -65,6 +65,13 @@ copy_library() {
     esac
 }
 
+# copy_licences DIRECTORY: writes the licences of $LIBRARY, and of the code of others in it.
+copy_licences() {
+    mkdir -p "$1"
+    cp LICENSE "$1/"
+    scripts/release/licences.py library >"$1/THIRD-PARTY-LICENSES.txt"
+}
+
 # fingerprint PATH...: prints a checksum of the names and contents of all files below the paths.
 fingerprint() {
     find "$@" -type f ! -name '*.pyc' -exec cksum {} + | sort | cksum

@@ -10,17 +10,13 @@ select_library "$@"
 out=$CARILLON_CACHE/clients/kotlin${1:+-debug}
 jar=$out/target/carillon-$SDK_VERSION.jar
 
-grep -qx "  <version>$SDK_VERSION</version>" clients/kotlin/pom.xml || {
-    printf 'error: clients/kotlin/pom.xml has another version than Cargo.toml\n  do:  set it to %s\n' \
-        "$SDK_VERSION" >&2
-    exit 1
-}
-
 # JNA finds the library in this directory of the jar.
 platform=$(uname -sm | tr 'A-Z _' 'a-z--' | sed s/arm64/aarch64/)
 rm -rf "$out"/{generated,native}
 generate_bindings kotlin "$out/generated"
 copy_library "$out/native/$platform"
+copy_licences "$out/documents"
+cp clients/kotlin/README.md "$out/documents/"
 
 if [ $# = 0 ]; then
     rm -rf "$out/target"
@@ -36,7 +32,8 @@ code=$(print_code kotlin docs/sdks/kotlin.md)
     >"$out/page/Page.kt"
 
 # The compiler takes long, so it runs only if its inputs have changed.
-inputs=$(fingerprint clients/kotlin/{src,examples,pom.xml,build.sh} "$out"/{generated,page} && java -version 2>&1)
+inputs=$(fingerprint clients/kotlin/{src,examples,pom.xml,build.sh} "$out"/{documents,generated,page} &&
+    java -version 2>&1)
 if [ "$(cat "$out/inputs" 2>/dev/null)" != "$inputs" ]; then
     rm -rf "$out"/{inputs,target,runner.jar,runner.jsa}
     run_maven "$out" spotless:check test-compile jar:jar dependency:build-classpath >&2

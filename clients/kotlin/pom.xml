@@ -73,6 +73,11 @@
     <directory>${carillon.out}/target</directory>
     <resources>
       <resource><directory>${carillon.out}/native</directory></resource>
+      <!-- In a directory of their own, because Android's build rejects a path that two jars have. -->
+      <resource>
+        <directory>${carillon.out}/documents</directory>
+        <targetPath>META-INF/carillon</targetPath>
+      </resource>
     </resources>
     <plugins>
       <plugin>

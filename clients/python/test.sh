@@ -14,7 +14,7 @@ export PYTHONDONTWRITEBYTECODE=1 RUFF_NO_CACHE=true
 install_ffi_tools
 mypy=("$FFI_TOOLS/bin/mypy" --config-file clients/python/pyproject.toml --no-error-summary
     --cache-dir "$CARILLON_CACHE/clients/mypy")
-"${mypy[@]}" "$out/source/src/carillon"
+"${mypy[@]}" "$out/source/src/carillon_client"
 # These see the installed package, as an app does.
 mkdir -p "$out/page"
 awk -v to="$out/page" '/^```/ {file = ""} file {print >file} /^```python$/ {file = to "/line_" NR ".py"}' \

@@ -69,6 +69,14 @@
   </dependencies>
 
   <build>
+    <resources>
+      <!-- ../pack.sh adds LICENSE. -->
+      <resource>
+        <directory>${project.basedir}</directory>
+        <includes><include>LICENSE</include><include>README.md</include></includes>
+        <targetPath>META-INF/carillon-backend</targetPath>
+      </resource>
+    </resources>
     <plugins>
       <plugin>
         <groupId>org.codehaus.mojo</groupId>

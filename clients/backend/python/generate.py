@@ -75,7 +75,7 @@ class GenerateHook(BuildHookInterface):
         if protoc.main(["protoc", *options, *FILES]) != 0:
             raise RuntimeError(f"cannot compile the contract in {contract}; build in a whole clone")
 
-        # The package `carillon` is the SDK for apps, so the modules move into this package.
+        # Other projects have a package `carillon`, so the modules move into this package.
         messages = output / "carillon/v1"
         for module in messages.iterdir():
             code = module.read_text().replace("from carillon.v1 import", "from . import")

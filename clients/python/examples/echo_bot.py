@@ -6,7 +6,7 @@ python echo_bot.py http://127.0.0.1:7401 ./echo-store
 import asyncio
 import sys
 
-from carillon import Chat, DeliveryState, NewMessage
+from carillon_client import Chat, DeliveryState, NewMessage
 
 # A quote of a very long text would exceed the size of a message.
 QUOTE_LENGTH_MAX = 1_000

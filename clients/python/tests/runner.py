@@ -6,8 +6,8 @@ import sys
 from collections.abc import AsyncIterable, Callable
 from typing import Any, TypeVar
 
-import carillon
-from carillon import Chat, ChatError, NewMessage
+import carillon_client as carillon
+from carillon_client import Chat, ChatError, NewMessage
 
 T = TypeVar("T")
 Json = dict[str, Any]

@@ -18,8 +18,8 @@ from collections.abc import AsyncIterable, AsyncIterator, Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
-import carillon
-from carillon import Chat, ChatError, ConnectionState, DeliveryState, NewMessage
+import carillon_client as carillon
+from carillon_client import Chat, ChatError, ConnectionState, DeliveryState, NewMessage
 
 T = TypeVar("T")
 ENDPOINT = os.environ["CARILLON_ENDPOINT"]
@@ -252,7 +252,7 @@ class ChatTest(unittest.IsolatedAsyncioTestCase):
         await self.write(self.ann, f"@{self.ben}", *texts)
         timeline = await (await self.open(self.ben)).timeline(f"@{self.ann}")
         await until(timeline, lambda now: sent(now) == texts)
-        with self.assertLogs("carillon") as logs:
+        with self.assertLogs("carillon_client") as logs:
             async with await Chat.open(
                 [UNREACHABLE], self.ann, self.directory / self.ann, flush_seconds=0
             ) as chat:
