@@ -1,5 +1,5 @@
 # The commands for developers.
-.PHONY: help run example run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops e2e-autoscaling test-upgrade soak planted-bugs fuzz bench bench-operations generate docs lint lint-charts test-release version dist clean
+.PHONY: help run example run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops e2e-autoscaling test-upgrade soak planted-bugs fuzz bench bench-operations generate baseline docs lint lint-charts test-release test-install version dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
@@ -20,12 +20,14 @@ help:
 	@echo 'make bench  measure Carillon beside NATS, and write the figures into docs/; OPTIONS=--help lists more'
 	@echo 'make bench-operations  measure failovers, moves, backups, large groups and search'
 	@echo 'make generate  write the generated files again: references, CRDs, charts, Go stubs, the web chat'
+	@echo 'make baseline  freeze what this release stores, for the tests of later releases'
 	@echo 'make docs   build the documentation as a site with search'
 	@echo 'make lint   check format, code, layers, words, links and dependencies'
 	@echo 'make lint-charts  check the Helm chart, the alerts and their runbooks'
 	@echo 'make test-release  publish a release to a registry on this machine, and check it'
+	@echo 'make test-install  install the files of make dist as a new user would; DIST=DIRECTORY names others'
 	@echo 'make version VERSION=1.2.3  set the version in all files'
-	@echo 'make dist   build the archives, Debian packages and container images of a release'
+	@echo 'make dist   build the programs, packages, images, chart and SDKs of a release; DEBUG=1 for tests'
 	@echo 'make clean  remove the build output and the demo cluster'
 
 run:
@@ -122,6 +124,11 @@ generate:
 	@scripts/build/configure.sh
 	@scripts/build/generate.sh
 
+baseline:
+	@scripts/build/install-tools.sh test
+	@scripts/build/dev.sh all
+	@scripts/release/baseline.sh
+
 docs:
 	@scripts/build/install-tools.sh docs
 	@$(ENVIRONMENT) "$$CARILLON_CACHE/docs/venv/bin/python" scripts/docs/build.py
@@ -140,6 +147,13 @@ test-release:
 	@scripts/build/install-tools.sh release
 	@tests/release/test_publish.py
 
+test-install:
+	@scripts/build/install-tools.sh release
+	@scripts/build/install-tools.sh containers
+	@KUBECONFIG= scripts/build/install-tools.sh e2e
+	@$(ENVIRONMENT) export DIST="$${DIST:-$$CARGO_TARGET_DIR/dist}" && \
+		tests/release/test_install.py && tests/release/test_packages.py "$$DIST"
+
 version:
 	@scripts/release/version.py '$(VERSION)'
 	@$(ENVIRONMENT) cargo update --workspace --quiet
@@ -148,10 +162,11 @@ version:
 
 dist:
 	@scripts/build/install-tools.sh dist
-	@scripts/release/dist.sh
+	@$(if $(DEBUG),$(if $(CARILLON_BIN_DIR),,scripts/build/dev.sh all))
+	@env -u DEBUG scripts/release/dist.sh $(if $(DEBUG),--debug)
 
 clean:
 	-tests/kubernetes/cluster/down
 	@$(ENVIRONMENT) rm -rf .cargo/local.toml "$$CARGO_TARGET_DIR" "$$CARILLON_CACHE/venv" "$$CARILLON_CACHE/go" \
 		"$$CARILLON_CACHE/bin" "$$CARILLON_CACHE/conda" "$$CARILLON_CACHE/kubernetes" "$$CARILLON_CACHE/rocksdb" \
-		"$$CARILLON_CACHE/baseline" "$$CARILLON_CACHE/docs" "$$CARILLON_CACHE/keycloak" "$$HOME/.local/share/carillon/dev"
+		"$$CARILLON_CACHE/baseline" "$$CARILLON_CACHE/debian" "$$CARILLON_CACHE/docs" "$$CARILLON_CACHE/keycloak" "$$HOME/.local/share/carillon/dev"

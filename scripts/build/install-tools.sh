@@ -1,11 +1,10 @@
 #!/usr/bin/env bash
 # Installs the missing tools for a task. Does nothing if they exist.
-# Usage: install-tools.sh build|rocksdb-source|lint|docs|test|clients|e2e|helm|crane|charts|bench|dist|release
+# Usage: install-tools.sh build|rocksdb-source|lint|docs|test|clients|e2e|helm|crane|charts|bench|dist|release|containers
 set -euo pipefail
 
 BUF_VERSION=1.75.0
 CARGO_CYCLONEDX_VERSION=0.5.10
-CARGO_DEB_VERSION=3.8.0
 # conda-forge has prebuilt programs of these three versions.
 CARGO_DENY_VERSION=0.19.0
 CARGO_NEXTEST_VERSION=0.9.132
@@ -23,7 +22,7 @@ LYCHEE_CONDA_VERSION=0.23.0
 LYCHEE_PYPI_VERSION=0.24.2
 here=$(dirname "$0")
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
-what=${1:?usage: install-tools.sh build|rocksdb-source|lint|docs|test|clients|e2e|helm|crane|charts|bench|dist|release}
+what=${1:?usage: install-tools.sh build|rocksdb-source|lint|docs|test|clients|e2e|helm|crane|charts|bench|dist|release|containers}
 
 # A minimal Rust toolchain lacks these.
 if [ "$what" = lint ]; then
@@ -55,10 +54,12 @@ fi
 if [ "$what" = bench ] && ! command -v openssl >/dev/null; then
     packages+=(openssl)
 fi
-if [ "$what" = dist ] && ! command -v dpkg-shlibdeps >/dev/null; then
-    packages+=(dpkg-dev)
+if [ "$what" = dist ]; then
+    for item in dh_builddeb:debhelper patchelf:patchelf javac:default-jdk-headless mvn:maven; do
+        command -v "${item%%:*}" >/dev/null || packages+=("${item#*:}")
+    done
 fi
-if [[ $what = lint || $what = docs || $what = test || $what = clients || $what = e2e ]] && ! python3 -c 'import venv, ensurepip' >/dev/null 2>&1; then
+if [[ $what = lint || $what = docs || $what = test || $what = clients || $what = e2e || $what = dist ]] && ! python3 -c 'import venv, ensurepip' >/dev/null 2>&1; then
     packages+=(python3 python3-venv)
 fi
 # Tests of network partitions create network namespaces with `ip`. Only root may do this.
@@ -96,6 +97,12 @@ if [ "$what" = clients ]; then
     # This package brings WebKit's MiniBrowser, which needs a display.
     compgen -G '/usr/lib/*/webkit2gtk-*/MiniBrowser' >/dev/null || packages+=(webkit2gtk-driver)
     command -v Xvfb >/dev/null || packages+=(xvfb)
+fi
+# The tests of an installation run containers on a Debian of their own.
+if [ "$what" = containers ]; then
+    for item in runc:runc podman:podman slirp4netns:slirp4netns debootstrap:debootstrap ip:iproute2 socat:socat; do
+        command -v "${item%%:*}" >/dev/null || packages+=("${item#*:}")
+    done
 fi
 # A local Kubernetes cluster with several nodes needs these, and root. Without root, or with KUBECONFIG,
 # they are not needed.
@@ -179,7 +186,6 @@ if [ "$what" = test ]; then
         cargo_program cargo-nextest $CARGO_NEXTEST_VERSION
 fi
 if [ "$what" = dist ]; then
-    cargo_program cargo-deb "$CARGO_DEB_VERSION"
     cargo_program cargo-cyclonedx "$CARGO_CYCLONEDX_VERSION"
 fi
 
@@ -231,7 +237,7 @@ go_program() {
     "$here/conda-install.sh" "$cache/bin" "$3=$2" "$1" || "$here/go-install.sh" "$4" "v$2"
 }
 
-if [[ $what = helm || $what = charts || $what = release ]]; then
+if [[ $what = helm || $what = charts || $what = dist || $what = release ]]; then
     go_program helm $HELM_VERSION kubernetes-helm helm.sh/helm/v3/cmd/helm
 fi
 if [[ $what = crane || $what = release ]]; then

@@ -23,5 +23,8 @@ tests/planted-bugs.py --check
 run_cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
 scripts/check/core-is-pure.sh
 "$cache/bin/cargo-deny" --log-level error --locked check licenses bans sources
+for what in programs library; do
+    scripts/release/licences.py $what >/dev/null
+done
 scripts/check/advisories.sh
 echo "lint: ok"

@@ -3,6 +3,7 @@
 # installation files and the signed checksums to DIRECTORY. You can run it again after a failure.
 #   scripts/release/publish.sh DIRECTORY REGISTRY
 # DIRECTORY has the files of `make dist` for both architectures. REGISTRY is a prefix: ghcr.io/example.
+# The files of `make dist DEBUG=1` go only to a registry on 127.0.0.1, and one architecture suffices.
 # Needs `scripts/build/install-tools.sh release`, and `docker login`. Signs with the OIDC identity of the
 # workflow, or with the cosign key in CARILLON_SIGNING_KEY. A key's signatures enter no public log.
 set -euo pipefail
@@ -17,7 +18,7 @@ root=$(realpath "$here/../..")
 PATH=$CARILLON_CACHE/bin:$PATH
 umask 022
 
-version=$(sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' "$root/Cargo.toml")
+version=$("$here/version.py")
 architectures=(x86_64 aarch64)
 declare -A platforms=([x86_64]=linux/amd64 [aarch64]=linux/arm64)
 signing=(--yes)
@@ -74,10 +75,18 @@ archive() {
 }
 
 echo "[1/5] checks"
+development=$(find "$dist" -name 'DEVELOPMENT-*.txt' -printf '%f\n' | sed -E 's/DEVELOPMENT-(.*)\.txt/\1/')
+if [[ $registry != 127.0.0.1:* ]]; then
+    [ -z "$development" ] || fail "$dist has development builds" "run make dist without DEBUG=1"
+    (cd "$root" && scripts/check/contract.sh --complete)
+elif [ -n "$development" ]; then
+    # A test on one machine has only its own architecture.
+    mapfile -t architectures <<<"$development"
+fi
 chart=$work/carillon
 cp -r "$root/charts/carillon" "$chart"
 [ "$(yq '.version + " " + .appVersion' "$chart/Chart.yaml")" = "$version $version" ] ||
-    fail "the chart does not have the version $version" "set version and appVersion in Chart.yaml"
+    fail "the chart does not have the version $version" "run make version VERSION=$version"
 for architecture in "${architectures[@]}"; do
     (cd "$dist" && sha256sum --check --quiet "SHA256SUMS-$architecture") ||
         fail "the files for $architecture are missing or damaged" "run make dist on $architecture"
