@@ -132,8 +132,9 @@ async fn is_same_file(one: &Path, other: &Path) -> Result<bool> {
 async fn cluster_is_upgraded_rolled_back_and_finalized() -> Result<()> {
     let (old, new) = (Build::named("baseline")?, Build::named("present")?);
     for program in [NODE, OPERATOR] {
-        let is_same = is_same_file(&old.programs.join(program), &new.programs.join(program));
-        ensure!(!is_same.await?, "both builds have the same {program}");
+        let (one, other) = (old.programs.join(program), new.programs.join(program));
+        let is_same = is_same_file(&one, &other).await?;
+        ensure!(!is_same, "both builds have the same {program}");
     }
     let endpoint = variable("CARILLON_S3")?;
     let store = format!("s3://chat/{:08x}", rand::random::<u32>());
