@@ -53,7 +53,8 @@ fn finalization_changes_before_restarts() {
     pod_of(&mut seen, 0).revision = Revision("old".to_owned());
     let planned = plan(&desired(3), &seen);
     let after_s = sent(&planned).map(|settings| settings.finalize_upgrade_after_s);
-    assert_eq!((after_s, planned.steps.len()), (Some(0), 1));
+    assert_eq!(after_s, Some(0));
+    assert!(matches!(planned.steps[0], Step::UpdateClusterSettings(_)));
 }
 
 #[test]
