@@ -30,6 +30,8 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Check that the tag matches the version
         run: grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - name: Check that the promised contract has all calls of this release
+        run: scripts/check/contract.sh --complete
       - run: scripts/build/install-tools.sh dist && scripts/check/advisories.sh
       - run: make dist
       - uses: actions/upload-artifact@v4
@@ -38,8 +40,28 @@ jobs:
           path: /tmp/target/dist
           if-no-files-found: error
 
-  publish:
+  # Nothing is signed unless each image starts, and the node's image runs the demo.
+  start:
     needs: build
+    strategy:
+      matrix:
+        include:
+          - { runner: ubuntu-24.04, architecture: x86_64 }
+          - { runner: ubuntu-24.04-arm, architecture: aarch64 }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: dist-${{ matrix.architecture }}
+          path: dist
+      - run: DIST=dist ENGINE=docker tests/release/test_install.py Images
+
+  publish:
+    needs: start
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:

@@ -77,12 +77,27 @@ def build_dist(dist, programs):
     write_checksums(dist)
 
 
+def start_registry(work, add_cleanup):
+    """Starts a registry on the loopback address, and returns its port."""
+    log = work / "registry.log"
+    with log.open("w") as file:
+        server = subprocess.Popen(["crane", "registry", "serve", "--address=127.0.0.1:0"], stderr=file)
+    add_cleanup(server.wait)
+    add_cleanup(server.kill)
+    deadline = time.monotonic() + 60
+    while not (port := re.search(r"serving on port (\d+)\n", log.read_text())):
+        if server.poll() is not None or time.monotonic() > deadline:
+            raise RuntimeError(f"the registry did not start: {log.read_text()}")
+        time.sleep(0.05)
+    return port.group(1)
+
+
 class Release(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.work = Path(tempfile.mkdtemp())
         cls.addClassCleanup(shutil.rmtree, cls.work)
-        cls.registry = f"127.0.0.1:{cls.start_registry()}/example"
+        cls.registry = f"127.0.0.1:{start_registry(cls.work, cls.addClassCleanup)}/example"
         cls.dist = cls.work / "dist"
         build_dist(cls.dist, cls.work / "programs")
         run("cosign", "generate-key-pair", cwd=cls.work)
@@ -97,20 +112,6 @@ class Release(unittest.TestCase):
         cls.manifests = parse("---\n".join(file.read_text() for file in cls.olm.glob("manifests/*")))
         (cls.csv,) = of_kind(cls.manifests, "ClusterServiceVersion")
         cls.install = cls.csv["spec"]["install"]["spec"]
-
-    @classmethod
-    def start_registry(cls):
-        log = cls.work / "registry.log"
-        with log.open("w") as file:
-            server = subprocess.Popen(["crane", "registry", "serve", "--address=127.0.0.1:0"], stderr=file)
-        cls.addClassCleanup(server.wait)
-        cls.addClassCleanup(server.kill)
-        deadline = time.monotonic() + 60
-        while not (port := re.search(r"serving on port (\d+)\n", log.read_text())):
-            if server.poll() is not None or time.monotonic() > deadline:
-                raise RuntimeError(f"the registry did not start: {log.read_text()}")
-            time.sleep(0.05)
-        return port.group(1)
 
     @classmethod
     def publish(cls, dist):
@@ -273,6 +274,12 @@ class Release(unittest.TestCase):
         next(broken.glob("manifests/*.customresourcedefinition.yaml")).unlink()
         with self.assertRaisesRegex(RuntimeError, "not found in bundle"):
             run(program, broken)
+
+    def test_rejects_development_builds_for_a_real_registry(self):
+        dist = self.copy_dist()
+        (dist / "DEVELOPMENT-x86_64.txt").touch()
+        with self.assertRaisesRegex(RuntimeError, "has development builds"):
+            run("scripts/release/publish.sh", dist, "registry.test/example")
 
     def test_rejects_a_root_image(self):
         dist = self.copy_dist()

@@ -1,0 +1,38 @@
+# Runs .ci/run for each change.
+# NOT TESTED on GitHub. docs/internals/releasing.md lists what was tested.
+name: ci
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  ci:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    # No test may be skipped, so the job needs Debian's browsers, and root for namespaces and loop devices.
+    container:
+      image: rust:1.95-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
+      options: --privileged --init
+      # The test bed's containerd cannot put an overlay file system on the container's own.
+      volumes: [/cache]
+    env:
+      CARILLON_CACHE: /cache
+      CARILLON_ADVISORIES: required
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: tests/release/validate-olm/go.mod
+          cache: false
+      - run: .ci/run
