@@ -52,9 +52,9 @@ pub enum Timer {
     /// Deletes the records of a group without members.
     #[codec(tag = Timer::PURGE_GROUP)]
     PurgeGroup(ConversationId),
-    /// Deletes the record that has kept a user from joining or following.
-    #[codec(tag = Timer::END_REJECTION)]
-    EndRejection(ConversationId, UserId),
+    /// Ends a request to join or to follow, or the rejection that keeps a user out.
+    #[codec(tag = Timer::EXPIRE_JOIN_RECORD)]
+    ExpireJoinRecord(ConversationId, UserId),
     /// Deletes a resolved report.
     #[codec(tag = Timer::DELETE_REPORT)]
     DeleteReport(ReportId),
@@ -82,7 +82,7 @@ impl Timer {
     pub(crate) const EXPIRE: u8 = 1;
     pub(crate) const TRIM: u8 = 2;
     pub(crate) const PURGE_GROUP: u8 = 11;
-    pub(crate) const END_REJECTION: u8 = 13;
+    pub(crate) const EXPIRE_JOIN_RECORD: u8 = 13;
     pub(crate) const DELETE_REPORT: u8 = 12;
     pub(crate) const EXPIRE_AUDIT_RECORD: u8 = 16;
     pub(crate) const SEND: u8 = 3;
@@ -98,7 +98,7 @@ impl Timer {
             Timer::Expire(conversation, _)
             | Timer::PruneDedups(conversation, _)
             | Timer::PurgeGroup(conversation)
-            | Timer::EndRejection(conversation, _)
+            | Timer::ExpireJoinRecord(conversation, _)
             | Timer::Trim(conversation)
             | Timer::PurgeReactions(conversation, _) => conversation.slot(),
             Timer::DeleteReport(report) => report.slot,

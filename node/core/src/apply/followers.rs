@@ -8,7 +8,9 @@
 
 use bytes::Bytes;
 
-use super::members::{distinct, reject_joins, remove_request, within_limit};
+use super::members::{
+    delete_join_record, distinct, reject_joins, remove_request, save_join_record, within_limit,
+};
 use super::timeline::{NewEntry, append};
 use super::{Apply, ApplyContext, count, large};
 use crate::command::ChangeFollowers;
@@ -110,12 +112,18 @@ pub(super) fn erase(
     };
     Posts::open(view, author).remove(view, cx, erased, users.clone());
     for user in &users {
-        let key = keys.join_requests().key(user);
-        if let Some(until) = key.get(view).and_then(|record| record.rejected_until) {
-            view.delete(&keys.rejecting(until, user));
-        }
-        view.delete(&key);
+        delete_join_record(view, &keys, user);
     }
+}
+
+/// Ends a user's request as if they had withdrawn it, so that their own shard learns of it.
+pub(super) fn withdraw(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    author: &UserId,
+    user: &UserId,
+) {
+    Posts::open(view, author).remove(view, cx, user, vec![user.clone()]);
 }
 
 /// The conversation of an author. It is stored with its first entry.
@@ -158,8 +166,9 @@ impl<'a> Posts<'a> {
         if read::contact(view, self.author, &user).block_mode == Some(BlockMode::Reject) {
             return Err(CommandError::BlockedByRecipient);
         }
-        let key = ConversationKeys::new(&self.id).join_requests().key(&user);
-        let rejected_until = key.get(view).and_then(|known| known.rejected_until);
+        let keys = ConversationKeys::new(&self.id);
+        let known = keys.join_requests().get(view, &user);
+        let rejected_until = known.and_then(|known| known.rejected_until);
         if let Some(until) = rejected_until.filter(|until| cx.at < *until) {
             return Err(CommandError::JoinRequestRejected { until });
         }
@@ -174,7 +183,7 @@ impl<'a> Posts<'a> {
                     request_message: RequestMessage::default(),
                     rejected_until: None,
                 };
-                cx.save(view, &key, &record);
+                save_join_record(view, cx, &keys, &user, &record);
                 let content = system_message::join_requested(&user, &RequestMessage::default());
                 self.announce(view, cx, &user, &content);
                 Ok(Vec::new())

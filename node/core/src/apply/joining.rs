@@ -4,14 +4,16 @@
 //! then adds the user or rejects the request. Invariant: `head.join_requests` is the number of
 //! pending requests.
 
-use super::members::{add_users, distinct, reject_joins};
+use super::members::{
+    add_users, delete_join_record, distinct, reject_joins, remove_request, save_join_record,
+};
 use super::open_group::OpenGroup;
 use super::timeline::{NewEntry, append, current_member};
-use super::{Apply, ApplyContext, invitations, jobs};
+use super::{Apply, ApplyContext, followers, invitations, jobs};
 use crate::command::{JoinGroup, RejectJoinRequests};
 use crate::contacts::RequestMessage;
 use crate::error::CommandError;
-use crate::ids::{ConversationId, UserId};
+use crate::ids::{ConversationId, TimestampMs, UserId};
 use crate::joining::REJOIN_AFTER_MS;
 use crate::keys::ConversationKeys;
 use crate::permissions::Action;
@@ -89,13 +91,12 @@ fn request(
     request_message: RequestMessage,
 ) {
     let keys = ConversationKeys::new(&conversation);
-    let key = keys.join_requests().key(&user);
-    let known = key.get(view);
+    let known = keys.join_requests().get(view, &user);
     if known.is_some_and(|known| known.rejected_until.is_none()) {
         return;
     }
     head.join_requests += 1;
-    let entry = NewEntry::system_message(user, |user| {
+    let entry = NewEntry::system_message(user.clone(), |user| {
         system_message::join_requested(user, &request_message)
     });
     let record = JoinRecord {
@@ -103,11 +104,47 @@ fn request(
         request_message,
         rejected_until: None,
     };
-    cx.save(view, &key, &record);
+    save_join_record(view, cx, &keys, &user, &record);
     let message = append(view, cx, &keys, &mut head, entry);
     cx.save(view, &keys.head(), &head);
     jobs::announce_waiting(view, cx, &conversation, head.last_seq);
     cx.report_stored(conversation, head.last_seq, message);
+}
+
+/// The record of a request ends, but a ban and a deletion of its text must still find the user.
+fn keep_departure(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    user: &UserId,
+) {
+    let departure = invitations::departure(view, keys, user);
+    cx.save(view, &keys.departures().key(user), &departure);
+}
+
+/// Ends the request or the rejection that expires at this time, if it still exists.
+pub(super) fn expire(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    of: &ConversationId,
+    user: UserId,
+    at: TimestampMs,
+) {
+    let keys = ConversationKeys::new(of);
+    view.delete(&keys.expiring_join(at, &user));
+    let record = keys.join_requests().get(view, &user);
+    let Some(record) = record.filter(|record| record.expires_at() == at) else {
+        return;
+    };
+    if record.rejected_until.is_some() {
+        delete_join_record(view, &keys, &user);
+    } else if let Some(author) = of.author() {
+        followers::withdraw(view, cx, &author, &user);
+    } else if let Some(mut head) = keys.head().get(view) {
+        remove_request(view, cx, &keys, &mut head, &user);
+        keep_departure(view, cx, &keys, &user);
+        cx.save(view, &keys.head(), &head);
+    }
 }
 
 impl Apply for RejectJoinRequests {
@@ -131,9 +168,7 @@ impl Apply for RejectJoinRequests {
                 continue;
             }
             reject_joins(view, cx, &keys, &user, Some(cx.at.later(REJOIN_AFTER_MS)));
-            // The rejection ends, but a ban and a deletion of the request's text must find the user.
-            let departure = invitations::departure(view, &keys, &user);
-            cx.save(view, &keys.departures().key(&user), &departure);
+            keep_departure(view, cx, &keys, &user);
             rejected.push(user);
         }
         if rejected.is_empty() {

@@ -470,23 +470,33 @@ pub(super) fn reject_joins(
         request_message: RequestMessage::default(),
         rejected_until: Some(until),
     };
-    cx.save(view, &keys.join_requests().key(user), &record);
-    cx.set_job(view, &keys.rejecting(until, user));
+    save_join_record(view, cx, keys, user, &record);
 }
 
-/// Deletes a rejection that has ended, unless a request or another rejection has replaced it.
-pub(super) fn end_rejection(
+/// Stores a request or a rejection with its timer, in place of the user's earlier one.
+pub(super) fn save_join_record(
     view: &mut impl View,
-    of: &ConversationId,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
     user: &UserId,
-    at: TimestampMs,
+    record: &JoinRecord,
 ) {
-    let keys = ConversationKeys::new(of);
-    view.delete(&keys.rejecting(at, user));
+    delete_join_record(view, keys, user);
+    cx.save(view, &keys.join_requests().key(user), record);
+    cx.set_job(view, &keys.expiring_join(record.expires_at(), user));
+}
+
+/// Deletes a request or a rejection with its timer, and returns it.
+pub(super) fn delete_join_record(
+    view: &mut impl View,
+    keys: &ConversationKeys<'_>,
+    user: &UserId,
+) -> Option<JoinRecord> {
     let key = keys.join_requests().key(user);
-    if key.get(view).and_then(|known| known.rejected_until) == Some(at) {
-        view.delete(&key);
-    }
+    let record = key.get(view)?;
+    view.delete(&keys.expiring_join(record.expires_at(), user));
+    view.delete(&key);
+    Some(record)
 }
 
 /// Deletes the join request of a user, and ends its notifications. The caller saves `head`.
@@ -497,15 +507,11 @@ pub(super) fn remove_request(
     head: &mut ConversationHead,
     user: &UserId,
 ) {
-    let key = keys.join_requests().key(user);
-    if let Some(record) = key.get(view) {
-        match record.rejected_until {
-            Some(until) => view.delete(&keys.rejecting(until, user)),
-            None => head.join_requests -= 1,
-        }
-        if record.rejected_until.is_none() && !keys.is_posts() {
+    let record = delete_join_record(view, keys, user);
+    if record.is_some_and(|record| record.rejected_until.is_none()) {
+        head.join_requests -= 1;
+        if !keys.is_posts() {
             jobs::announce_answer(view, cx, &keys.conversation());
         }
-        view.delete(&key);
     }
 }

@@ -1,7 +1,7 @@
 //! Due timers.
 
 use super::{
-    Apply, ApplyContext, annotations, audit, dedup, ended_groups, expiry, files, members, messages,
+    Apply, ApplyContext, annotations, audit, dedup, ended_groups, expiry, files, joining, messages,
     reports, schedule, trimming,
 };
 use crate::command::RunTimer;
@@ -25,7 +25,7 @@ impl Apply for RunTimer {
             Timer::ExpireAuditRecord(slot, id) => audit::expire(view, slot, id, at),
             Timer::Expire(conversation, seq) => messages::expire(view, cx, conversation, seq, at),
             Timer::PurgeGroup(group) => ended_groups::purge(view, cx, &group, at),
-            Timer::EndRejection(of, user) => members::end_rejection(view, &of, &user, at),
+            Timer::ExpireJoinRecord(of, user) => joining::expire(view, cx, &of, user, at),
             Timer::Trim(conversation) => trimming::trim(view, cx, conversation, at)?,
             Timer::PurgeReactions(conversation, seq) => {
                 annotations::continue_purge(view, cx, &conversation, seq, at)

@@ -137,9 +137,9 @@ impl<'a> ConversationKeys<'a> {
         self.timer(at, Timer::TRIM, &())
     }
 
-    /// The key of [`Timer::EndRejection`].
-    pub fn rejecting(&self, until: TimestampMs, user: &UserId) -> Key<()> {
-        self.timer(until, Timer::END_REJECTION, user)
+    /// The key of [`Timer::ExpireJoinRecord`].
+    pub fn expiring_join(&self, at: TimestampMs, user: &UserId) -> Key<()> {
+        self.timer(at, Timer::EXPIRE_JOIN_RECORD, user)
     }
 
     /// The key of [`Timer::PurgeReactions`]. Its value is the next key to delete.

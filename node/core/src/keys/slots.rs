@@ -172,7 +172,7 @@ impl Part for Timer {
             Timer::Expire(of, seq) => (Timer::EXPIRE, (of, seq)).write(key),
             Timer::Trim(of) => (Timer::TRIM, (of, ())).write(key),
             Timer::PurgeGroup(of) => (Timer::PURGE_GROUP, (of, ())).write(key),
-            Timer::EndRejection(of, user) => (Timer::END_REJECTION, (of, user)).write(key),
+            Timer::ExpireJoinRecord(of, user) => (Timer::EXPIRE_JOIN_RECORD, (of, user)).write(key),
             Timer::DeleteReport(report) => (Timer::DELETE_REPORT, report).write(key),
             Timer::ExpireAuditRecord(slot, id) => {
                 (Timer::EXPIRE_AUDIT_RECORD, (u32::from(slot.0), id)).write(key)
@@ -193,8 +193,8 @@ impl ParsePart for Timer {
             Timer::EXPIRE => ParsePart::parse(rest).map(|(of, seq)| Timer::Expire(of, seq)),
             Timer::TRIM => ParsePart::parse(rest).map(|(of, ())| Timer::Trim(of)),
             Timer::PURGE_GROUP => ParsePart::parse(rest).map(|(of, ())| Timer::PurgeGroup(of)),
-            Timer::END_REJECTION => {
-                ParsePart::parse(rest).map(|(of, user)| Timer::EndRejection(of, user))
+            Timer::EXPIRE_JOIN_RECORD => {
+                ParsePart::parse(rest).map(|(of, user)| Timer::ExpireJoinRecord(of, user))
             }
             Timer::DELETE_REPORT => ParsePart::parse(rest).map(Timer::DeleteReport),
             Timer::EXPIRE_AUDIT_RECORD => {

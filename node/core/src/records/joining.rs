@@ -4,6 +4,7 @@ use carillon_codec::{Decode, Encode};
 
 use crate::contacts::RequestMessage;
 use crate::ids::TimestampMs;
+use crate::joining::JOIN_REQUEST_TTL_MS;
 
 /// A user's request to join a group.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
@@ -14,4 +15,12 @@ pub struct JoinRecord {
     pub request_message: RequestMessage,
     /// The request was rejected, and the user may ask again at this time.
     pub rejected_until: Option<TimestampMs>,
+}
+
+impl JoinRecord {
+    /// When the request or the rejection ends. Each record has a timer for this time.
+    pub(crate) fn expires_at(&self) -> TimestampMs {
+        self.rejected_until
+            .unwrap_or(self.at.later(JOIN_REQUEST_TTL_MS))
+    }
 }

@@ -99,7 +99,7 @@ fn any_timed_command() -> impl Strategy<Value = Command> {
         (any_conversation(), any::<u64>()).prop_map(|(of, seq)| Timer::Expire(of, Seq(seq))),
         any_conversation().prop_map(Timer::Trim),
         any_conversation().prop_map(Timer::PurgeGroup),
-        (any_conversation(), any_user()).prop_map(|(of, user)| Timer::EndRejection(of, user)),
+        (any_conversation(), any_user()).prop_map(|(of, user)| Timer::ExpireJoinRecord(of, user)),
         any_report().prop_map(Timer::DeleteReport),
         (any_conversation(), any::<u64>())
             .prop_map(|(of, seq)| Timer::PurgeReactions(of, Seq(seq))),

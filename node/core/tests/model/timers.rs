@@ -28,7 +28,7 @@ impl Driver {
                     Timer::Trim(of) => self.trim(command, of),
                     Timer::PruneDedups(..) => assert_eq!(self.apply(command).side_effect, None),
                     Timer::ExpireAuditRecord(..) => panic!("the model has no audit log"),
-                    Timer::EndRejection(..) => _ = self.apply(command),
+                    Timer::ExpireJoinRecord(..) => _ = self.apply(command),
                     Timer::DeleteReport(_)
                     | Timer::PurgeGroup(_)
                     | Timer::Send(..)

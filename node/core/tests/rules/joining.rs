@@ -1,7 +1,7 @@
 //! Users who join groups or send join requests, and channels.
 
 use carillon_core::command::{ChangeGroup, CreateGroup, JoinGroup, RejectJoinRequests};
-use carillon_core::joining::{JOIN_INTERVAL_MS, REJOIN_AFTER_MS};
+use carillon_core::joining::{JOIN_INTERVAL_MS, JOIN_REQUEST_TTL_MS, REJOIN_AFTER_MS};
 use carillon_core::read;
 use carillon_core::records::ConversationKind;
 use carillon_core::reply::{GroupChanged, GroupCreated};
@@ -286,6 +286,48 @@ fn timer_deletes_a_rejection_but_not_the_next_request() {
     chat.run_timers();
     assert_eq!(chat.keys_of(keys::JOIN_REQUEST), 1);
     assert_eq!(chat.waiting(), (users(&["yo"]), 1));
+}
+
+#[test]
+fn unanswered_request_expires_and_leaves_no_timer() {
+    let mut chat = team(JoinRule::OnRequest);
+    let timers = chat.keys_of(keys::JOB);
+    chat.join("xi");
+    chat.join("yo");
+    chat.add("team", "al", users(&["yo"]));
+    assert_eq!(chat.keys_of(keys::JOB), timers + 1);
+    chat.now.0 += JOIN_REQUEST_TTL_MS - 1;
+    chat.run_timers();
+    assert_eq!(chat.waiting(), (users(&["xi"]), 1));
+    chat.now.0 += 1;
+    chat.run_timers();
+    assert_eq!(chat.waiting(), (Vec::new(), 0));
+    assert_eq!(chat.keys_of(keys::JOIN_REQUEST), 0);
+    assert!(chat.has("yo"));
+    assert_eq!(chat.join("xi"), Reply::JoinRequested);
+}
+
+#[test]
+fn unanswered_request_to_follow_expires_like_a_withdrawn_one() {
+    let rules = feeds::FollowersChange::Rules {
+        join_rule: Some(JoinRule::OnRequest),
+        large_group_threshold: None,
+    };
+    let [mut expired, mut withdrawn] = [Chat::new(), Chat::new()];
+    let change = |chat: &mut Chat, change| {
+        let author = user("al");
+        chat.apply(command::ChangeFollowers { author, change });
+    };
+    for chat in [&mut expired, &mut withdrawn] {
+        change(chat, rules.clone());
+        change(chat, feeds::FollowersChange::Follow(user("xi")));
+        chat.now.0 += JOIN_REQUEST_TTL_MS;
+    }
+    change(&mut withdrawn, feeds::FollowersChange::Unfollow(user("xi")));
+    expired.run_timers();
+    withdrawn.run_timers();
+    assert_eq!(expired.keys_of(keys::JOIN_REQUEST), 0);
+    assert_eq!(expired.view, withdrawn.view);
 }
 
 #[test]

@@ -235,7 +235,7 @@ fn add_states(forms: &mut Forms) {
         Timer::Expire(id("team"), Seq(300)),
         Timer::Trim(id("team")),
         Timer::PurgeGroup(id("team")),
-        Timer::EndRejection(id("team"), id("ann")),
+        Timer::ExpireJoinRecord(id("team"), id("ann")),
         Timer::DeleteReport(crate::stored_forms::reports::REPORT),
         Timer::File(FileTimer::Delete(MediaId(300))),
         crate::stored_forms::audit::timer(),
