@@ -1,5 +1,7 @@
 //! What a chat promises without a cluster. `clients/conformance` tests the rest.
 
+mod stores;
+
 use std::path::Path;
 use std::time::Duration;
 
