@@ -70,17 +70,6 @@ spec:
           spec:
             description: Desired state of a Carillon cluster. `kubectl explain imcluster.spec` lists all fields.
             properties:
-              abandonedStores:
-                description: |-
-                  Former stores of spec.cold or spec.media whose files are LOST or no longer wanted, exactly as
-                  the condition Stalled names them. The cluster then accepts another store without these files,
-                  or none. A change restarts the nodes one by one.
-                items:
-                  maxLength: 4096
-                  minLength: 1
-                  type: string
-                maxItems: 4
-                type: array
               auth:
                 description: Authentication of clients. If unset, no client can authenticate.
                 nullable: true
@@ -426,13 +415,6 @@ spec:
                       type: string
                     maxItems: 1000
                     type: array
-                  hotEntriesMin:
-                    default: 64
-                    description: Number of newest entries of each conversation that are never offloaded.
-                    format: uint32
-                    maximum: 1000000.0
-                    minimum: 1.0
-                    type: integer
                   hotShardSizeMax:
                     description: |-
                       Maximum size of a shard's state on a node's volume. In larger shards, messages are offloaded
@@ -550,6 +532,17 @@ spec:
                   Additional settings of the nodes, by section, as in docs/reference/configuration.md. A change restarts
                   the nodes one by one. If a node rejects the settings, the rollout stops.
                 properties:
+                  abandonedStores:
+                    description: |-
+                      Former stores of spec.cold or spec.media whose files are LOST or no longer wanted, exactly as
+                      the condition Stalled names them. The cluster then accepts another store without these files,
+                      or none.
+                    items:
+                      maxLength: 4096
+                      minLength: 1
+                      type: string
+                    maxItems: 4
+                    type: array
                   audit:
                     description: 'Section [audit]: the audit log, for example retention: 90d.'
                     type: object
@@ -766,7 +759,6 @@ spec:
               failureReplacement:
                 default:
                   after: 600s
-                  enabled: true
                   maxAtOnce: 1
                 description: When the operator marks an unreachable node as lost and replaces it.
                 properties:
@@ -781,20 +773,15 @@ spec:
                     x-kubernetes-validations:
                     - message: spec.failureReplacement.after must be from 30s to 168h
                       rule: '((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) >= 30 && ((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) <= 604800'
-                  enabled:
-                    default: true
-                    description: |-
-                      False: the operator replaces a node only after you have marked it as lost with 'carillon
-                      admin mark-lost'.
-                    type: boolean
                   maxAtOnce:
                     default: 1
                     description: |-
                       Maximum number of nodes that are lost and not yet replaced. If more nodes are unreachable,
-                      the operator waits: a failure of the network or of a zone is more likely then.
+                      the operator waits: a failure of the network or of a zone is more likely then. 0: the operator
+                      replaces a node only after you have marked it as lost with 'carillon admin mark-lost'.
                     format: uint32
                     maximum: 100.0
-                    minimum: 1.0
+                    minimum: 0.0
                     type: integer
                 type: object
               hibernated:
@@ -811,21 +798,6 @@ spec:
                 minLength: 1
                 nullable: true
                 type: string
-              imagePullSecrets:
-                description: Secrets of type kubernetes.io/dockerconfigjson for pulling the image.
-                items:
-                  description: A Secret in the namespace of the ImCluster.
-                  properties:
-                    name:
-                      description: Name of the Secret.
-                      maxLength: 253
-                      minLength: 1
-                      type: string
-                  required:
-                  - name
-                  type: object
-                maxItems: 8
-                type: array
               media:
                 description: Object store for uploaded files. If unset, clients cannot upload files.
                 nullable: true
@@ -998,15 +970,6 @@ spec:
                       port. The client port, the metrics, and the ports of spec.web and spec.console are open to all.
                     type: boolean
                 type: object
-              nodePool:
-                description: |-
-                  Any name for the machines and volumes of the members. After a change, new members replace
-                  the old ones one by one, instead of a restart. Change it together with
-                  podTemplate.nodeSelector if the volumes cannot follow their Pods.
-                maxLength: 63
-                minLength: 1
-                nullable: true
-                type: string
               nodes:
                 default: 3
                 description: |-
@@ -1192,6 +1155,21 @@ spec:
                     x-kubernetes-list-map-keys:
                     - name
                     x-kubernetes-list-type: map
+                  imagePullSecrets:
+                    description: Secrets of type kubernetes.io/dockerconfigjson for pulling the images.
+                    items:
+                      description: A Secret in the namespace of the ImCluster.
+                      properties:
+                        name:
+                          description: Name of the Secret.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    maxItems: 8
+                    type: array
                   initContainers:
                     description: Init containers, as in a Pod.
                     items:
@@ -1403,22 +1381,10 @@ spec:
                               maxLength: 10
                               pattern: ^[A-Z0-9]{10}$
                               type: string
-                            sandboxUrl:
-                              description: 'URL for development tokens. If unset: Apple''s.'
-                              maxLength: 2048
-                              nullable: true
-                              pattern: ^https://[^\s?]+$
-                              type: string
                             teamId:
                               description: 'ID of your team at Apple: ten upper-case letters and digits.'
                               maxLength: 10
                               pattern: ^[A-Z0-9]{10}$
-                              type: string
-                            url:
-                              description: 'URL for production tokens. If unset: Apple''s.'
-                              maxLength: 2048
-                              nullable: true
-                              pattern: ^https://[^\s?]+$
                               type: string
                           required:
                           - key
@@ -1446,12 +1412,6 @@ spec:
                               - key
                               - name
                               type: object
-                            url:
-                              description: 'URL of the API. If unset: Google''s.'
-                              maxLength: 2048
-                              nullable: true
-                              pattern: ^https://[^\s?]+$
-                              type: string
                           required:
                           - serviceAccount
                           type: object
@@ -1816,6 +1776,49 @@ spec:
                     required:
                     - domain
                     type: object
+                  route:
+                    description: |-
+                      Creates a GRPCRoute and a BackendTLSPolicy for gRPC clients. It needs the Gateway API 1.4 or
+                      later. Give it another hostname than spec.web.route: a listener may reject one of the two.
+                    nullable: true
+                    properties:
+                      hostname:
+                        description: The name under which clients reach the cluster, such as api.chat.example.com.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                        type: string
+                      parentRefs:
+                        description: The Gateways of the route.
+                        items:
+                          description: A Gateway, or one of its listeners.
+                          properties:
+                            name:
+                              description: Name of the Gateway.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                            namespace:
+                              description: 'Its namespace. If unset: that of the cluster.'
+                              maxLength: 63
+                              minLength: 1
+                              nullable: true
+                              type: string
+                            sectionName:
+                              description: 'Name of the listener. If unset: all that allow the route.'
+                              maxLength: 253
+                              minLength: 1
+                              nullable: true
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        maxItems: 8
+                        minItems: 1
+                        type: array
+                    required:
+                    - hostname
+                    - parentRefs
+                    type: object
                   type:
                     default: ClusterIP
                     description: |-
@@ -1950,7 +1953,6 @@ spec:
                 type: string
               tls:
                 default:
-                  mode: Operator
                   rotation:
                     overlap: 600s
                 description: Certificates of the nodes.
@@ -1965,15 +1967,6 @@ spec:
                       type: string
                     maxItems: 32
                     type: array
-                  mode:
-                    default: Operator
-                    description: |-
-                      Operator: the operator creates a CA for this cluster and stores it in the Secret NAME-ca.
-                      Secret: you provide the CA; see spec.tls.secret.
-                    enum:
-                    - Operator
-                    - Secret
-                    type: string
                   rotation:
                     default:
                       overlap: 600s
@@ -1994,8 +1987,8 @@ spec:
                           rule: '((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) <= 2592000'
                       revision:
                         description: |-
-                          With mode Operator: any text, such as a date. Change it to create a new CA. The operator
-                          also creates one a year before the old one expires.
+                          Without spec.tls.secret: any text, such as a date. Change it to create a new CA. The
+                          operator also creates one a year before the old one expires.
                         maxLength: 63
                         minLength: 1
                         nullable: true
@@ -2003,8 +1996,9 @@ spec:
                     type: object
                   secret:
                     description: |-
-                      With mode Secret: a Secret of type kubernetes.io/tls with the CA that signs the nodes'
-                      certificates. A new CA in it starts a rotation; see spec.tls.rotation.
+                      Secret of type kubernetes.io/tls with your CA, which signs the nodes' certificates. A new CA
+                      in it starts a rotation; see spec.tls.rotation. If unset, the operator creates a CA for this
+                      cluster, and stores it in the Secret NAME-ca.
                     nullable: true
                     properties:
                       name:
@@ -2016,7 +2010,9 @@ spec:
                     - name
                     type: object
                   servingCertificate:
-                    description: 'Certificate that clients see. If unset: the nodes'' own certificates.'
+                    description: |-
+                      Certificate for the public names of the cluster. Clients that use a name that only the
+                      nodes' own certificates have, such as status.clientAddress, still see these.
                     nullable: true
                     properties:
                       secret:
@@ -2035,12 +2031,10 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: spec.tls.secret must be set when spec.tls.mode is Secret, and only then
-                  rule: has(self.secret) == (self.mode == 'Secret')
-                - message: spec.tls.rotation.revision requires mode Operator; with mode Secret, put a new CA into the Secret to start a rotation
-                  rule: self.mode != 'Secret' || !has(self.rotation) || !has(self.rotation.revision)
-                - message: 'spec.tls.mode and spec.tls.secret cannot be changed: nodes with certificates of two CAs do not trust each other'
-                  rule: self.mode == oldSelf.mode && has(self.secret) == has(oldSelf.secret) && (!has(self.secret) || self.secret == oldSelf.secret)
+                - message: spec.tls.rotation.revision cannot be used with spec.tls.secret; put a new CA into the Secret to start a rotation
+                  rule: '!has(self.secret) || !has(self.rotation) || !has(self.rotation.revision)'
+                - message: 'spec.tls.secret cannot be added, changed or removed: nodes with certificates of two CAs do not trust each other'
+                  rule: has(self.secret) == has(oldSelf.secret) && (!has(self.secret) || self.secret == oldSelf.secret)
               topology:
                 default:
                   repair: true
@@ -2048,6 +2042,15 @@ spec:
                   zoneKey: topology.kubernetes.io/zone
                 description: Failure domains, and how the nodes are spread over them.
                 properties:
+                  nodePool:
+                    description: |-
+                      Any name for the machines and volumes of the members. After a change, new members replace
+                      the old ones one by one, instead of a restart. Change it together with
+                      podTemplate.nodeSelector if the volumes cannot follow their Pods.
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    type: string
                   repair:
                     default: true
                     description: |-
@@ -2075,6 +2078,7 @@ spec:
                 type: object
               updateStrategy:
                 default:
+                  finalizeAfter: 86400s
                   minReadyDuration: 10s
                   paused: false
                 description: How changes reach the nodes.
@@ -2122,6 +2126,19 @@ spec:
                     required:
                     - soak
                     type: object
+                  finalizeAfter:
+                    default: 86400s
+                    description: |-
+                      How long you can roll back an upgrade, from when all nodes run the new release: at most 28d,
+                      or never. Then the cluster finalizes the upgrade, which enables the new features and CANNOT
+                      BE UNDONE; see status.upgrade. With never, it waits until you set 0s or run 'kubectl carillon
+                      admin NAME finalize-upgrade'. A change restarts no node.
+                    maxLength: 24
+                    pattern: ^(never|([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*)$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: spec.updateStrategy.finalizeAfter must be at most 28d, or never
+                      rule: 'self == ''never'' || ((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) <= 2419200'
                   maintenanceWindow:
                     description: |-
                       When the nodes may restart for a change that comes from an upgrade of the operator. If
@@ -2229,7 +2246,7 @@ spec:
                     nullable: true
                     properties:
                       hostname:
-                        description: The name under which browsers reach the cluster, such as api.chat.example.com.
+                        description: The name under which clients reach the cluster, such as api.chat.example.com.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                         type: string
@@ -2455,7 +2472,9 @@ spec:
                 - nextNotAfter
                 type: object
               clientAddress:
-                description: Address for clients inside the Kubernetes cluster, host:port.
+                description: |-
+                  Address for clients inside the Kubernetes cluster, host:port. They trust ca.crt of the Secret
+                  NAME-ca.
                 nullable: true
                 type: string
               clusterId:
@@ -2924,6 +2943,32 @@ spec:
                 format: uint32
                 minimum: 0.0
                 type: integer
+              upgrade:
+                description: |-
+                  Whether you can still roll back an upgrade, and until when. While the cluster does not
+                  answer: the last state.
+                nullable: true
+                properties:
+                  finalizeTime:
+                    description: |-
+                      When the cluster finalizes the upgrade; see spec.updateStrategy.finalizeAfter. A new leader
+                      of the meta group postpones it. Unset with never, and until all nodes run the new release.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  finalized:
+                    description: |-
+                      False: a node runs a release with a newer cluster version, which the cluster does not use
+                      yet, so you can roll back. True: no upgrade is pending, and you cannot go back to a release
+                      without status.clusterVersion.
+                    type: boolean
+                  message:
+                    description: The state in words.
+                    type: string
+                required:
+                - finalized
+                - message
+                type: object
               volumeSize:
                 description: Size of the smallest data volume.
                 maxLength: 24

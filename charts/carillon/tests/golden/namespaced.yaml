@@ -194,7 +194,7 @@ rules:
     resources: [podmonitors]
     verbs: [get, list, create, update, patch, delete]
   - apiGroups: [gateway.networking.k8s.io]
-    resources: [httproutes, backendtlspolicies]
+    resources: [httproutes, grpcroutes, backendtlspolicies]
     verbs: [get, list, create, update, patch, delete]
   - apiGroups: [events.k8s.io]
     resources: [events]
