@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions, FAILPOINTS, NodeOptions, RESTART_LIMIT};
 use carillon_tests::load::Load;
 use carillon_tests::scenario::Scenario;
@@ -17,6 +18,7 @@ const SHARDS: u32 = 4;
 /// The newest cluster version that this release supports, and the one after it.
 const BEFORE: u32 = 1;
 const AFTER: u32 = 2;
+const NEW_RULES: &str = "shard follows a new cluster version";
 
 /// Options of a node of the next release.
 fn next_release() -> NodeOptions {
@@ -87,6 +89,10 @@ async fn upgrade(cluster: &mut Cluster, load: &Load) -> Result<()> {
         version(cluster, 1).await? == BEFORE,
         "the cluster version changed automatically"
     );
+    for node in &nodes {
+        let is_early = cluster.node(*node).log_text().contains(NEW_RULES);
+        ensure!(!is_early, "node {node} follows the next version already");
+    }
     // A node can be downgraded before the upgrade is finalized.
     exchange(cluster, 2, NodeOptions::default(), true).await?;
     load.wait_progress_within(PROGRESS_LIMIT).await?;
@@ -108,6 +114,15 @@ async fn finalize(cluster: &Cluster, load: &Load) -> Result<()> {
         .find(|event| event.message.contains("upgraded to version"));
     let raised = raised.context("there is no event about the new version")?;
     ensure!(raised.actor == "the tests", "by {}", raised.actor);
+    // Each replica changes its rules with the next batch of its shard.
+    for node in cluster.node_ids() {
+        eventually(PROGRESS_LIMIT, async || {
+            let shards = cluster.node(node).log_text().matches(NEW_RULES).count();
+            ensure!(shards >= SHARDS as usize, "node {node}: {shards} shards");
+            Ok(())
+        })
+        .await?;
+    }
     load.wait_progress_within(PROGRESS_LIMIT).await
 }
 

@@ -41,7 +41,7 @@ enum Step {
 /// from there to that time.
 ///
 /// # Errors
-/// When the archive does not cover that time, or the store does not answer.
+/// When the archive does not cover that time, needs a later release, or the store does not answer.
 pub(super) async fn find_base(
     backup_store: &BackupStore,
     cluster: &str,
@@ -74,6 +74,14 @@ pub(super) async fn find_base(
         bail!(
             "the log archive has a gap between backup {base_name} and {target}: it is complete only since {}",
             name_of(gap.complete_since_ms)
+        );
+    }
+    let newest = carillon_config::newest_version().0;
+    if let Some(upgraded) = checkpoints.iter().find(|one| one.cluster_version > newest) {
+        bail!(
+            "the log archive has cluster version {} from {} on, and this release supports versions up to {newest}: choose an earlier time, or a later release",
+            upgraded.cluster_version,
+            name_of(upgraded.at_ms)
         );
     }
     Ok((base_name, base, checkpoints))

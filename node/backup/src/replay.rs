@@ -10,9 +10,10 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use carillon_backup_format::{ChunkError, Content, Part, entry_of};
+use carillon_config::unsupported_reason;
 use carillon_core::SlotRange;
 use carillon_core::apply::{ApplyContext, SideEffect, apply};
-use carillon_core::command::BatchReader;
+use carillon_core::command::{BatchReader, cluster_version_of};
 use carillon_core::ids::ShardId;
 use carillon_core::records::ShardClock;
 use carillon_core::slots::Slot;
@@ -171,6 +172,9 @@ impl Shard {
                 shard.0
             )
         };
+        if let Some(why) = cluster_version_of(&payload).and_then(unsupported_reason) {
+            bail!("cannot replay entry {index} of shard {shard} in the log archive: {why}");
+        }
         let commands = BatchReader::new(payload).with_context(damaged)?;
         let (slots, merges) = (self.state.slots(), self.state.merges());
         let mut context = ApplyContext::new(shard, slots, commands.at(), &mut self.clock)

@@ -30,7 +30,9 @@ pub(super) struct NeedsBackup(pub String);
 
 /// A shard has rejected a step.
 #[derive(Debug, thiserror::Error)]
-#[error("the shard of slots {0} has other slots or is at a later step")]
+#[error(
+    "the shard of slots {0} has other slots, is at a later step, or has not learned of an upgrade"
+)]
 pub(super) struct OutdatedStep(SlotRange);
 
 /// Runs a step in the shard that has these slots, until it is complete. Returns the shard's clock.

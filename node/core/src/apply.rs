@@ -5,6 +5,10 @@
 //! times leave the same bytes on every replica. A rejected command changes nothing but the last
 //! number of its router.
 //!
+//! Replicas of two releases must write the same bytes, too. So each change of what a command writes,
+//! also a bug fix, depends on [`ApplyContext::cluster_version`]. The logs in `tests/baseline` check
+//! this.
+//!
 //! A record that does not decode makes `apply` panic, which stops the replica. The state is damaged,
 //! and continuing would spread the damage.
 
@@ -84,6 +88,7 @@ use crate::records::{
 use crate::reply::Reply;
 use crate::reports::ReportId;
 use crate::settings::GroupSize;
+use crate::version::ClusterVersion;
 use crate::view::View;
 use crate::webhooks::EventId;
 
@@ -186,7 +191,14 @@ impl<'a> ApplyContext<'a> {
     #[must_use]
     pub fn with_batch_context(mut self, batch: BatchContext) -> Self {
         self.batch = batch;
+        self.clock.cluster_version = self.clock.cluster_version.max(batch.cluster_version);
         self
+    }
+
+    /// The cluster version whose rules apply to the batch. It is the same on all replicas. It never
+    /// decreases in a shard, although a new leader may not know of an upgrade yet.
+    pub fn cluster_version(&self) -> ClusterVersion {
+        self.clock.cluster_version
     }
 
     /// The jobs that were set in this context.

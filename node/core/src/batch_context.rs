@@ -3,11 +3,14 @@
 
 use crate::ids::TimestampMs;
 use crate::tenants::Tenancy;
+use crate::version::ClusterVersion;
 use crate::webhooks::WebhookPolicy;
 
 /// The leader's settings for one batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BatchContext {
+    /// The cluster version, as far as the leader knows it.
+    pub cluster_version: ClusterVersion,
     /// The events that are sent to the application backend.
     pub webhooks: WebhookPolicy,
     /// The retention of new inbox entries, in seconds; 0: unlimited.

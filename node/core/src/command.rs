@@ -27,8 +27,8 @@ use carillon_codec::{Decode, DecodeError, Encode, Reader};
 
 pub use self::audit::StoreAuditRecord;
 pub use self::batch::{
-    BATCH_HEADER_BYTES_MAX, BatchReader, encode_batch, encode_batch_header, is_exclusive_batch,
-    offloaded, push_command, pushed_bytes,
+    BATCH_HEADER_BYTES_MAX, BatchReader, cluster_version_of, encode_batch, encode_batch_header,
+    is_exclusive_batch, offloaded, push_command, pushed_bytes,
 };
 pub use self::borrowed::{DeliverRef, SendMessageRef};
 pub use self::feeds::{ChangeFollowers, UpdateFollow};
@@ -287,6 +287,7 @@ macro_rules! commands {
 
         /// The oldest cluster version in which an encoded command may be written.
         pub fn required_version(command: &[u8]) -> ClusterVersion {
+            let (_, command) = Numbered::split(command);
             match command.first() {
                 $($(Some(&$tag) => $version,)+)+
                 _ => ClusterVersion::MIN,

@@ -68,6 +68,7 @@ pub use self::webhooks::{DeadLetterRecord, WebhookRecord};
 use crate::ids::{MESSAGE_ID_EPOCH_MS, MessageId, ShardId, TimestampMs};
 use crate::numbering::LastCommands;
 use crate::user_settings::UserSettings;
+use crate::version::ClusterVersion;
 
 /// A value of the state.
 pub trait Stored: Record {
@@ -151,8 +152,9 @@ records! {
     WebhookRecord: "webhook marker", plain: true;
 }
 
-/// The generator of a shard's message ids. It is replicated state: the node stores it beside the
-/// shard's `last_applied` and passes it to `apply`.
+/// The values of a shard that never go back, also with a new leader: the generator of its message
+/// ids, and its cluster version. It is replicated state: the node stores it beside the shard's
+/// `last_applied` and passes it to `apply`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
 #[codec(check = ShardClock::check)]
 pub struct ShardClock {
@@ -160,6 +162,8 @@ pub struct ShardClock {
     pub last_ms: TimestampMs,
     /// The number of messages in that millisecond, minus 1.
     pub counter: u16,
+    /// The newest cluster version among the applied batches.
+    pub cluster_version: ClusterVersion,
 }
 
 impl ShardClock {
@@ -194,14 +198,19 @@ impl ShardClock {
     /// before the last time of either clock, and the next id is larger than all ids of both.
     #[must_use]
     pub fn after(self, other: ShardClock) -> ShardClock {
+        let cluster_version = self.cluster_version.max(other.cluster_version);
         if self.last_ms > other.last_ms {
-            return self;
+            return ShardClock {
+                cluster_version,
+                ..self
+            };
         }
         // Within the other clock's last millisecond, an id of this shard might be smaller than one
         // of the other shard. Skip the rest of that millisecond.
         ShardClock {
             last_ms: other.last_ms,
             counter: MessageId::COUNTER_MAX,
+            cluster_version,
         }
     }
 }

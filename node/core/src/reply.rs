@@ -189,7 +189,8 @@ pub enum RoleProgress {
         /// The key at which a deletion continues.
         from: Bytes,
     },
-    /// Nothing changed: the shard has other slots, a later epoch, or a role that excludes the step.
+    /// The shard has other slots, a later epoch, or a role that excludes the step. Or the next entry
+    /// to replay has a newer cluster version than the shard.
     #[codec(tag = 3)]
     Outdated,
     /// The keys or log entries of the source do not fit the state. Only a base backup helps.

@@ -1,5 +1,6 @@
 //! The cluster version. It defines the commands and binary forms that nodes may exchange and write
-//! to disk. It is part of the meta group's state, so all nodes agree on it.
+//! to disk, and what each command does. It is part of the meta group's state. Each batch of a
+//! shard's log carries it, so all replicas change their rules at the same entry.
 //!
 //! A release supports a range of versions. At a given version, a node writes only what all releases
 //! that support this version can read. So until the upgrade is finalized, each node can be
@@ -9,7 +10,8 @@
 //! To begin the next version: add the constant `V2`, set [`ClusterVersion::MAX`] to it, and add its
 //! release to [`ClusterVersion::release`]. Then list its new commands under `since
 //! ClusterVersion::V2` in the table of [`crate::command`]. The table of queries in
-//! `carillon-routing` has the same blocks.
+//! `carillon-routing` has the same blocks. An existing command gets new behaviour under
+//! `if cx.cluster_version() >= ClusterVersion::V2`.
 
 use std::fmt;
 
@@ -36,7 +38,7 @@ impl ClusterVersion {
     /// The first release that supports the version; none if this release does not know it.
     pub const fn release(self) -> Option<&'static str> {
         match self.0 {
-            1 => Some("0.3.0"),
+            1 => Some("0.4.0"),
             _ => None,
         }
     }

@@ -6,9 +6,12 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use carillon_codec::DecodeError;
-use carillon_core::command::{BatchReader, Command, Numbered};
+use carillon_config::unsupported_reason;
+use carillon_core::command::{BatchReader, Command, Numbered, cluster_version_of};
 use carillon_core::ids::ShardId;
+use carillon_core::version::ClusterVersion;
 use carillon_log::failpoint;
+use carillon_process::exit::die;
 use carillon_raft::{CommittedEntry, FailedEntry};
 use carillon_store::contain;
 use xxhash_rust::xxh3::xxh3_64;
@@ -39,6 +42,15 @@ pub(crate) fn decoded<T>(result: Result<T, DecodeError>) -> T {
     result.unwrap_or_else(|error| {
         panic!("cannot decode the entry, which a newer release may have written: {error}")
     })
+}
+
+/// Ends the process if this release lacks the rules for an entry, in a state with this version. The
+/// entry may arrive before the news of the upgrade, and must not look like one to skip.
+pub(crate) fn exit_if_unsupported(payload: &[u8], state: ClusterVersion) {
+    let version = cluster_version_of(payload).map_or(state, |batch| batch.max(state));
+    if let Some(why) = unsupported_reason(version) {
+        die(&why);
+    }
 }
 
 /// Runs `apply` for the payload of an entry. It must count the commands that it has finished.

@@ -154,6 +154,7 @@ impl Services {
             .as_ref()
             .map(|observer| observer.webhook_policy());
         BatchContext {
+            cluster_version: self.cluster.meta().cluster_version,
             webhooks: webhooks.unwrap_or_default(),
             inbox_ttl_s: self.inbox_ttl_s,
             push_delay_ms: self.push_delay_ms,

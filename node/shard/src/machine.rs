@@ -26,7 +26,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use crate::Shared;
-use crate::failures::{apply_contained, decoded};
+use crate::failures::{apply_contained, decoded, exit_if_unsupported};
 use crate::fanout::Fanout;
 use crate::fanout::batch::LiveRecipients;
 use crate::flush::Flusher;
@@ -165,6 +165,7 @@ impl Machine for ShardMachine {
         let before = self.state.merges();
         let mut merges = before;
         let mut wakeups = Vec::new();
+        let version_before = self.clock.cluster_version;
         let slow_reads_before = slow_reads();
         let mut batch = self.state.begin();
         for entry in entries {
@@ -172,6 +173,7 @@ impl Machine for ShardMachine {
                 all.push(Vec::new());
                 continue;
             };
+            exit_if_unsupported(payload, self.clock.cluster_version);
             let effects = apply_contained(self.shard, entry, payload, |finished| {
                 let mut commands = decoded(BatchReader::new(payload.clone()));
                 let (at, batch_context) = (commands.at(), commands.batch_context());
@@ -335,6 +337,13 @@ impl Machine for ShardMachine {
                 "shard split"
             );
             self.shared.slots_changed.notify_one();
+        }
+        if self.clock.cluster_version != version_before {
+            tracing::info!(
+                shard = self.shard.0,
+                cluster_version = self.clock.cluster_version.0,
+                "shard follows a new cluster version"
+            );
         }
         if let Some(right) = merged {
             tracing::info!(shard = self.shard.0, absorbed = right.id.0, "shards merged");

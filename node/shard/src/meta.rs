@@ -21,7 +21,7 @@ use carillon_raft::{CommittedEntry, FailedEntry, FlushJob, Machine, SnapshotCont
 use carillon_routing::cluster::Cluster;
 use carillon_store::ShardStore;
 
-use crate::failures::{apply_contained, decoded};
+use crate::failures::{apply_contained, decoded, exit_if_unsupported};
 use crate::flush::Flusher;
 use crate::outcomes::Outcomes;
 use crate::snapshot::{Content, ReceivedSnapshot};
@@ -147,6 +147,7 @@ impl Machine for MetaMachine {
                 all.push(Vec::new());
                 continue;
             };
+            exit_if_unsupported(payload, state.cluster_version);
             let effects = apply_contained(META_SHARD, entry, payload, |finished| {
                 let batch = decoded(BatchReader::new(payload.clone()));
                 let at = batch.at();

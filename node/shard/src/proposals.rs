@@ -15,6 +15,7 @@ use carillon_core::apply::{Effects, SideEffect};
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{
     BATCH_HEADER_BYTES_MAX, allowed_during_merge, encode_batch_header, push_command, pushed_bytes,
+    required_version,
 };
 use carillon_core::reply::{MessageSent, Reply};
 use carillon_core::{Seq, TimestampMs};
@@ -247,7 +248,10 @@ impl Replica {
     /// The settings that apply to all commands proposed now.
     pub(super) fn batch_context(&self) -> BatchContext {
         if self.shard == META_SHARD {
-            return BatchContext::default();
+            return BatchContext {
+                cluster_version: self.services.cluster.meta().cluster_version,
+                ..BatchContext::default()
+            };
         }
         self.services.batch_context()
     }
@@ -437,9 +441,12 @@ impl Replica {
 
 fn encode_entry(
     proposals: Vec<Proposal>,
-    batch_context: BatchContext,
+    mut batch_context: BatchContext,
     at: TimestampMs,
 ) -> (Bytes, Vec<Origin>) {
+    // A router may learn of an upgrade before this leader does. Its command proves the version.
+    let versions = proposals.iter().map(|one| required_version(&one.command));
+    batch_context.cluster_version = versions.fold(batch_context.cluster_version, Ord::max);
     let size: usize = proposals
         .iter()
         .map(|proposal| pushed_bytes(proposal.command.len()))

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_core::merge::{MergeId, MergeState};
 use carillon_core::records::ShardClock;
+use carillon_core::version::ClusterVersion;
 use carillon_core::{SlotRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
@@ -249,6 +250,8 @@ pub struct Clock {
     pub last_ms: i64,
     /// The number of earlier ids in the same millisecond.
     pub counter: u16,
+    /// The newest cluster version among the applied batches.
+    pub cluster_version: u32,
 }
 
 impl From<ShardClock> for Clock {
@@ -256,6 +259,7 @@ impl From<ShardClock> for Clock {
         Self {
             last_ms: clock.last_ms.0,
             counter: clock.counter,
+            cluster_version: clock.cluster_version.0,
         }
     }
 }
@@ -265,6 +269,7 @@ impl From<Clock> for ShardClock {
         Self {
             last_ms: TimestampMs(clock.last_ms),
             counter: clock.counter,
+            cluster_version: ClusterVersion(clock.cluster_version),
         }
     }
 }

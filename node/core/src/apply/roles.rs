@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::{Apply, ApplyContext, SideEffect, apply};
-use crate::command::{BatchReader, Command, RoleStep, RunRoleStep};
+use crate::command::{BatchReader, Command, RoleStep, RunRoleStep, cluster_version_of};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, SlotRange};
 use crate::keys::{ROLE, SlotKeys, kind_of, slot_of};
@@ -198,6 +198,11 @@ fn catch_up(
         ControlFlow::Continue(())
     });
     for (index, payload) in entries {
+        // Only the standby's own version proves that all of its replicas know the entry's rules.
+        // Its leader may not have learned of the upgrade yet, so the step is repeated.
+        if cluster_version_of(&payload).is_some_and(|version| version > cx.cluster_version()) {
+            return Some(RoleProgress::Outdated);
+        }
         let Some(next) = replay_entry(view, cx, *source, payload, stored) else {
             return Some(RoleProgress::Diverged);
         };

@@ -1,8 +1,9 @@
 //! The batch of commands in one Raft log entry.
 //!
-//! Format: version and webhook policy (u8), the leader's time (i64, big-endian), the number of
-//! commands (u32, big-endian), then each command with a length prefix (varint). [`BatchReader`]
-//! decodes the commands. Their ids and contents are slices of the log entry's memory.
+//! Format: format and policies (u8), the cluster version (u32), the leader's time (i64), the number
+//! of commands (u32), optional settings (u32 each), then each command with a length prefix (varint).
+//! Numbers are big-endian. [`BatchReader`] decodes the commands. Their ids and contents are slices
+//! of the log entry's memory.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use carillon_codec::{DecodeError, Reader, put_bytes, varint_length};
@@ -12,17 +13,18 @@ use crate::batch_context::BatchContext;
 use crate::ids::TimestampMs;
 use crate::offloading::SegmentId;
 use crate::tenants::Tenancy;
+use crate::version::ClusterVersion;
 use crate::webhooks::WebhookPolicy;
 
-/// The version of a batch, in the two lowest bits of its first byte. The others describe the
+/// The format of a batch, in the two lowest bits of its first byte. The others describe the
 /// [`BatchContext`]: two bits each for the tenancy and webhooks, and one each if the header ends
 /// with [`BatchContext::inbox_ttl_s`] and with [`BatchContext::push_delay_ms`].
-const BATCH_VERSION: u8 = 1;
+const BATCH_FORMAT: u8 = 2;
 const HAS_INBOX_TTL: u8 = 1 << 6;
 const HAS_PUSH_DELAY: u8 = 1 << 7;
 const HAS_SETTINGS: u8 = HAS_INBOX_TTL | HAS_PUSH_DELAY;
 /// The length of the header without these settings, in bytes.
-const BATCH_HEADER_BYTES: usize = 1 + 8 + 4;
+const BATCH_HEADER_BYTES: usize = 1 + 4 + 8 + 4;
 const SETTING_BYTES: usize = 4;
 /// The maximum length of the header, in bytes.
 pub const BATCH_HEADER_BYTES_MAX: usize = BATCH_HEADER_BYTES + 2 * SETTING_BYTES;
@@ -41,7 +43,8 @@ pub fn encode_batch_header(
     };
     let has_delay = batch_context.push_delay_ms.map_or(0, |_| HAS_PUSH_DELAY);
     let policies = batch_context.tenancy.bits() << 2 | batch_context.webhooks.bits() << 4;
-    out.put_u8(BATCH_VERSION | policies | has_ttl | has_delay);
+    out.put_u8(BATCH_FORMAT | policies | has_ttl | has_delay);
+    out.put_u32(batch_context.cluster_version.0);
     out.put_i64(at.0);
     out.put_u32(count);
     if has_ttl != 0 {
@@ -50,6 +53,13 @@ pub fn encode_batch_header(
     if let Some(delay_ms) = batch_context.push_delay_ms {
         out.put_u32(delay_ms);
     }
+}
+
+/// The cluster version of a batch; none if the bytes are too short. All future formats keep it in
+/// this place, so that an older node can tell a newer batch from a damaged one.
+pub fn cluster_version_of(batch: &[u8]) -> Option<ClusterVersion> {
+    let bytes = batch.get(1..)?.first_chunk()?;
+    Some(ClusterVersion(u32::from_be_bytes(*bytes)))
 }
 
 /// The length of the header that begins with this byte.
@@ -134,9 +144,10 @@ impl BatchReader {
         let mut reader = Reader::borrowed("batch", &batch);
         let first = reader.u8()?;
         let webhooks = WebhookPolicy::from_bits((first & !HAS_SETTINGS) >> 4);
-        let Some(webhooks) = webhooks.filter(|_| first & 0b11 == BATCH_VERSION) else {
-            return Err(reader.corrupt("unknown version"));
+        let Some(webhooks) = webhooks.filter(|_| first & 0b11 == BATCH_FORMAT) else {
+            return Err(reader.corrupt("unknown format"));
         };
+        let cluster_version = ClusterVersion(u32::from_be_bytes(reader.array()?));
         let at = i64::from_be_bytes(reader.array()?);
         let remaining_commands = u32::from_be_bytes(reader.array()?);
         let inbox_ttl_s = match first & HAS_INBOX_TTL {
@@ -155,6 +166,7 @@ impl BatchReader {
         }
         Ok(BatchReader {
             batch_context: BatchContext {
+                cluster_version,
                 webhooks,
                 inbox_ttl_s,
                 push_delay_ms,

@@ -17,6 +17,7 @@ use carillon_core::records::*;
 use carillon_core::tenants::Tenancy;
 use carillon_core::text::Text;
 use carillon_core::user_settings::UserSettings;
+use carillon_core::version::ClusterVersion;
 use carillon_core::webhooks::WebhookPolicy;
 use carillon_core::*;
 use commands::any_command;
@@ -88,12 +89,13 @@ proptest! {
         missed: bool,
         inbox_ttl_s in prop_oneof![Just(0), any::<u32>()],
         push_delay_ms: Option<u32>,
+        cluster_version in any::<u32>().prop_map(ClusterVersion),
         separator in prop::sample::select(vec!['.', '_', '-', ' ']),
         commands in prop::collection::vec(any_command(), 0..20),
     ) {
         let webhooks = WebhookPolicy { entries, missed };
         let tenancy = Tenancy::with_separator(separator).unwrap_or_default();
-        let batch_context = BatchContext { webhooks, inbox_ttl_s, push_delay_ms, tenancy };
+        let batch_context = BatchContext { cluster_version, webhooks, inbox_ttl_s, push_delay_ms, tenancy };
         let encoded: Vec<Bytes> = commands.iter().map(Command::encoded).collect();
         let batch = encode_batch(batch_context, TimestampMs(at), &encoded);
         let size: usize = encoded.iter().map(|command| pushed_bytes(command.len())).sum();
@@ -199,7 +201,7 @@ proptest! {
         let reader = Reader::borrowed("merge state", &bytes);
         prop_assert_eq!(reader.read_all::<MergeState>(), Ok(merge_state));
         let counter = (numbers[0] % 1024) as u16;
-        round_trip(&ShardClock { last_ms: TimestampMs(at), counter })?;
+        round_trip(&ShardClock { last_ms: TimestampMs(at), counter, ..ShardClock::default() })?;
     }
 
     #[test]
@@ -351,7 +353,8 @@ proptest! {
         let _ = Command::decode(&shared);
         let _ = Reply::decode(&shared);
         let first_version = Bytes::from([&[1][..], &bytes].concat());
-        for versioned in [shared.clone(), first_version] {
+        let batch_format = Bytes::from([&[2][..], &bytes].concat());
+        for versioned in [shared.clone(), first_version, batch_format] {
             if let Ok(batch) = BatchReader::new(versioned.clone()) {
                 let _ = batch.collect::<Vec<_>>();
             }

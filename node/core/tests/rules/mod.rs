@@ -45,4 +45,5 @@ mod timers;
 mod unread;
 mod uploads;
 mod users;
+mod versions;
 mod webhooks;

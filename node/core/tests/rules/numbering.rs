@@ -167,4 +167,6 @@ fn numbered_command_keeps_its_properties() {
     };
     let batch = encode_batch(BatchContext::default(), START, &[wrap(&offload.encoded())]);
     assert_eq!(offloaded(batch), Ok(vec![SegmentId(4)]));
+    let next = command::required_version(&wrap(&command::NextVersion.encoded()));
+    assert_eq!(next, version::ClusterVersion::MAX.next());
 }

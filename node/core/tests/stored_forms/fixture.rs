@@ -13,10 +13,9 @@ const PATH: &str = "tests/stored_forms/forms.txt";
 const HEAD: &str = "\
 # The binary forms of the values that nodes store and send to each other, in hexadecimal.
 #
-# Until 0.3.0 is released, the forms may change freely. After a change, write this file again:
+# No line may change since 0.4.0. A changed value needs a new variant with a new tag, which nodes
+# write only in a new cluster version: see node/core/src/version.rs. Add the lines of new values with:
 #   CARILLON_WRITE_FORMS=1 make test TESTS=binary_form
-# After the release, no line may change. A changed value needs a new variant with a new tag, which
-# nodes write only in a new cluster version: see node/core/src/version.rs.
 
 ";
 
@@ -64,15 +63,15 @@ impl Forms {
         );
     }
 
-    /// Compares the forms with the file, or writes the file.
+    /// Compares the forms with the file, or adds new ones to it.
     pub fn compare(self) {
         let forms = HEAD.to_owned() + &self.lines;
-        if std::env::var_os(WRITE).is_some() {
-            std::fs::write(PATH, forms).expect("forms.txt can be written");
-            return;
-        }
         let stored = std::fs::read_to_string(PATH).expect("a file of this repository");
         let (stored, current) = (lines(&stored), lines(&forms));
+        if std::env::var_os(WRITE).is_some() && stored.is_subset(&current) {
+            std::fs::write(PATH, &forms).expect("forms.txt can be written");
+            return;
+        }
         let removed = stored
             .difference(&current)
             .map(|line| format!("- {line}\n"));
@@ -98,5 +97,5 @@ fn name_of<T>() -> &'static str {
 }
 
 fn lines(text: &str) -> BTreeSet<&str> {
-    text.lines().collect()
+    text.lines().filter(|line| !line.starts_with('#')).collect()
 }

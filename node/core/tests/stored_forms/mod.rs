@@ -22,6 +22,7 @@ use carillon_core::command::{Checksum, TypedCommand as _, encode_batch};
 use carillon_core::ids::{ConversationName, ParseIdError, TimestampMs};
 use carillon_core::tenants::Tenancy;
 use carillon_core::text::Text;
+use carillon_core::version::ClusterVersion;
 use carillon_core::webhooks::WebhookPolicy;
 
 use self::fixture::Forms;
@@ -57,6 +58,7 @@ fn binary_forms_are_unchanged() {
 #[test]
 fn binary_form_of_batches_is_unchanged() {
     let context = BatchContext {
+        cluster_version: ClusterVersion(3),
         webhooks: WebhookPolicy {
             entries: true,
             missed: false,
@@ -66,8 +68,9 @@ fn binary_form_of_batches_is_unchanged() {
         tenancy: Tenancy::with_separator('.').expect("a separator"),
     };
     let batch = encode_batch(context, TimestampMs(7), &[Checksum { nonce: 5 }.encoded()]);
-    let expected: [&[u8]; 6] = [
-        &[0xd5],
+    let expected: [&[u8]; 7] = [
+        &[0xd6],
+        &[0, 0, 0, 3],
         &[0, 0, 0, 0, 0, 0, 0, 7],
         &[0, 0, 0, 1],
         &[0, 0, 1, 44],

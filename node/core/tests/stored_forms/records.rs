@@ -13,6 +13,7 @@ use carillon_core::settings::{Profile, Role};
 use carillon_core::support::SupportState;
 use carillon_core::user_settings::{QuietHours, UserSettings};
 use carillon_core::users::{Account, ProfileField, Status};
+use carillon_core::version::ClusterVersion;
 
 use crate::stored_forms::changes::{NOTIFICATIONS, RULES, rating, scheduled};
 use crate::stored_forms::fixture::{Forms, Value};
@@ -404,6 +405,7 @@ fn add_shard_records(forms: &mut Forms) {
     forms.add(&ShardClock {
         last_ms: TimestampMs(400),
         counter: 300,
+        cluster_version: ClusterVersion(3),
     });
     forms.add(&MergeState {
         prepared_by: Some(MergeId(300)),
@@ -429,6 +431,7 @@ fn add_shard_records(forms: &mut Forms) {
         clock: ShardClock {
             last_ms: TimestampMs(400),
             counter: 301,
+            cluster_version: ClusterVersion(3),
         },
         merges: MergeState::default(),
     });

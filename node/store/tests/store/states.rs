@@ -73,6 +73,7 @@ pub fn clock(n: u64) -> ShardClock {
     ShardClock {
         last_ms: TimestampMs(n as i64 * 7),
         counter: (n % 1000) as u16,
+        ..ShardClock::default()
     }
 }
 
