@@ -204,7 +204,8 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
          * @param limits The limits of memory and disk.
          * @param token Returns the user's token. The chat calls it before it connects, and again
          *   when the cluster rejects the token. Development mode needs none.
-         * @throws ChatException `INVALID_ARGUMENT`, `STORE_LOCKED`, `STORE_TOO_NEW`, `STORE_FAILED`.
+         * @throws ChatException `INVALID_ARGUMENT`, `STORE_LOCKED`, `STORE_TOO_NEW`,
+         *   `STORE_FAILED`.
          */
         fun open(
             endpoints: List<String>,
