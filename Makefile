@@ -20,7 +20,7 @@ help:
 	@echo 'make bench  measure Carillon beside NATS, and write the figures into docs/; OPTIONS=--help lists more'
 	@echo 'make bench-operations  measure failovers, moves, backups, large groups and search'
 	@echo 'make generate  write the generated files again: references, CRDs, charts, Go stubs, the web chat'
-	@echo 'make baseline  freeze what this release stores, for the tests of later releases'
+	@echo 'make baseline  record what this release stores, for the tests of later releases'
 	@echo 'make docs   build the documentation as a site with search'
 	@echo 'make lint   check format, code, layers, words, links and dependencies'
 	@echo 'make lint-charts  check the Helm chart, the alerts and their runbooks'

@@ -5,6 +5,7 @@ mod attributes;
 mod audit;
 mod backup;
 mod bans;
+mod baseline;
 mod clocks;
 mod combined_failures;
 mod consent;

@@ -22,7 +22,7 @@ WRITTEN_RELEASE = os.environ.get("CARILLON_WRITE_BASELINE")
 SECONDS_MAX = 110
 
 # IndexedDB has the same records as SQLite. The database's name, version and table are those of
-# 0.4.0, and so are frozen, too.
+# 0.4.0, and so never change either.
 SHOW_IN_BROWSER = """async (records, push) => {
   const request = indexedDB.open("carillon/ann", 1);
   request.onupgradeneeded = () => {

@@ -1,8 +1,9 @@
 //! The events of a cluster.
 
-use carillon_control::map::{RecordReachability, apply_meta};
+use carillon_control::map::RecordReachability;
 use carillon_core::ids::{NodeId, TimestampMs};
 
+use crate::baseline::apply_meta;
 use crate::versions::cluster;
 
 #[test]

@@ -5,12 +5,13 @@ use carillon_codec::Record as _;
 use carillon_control::map::{
     Actor, ClusterEventKind, ClusterVersion, CreateCluster, FinalizeUpgrade, JoinToken,
     MetaCommand, MetaCommandError, MetaReply, MetaState, MetaStateUpdated, NodeInfo, NodeState,
-    SetNodeState, SupportedVersions, VersionedRequest, WithActor, apply_meta, initial_map,
-    upgrade_blockers,
+    SetNodeState, SupportedVersions, VersionedRequest, WithActor, initial_map, upgrade_blockers,
 };
 use carillon_control::placement::Zone;
 use carillon_core::command::{Checksum, NextVersion, TypedCommand};
 use carillon_core::ids::{NodeId, TimestampMs};
+
+use crate::baseline::apply_meta;
 
 const AT: TimestampMs = TimestampMs(1_700_000_000_000);
 /// The version after the newest version that this release supports.

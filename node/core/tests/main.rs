@@ -1,5 +1,6 @@
 //! The tests of this crate. They are one program, so that they share their generic code and one link step.
 
+mod baseline;
 mod codecs;
 mod due;
 mod model;

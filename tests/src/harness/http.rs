@@ -26,6 +26,21 @@ pub async fn put(
     ask(address, &format!("PUT {path}"), &headers, file, limit).await
 }
 
+/// Posts JSON as a user of development mode, and returns the status code and the body.
+pub async fn post_json(
+    address: &str,
+    path: &str,
+    (user, request): (&str, &serde_json::Value),
+    limit: Duration,
+) -> Result<(u16, String)> {
+    let body = request.to_string();
+    let length = body.len();
+    let headers = format!(
+        "Carillon-User: {user}\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n"
+    );
+    ask(address, &format!("POST {path}"), &headers, &body, limit).await
+}
+
 async fn ask(
     address: &str,
     what: &str,

@@ -25,7 +25,7 @@ const SOON: Duration = Duration::from_secs(60);
 /// The text of the last incoming message.
 const LAST_TEXT: &str = "See you";
 
-/// Returns the frozen directories of all releases.
+/// Returns the baseline directories of all releases.
 fn released_stores() -> Vec<PathBuf> {
     let releases = files_in(Path::new(RELEASES)).into_iter();
     let stores = releases.map(|release| release.join("sdk-rust"));

@@ -1,5 +1,5 @@
 // An app keeps its users' data when it updates the SDK, and when it rolls the update back.
-// tests/compatibility/test_sdk_stores.py runs this file for each frozen store. It needs no npm package.
+// tests/compatibility/test_sdk_stores.py runs this file for each baseline store. It needs no npm package.
 //
 //     node check.ts DIRECTORY ENDPOINT
 import assert from "node:assert/strict";

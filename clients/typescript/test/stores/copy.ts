@@ -2,7 +2,7 @@ import { copyFileSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-/** Copies the database of a frozen directory. The copy lasts until the process ends. */
+/** Copies the database of a baseline directory. The copy lasts until the process ends. */
 export function copyOf(directory: string) {
   const copy = mkdtempSync(join(tmpdir(), "carillon-store-"));
   process.once("exit", () => rmSync(copy, { recursive: true }));

@@ -7,13 +7,16 @@ use carillon_control::controller::{
     Plan, SIZE_STEP_BYTES, SPLIT_PAUSE_MS, ShardObservation, Step, drain_violations, plan,
 };
 use carillon_control::map::{
-    ClusterSettingsChange, ClusterVersion, CreateCluster, DrainPurpose, JoinNode, JoinToken,
-    MetaCommand, MetaCommandError, MetaReply, MetaState, MetaStateUpdated, MoveReason, NodeInfo,
-    NodeJoined, NodeState, SetNodeState, SetPreferredLeaders, SplitError, SplitReason, StartMove,
-    StartSplit, SupportedVersions, UpdateClusterSettings, apply_meta, initial_map,
+    Canary, ClusterSettingsChange, ClusterVersion, CreateCluster, DrainPurpose, JoinNode,
+    JoinToken, MetaCommand, MetaCommandError, MetaReply, MetaState, MetaStateUpdated, MoveReason,
+    NodeInfo, NodeJoined, NodeState, RecordStore, RemoveNode, SetCanary, SetNodeState,
+    SetPreferredLeaders, SplitError, SplitReason, StartMove, StartSplit, StoreAddress, StoreKind,
+    SupportedVersions, UpdateClusterSettings, initial_map,
 };
 use carillon_control::placement::Zone;
 use carillon_core::{LogPosition, NodeId, ShardId, Slot, TimestampMs};
+
+use crate::baseline::apply_meta;
 
 pub const AT: TimestampMs = TimestampMs(1_000);
 
@@ -585,4 +588,55 @@ fn rejects_impossible_splits() {
         matches!(&rejected, MetaReply::Rejected(MetaCommandError::Split(_))),
         "{rejected:?}"
     );
+}
+
+#[test]
+fn store_is_recorded_only_in_place_of_the_present_one() {
+    let mut state = cluster(3, 2, 3);
+    let address = |url: &str| StoreAddress {
+        url: url.to_owned(),
+        endpoint: String::new(),
+    };
+    for (url, replaces, expected) in [
+        ("s3://a", None, "s3://a"),
+        ("s3://b", None, "s3://a"),
+        ("s3://c", Some("s3://a"), "s3://c"),
+    ] {
+        let command = RecordStore {
+            kind: StoreKind::Cold,
+            address: address(url),
+            replaces: replaces.map(address),
+        };
+        apply_meta(&mut state, command.into());
+        assert_eq!(state.stores[&StoreKind::Cold], address(expected));
+    }
+}
+
+#[test]
+fn canary_needs_a_known_node() {
+    let mut state = cluster(3, 2, 3);
+    for (node, expected) in [(9, None), (2, Some(NodeId(2)))] {
+        let canary = Some(Canary {
+            node_id: NodeId(node),
+            users: Vec::new(),
+            app_versions: Vec::new(),
+            percent: 10,
+            is_managed: false,
+            expires_at: AT.later(1),
+        });
+        apply_meta(&mut state, SetCanary { canary, at: AT }.into());
+        assert_eq!(state.canary_at(AT).map(|one| one.node_id), expected);
+    }
+}
+
+#[test]
+fn node_is_removed_once_it_leaves() {
+    let mut state = cluster(3, 2, 3);
+    join(&mut state, node(4));
+    let node_id = NodeId(4);
+    for (node_state, is_removed) in [(NodeState::Active, false), (NodeState::Lost, true)] {
+        set(&mut state, 4, node_state, true);
+        apply_meta(&mut state, RemoveNode { node_id, at: AT }.into());
+        assert_eq!(state.node_state(node_id).is_none(), is_removed);
+    }
 }

@@ -9,13 +9,14 @@ use carillon_control::map::{
     MetaState, MoveId, MoveReason, MoveStarted, NodeInfo, NodeState, PlacementRule, PrepareMerge,
     RecoverShard, RemoveNode, RestartVoterChange, RotateJoinToken, SetNodeState,
     SetPreferredLeaders, SplitReason, StartMerge, StartMove, StartSplit, UpdateClusterSettings,
-    UpdateNode, WithActor, apply_meta,
+    UpdateNode, WithActor,
 };
 use carillon_control::placement::Zone;
 use carillon_core::merge::MergeId;
 use carillon_core::{Epoch, LogPosition, NodeId, ReplicaId, SLOTS, ShardId, Slot, TimestampMs};
 use proptest::prelude::*;
 
+use crate::baseline::apply_meta;
 use crate::controller::cases::create;
 use crate::controller::invariants::state::{check_change, check_invariants};
 use crate::controller::placement_cases::rule;

@@ -3,10 +3,11 @@
 use carillon_control::controller::{
     ClusterObservation, DISK_RESERVE_BYTES, Plan, SIZE_STEP_BYTES, Step, plan,
 };
-use carillon_control::map::{MetaCommand, MetaState, MoveReason, NodeState, StartMove, apply_meta};
+use carillon_control::map::{MetaCommand, MetaState, MoveReason, NodeState, StartMove};
 use carillon_control::placement::Zone;
 use carillon_core::{NodeId, ShardId};
 
+use crate::baseline::apply_meta;
 use crate::controller::cases::{cluster, healthy, make_unreachable, set};
 
 /// The maximum number of plans until moves start. The first plans replace the preferred leaders

@@ -6,11 +6,12 @@ use carillon_control::controller::{
 use carillon_control::map::{
     CancelMerge, ClusterSettingsChange, MergeError, MergeReason, MergeStep, MetaCommand,
     MetaCommandError, MetaReply, MetaState, MetaStateUpdated, MoveReason, NodeState, PrepareMerge,
-    StartMerge, StartMove, StartSplit, UpdateClusterSettings, apply_meta,
+    StartMerge, StartMove, StartSplit, UpdateClusterSettings,
 };
 use carillon_core::merge::{MergeId, MergeState};
 use carillon_core::{NodeId, Replica, ShardId, Slot, TimestampMs};
 
+use crate::baseline::apply_meta;
 use crate::controller::cases::{AT, cluster, healthy, make_unreachable, set};
 
 const LEFT: ShardId = ShardId(1);

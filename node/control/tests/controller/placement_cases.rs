@@ -8,11 +8,12 @@ use carillon_control::controller::{
 use carillon_control::map::{
     ClusterSettingsChange, MergeStep, MetaCommand, MetaCommandError, MetaReply, MetaState,
     MoveReason, MoveStep, NodeInfo, NodeState, PlacementRule, RuleSubject, ShardDescriptor,
-    StartMove, UpdateClusterSettings, apply_meta,
+    StartMove, UpdateClusterSettings,
 };
 use carillon_control::placement::Zone;
 use carillon_core::ids::{NodeId, ShardId, SlotRange, UserId};
 
+use crate::baseline::apply_meta;
 use crate::controller::cases::{AT, cluster, create, healthy, make_unreachable, node, set};
 use crate::controller::invariants::state::check_invariants;
 

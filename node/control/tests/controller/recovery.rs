@@ -5,10 +5,10 @@ use carillon_control::controller::{ClusterObservation, Step, plan};
 use carillon_control::map::{
     Actor, ClusterEventKind, FinishRecovery, MetaCommand, MetaCommandError, MetaReply, MetaState,
     MetaStateUpdated, MoveReason, NodeState, RecoverShard, ShardDescriptor, StartMove, WithActor,
-    apply_meta,
 };
 use carillon_core::{LogPosition, NodeId, Replica, ReplicaId, ShardId};
 
+use crate::baseline::apply_meta;
 use crate::controller::cases::{AT, cluster, healthy, make_unreachable, set};
 use crate::controller::invariants::state::check_invariants;
 

@@ -6,11 +6,11 @@ use carillon_control::map::{
     FinishSplit, FoundClaim, MetaCommand, MetaReply, MetaState, MoveStep, NodeState, PlacementRule,
     PrepareMerge, Promote, PromotionMode, PublishFilters, RecordClaim, RecordRewind,
     SourceCheckpoint, SplitReason, Standby, StandbyStep, StartSplit, UpdateDemotion, UpdateStandby,
-    apply_meta,
 };
 use carillon_core::records::{FiltersRecord, RoleEpoch, SourcePosition};
 use carillon_core::{NodeId, ShardId, Slot, SlotRange, TimestampMs};
 
+use crate::baseline::apply_meta;
 use crate::controller::cases::{AT, cluster, healthy, make_unreachable, set};
 use crate::controller::placement_cases::rule;
 

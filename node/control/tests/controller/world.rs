@@ -13,13 +13,13 @@ use carillon_control::controller::{
 };
 use carillon_control::map::{
     ClusterSettings, ClusterVersion, CreateCluster, FinishMerge, JoinNode, JoinToken, META_SHARD,
-    MetaCommand, MetaReply, MetaState, NodeInfo, NodeJoined, UpdateClusterSettings, apply_meta,
-    initial_map,
+    MetaCommand, MetaReply, MetaState, NodeInfo, NodeJoined, UpdateClusterSettings, initial_map,
 };
 use carillon_control::placement::Zone;
 use carillon_core::merge::MergeId;
 use carillon_core::{NodeId, ReplicaId, ShardId, TimestampMs};
 
+use crate::baseline::apply_meta;
 use crate::controller::group::{Group, ReplicaKey};
 use crate::controller::invariants;
 use crate::controller::merging::CommittedMerge;

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use carillon_core::batch_context::BatchContext;
 use carillon_core::budget::Expense;
 use carillon_core::command::{
     AddMembers, AdvanceOutbox, ChangeGroup, ChangeUserSettings, CreateGroup, DeclineInvitation,
@@ -22,6 +23,8 @@ use carillon_core::settings::{GroupChange, Role, SettingsChange};
 use carillon_core::user_settings::UserSettingsChange;
 use carillon_core::*;
 use proptest::prelude::*;
+
+use crate::baseline;
 
 const USERS: usize = 6;
 const BUDGET: usize = 3;
@@ -154,8 +157,11 @@ impl Model {
     fn apply(&mut self, command: impl Into<Command>) -> Reply {
         let now = TimestampMs(MESSAGE_ID_EPOCH_MS + self.now_ms);
         let end = self.end();
+        let command = command.into();
+        let shard = baseline::Shard::whole(ShardId(1), self.clock);
+        baseline::record(&self.view, shard, (BatchContext::default(), now), &command);
         let mut cx = ApplyContext::new(ShardId(1), SlotRange::ALL, now, &mut self.clock);
-        let effects = apply(&mut self.view, &mut cx, command.into());
+        let effects = apply(&mut self.view, &mut cx, command);
         let reported = match effects.side_effect {
             Some(SideEffect::Stored { .. }) => 1,
             Some(SideEffect::StoredAfterSystemMessage { .. }) => 2,

@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{AckCursor, Deliver, SendMessage};
 use carillon_core::consent::Who;
 use carillon_core::contacts::ContactStatus;
@@ -25,6 +26,7 @@ use carillon_core::{
 };
 
 pub use self::operations::{Op, SENDER};
+use crate::baseline;
 use crate::model::lists::DeviceList;
 use crate::model::offloading::ColdTier;
 use crate::model::oracle::{Chat, Conversation, DAY_MS, Entry, WEEK_MS, dedup_window_ms};
@@ -163,6 +165,13 @@ impl Driver {
             apply(&mut older, &mut cx, command.clone());
         }
         self.latest = self.latest.max(self.now);
+        let shard = baseline::Shard::whole(SHARD, self.clock);
+        baseline::record(
+            &self.view,
+            shard,
+            (BatchContext::default(), self.now),
+            command,
+        );
         let mut cx = ApplyContext::new(SHARD, SlotRange::ALL, self.now, &mut self.clock);
         let effects = apply(&mut self.view, &mut cx, decoded);
         for (key, _) in self.view.iter() {

@@ -26,6 +26,8 @@ use carillon_core::{
 };
 use proptest::prelude::*;
 
+use crate::baseline;
+
 /// The number of users. A source is the number of an author, or [`CHANNEL`].
 const USERS: u16 = 5;
 const CHANNEL: u16 = u16::MAX;
@@ -158,9 +160,12 @@ impl World {
                 ..BatchContext::default()
             },
         );
+        let command = command.into();
+        let shard = baseline::Shard::whole(ShardId(1), self.clock);
+        baseline::record(&self.view, shard, (batch, now), &command);
         let cx = ApplyContext::new(ShardId(1), SlotRange::ALL, now, &mut self.clock);
         let mut cx = cx.with_batch_context(batch);
-        apply(&mut self.view, &mut cx, command.into()).reply
+        apply(&mut self.view, &mut cx, command).reply
     }
 
     fn accept(&mut self, command: impl Into<Command>) -> Reply {

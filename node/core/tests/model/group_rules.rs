@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{
     AddMembers, AdvanceOutbox, ChangeGroup, CreateGroup, EndGrants, JoinGroup, ModerateGroup,
     RemoveMembers, SendMessage, SetInviteCode,
@@ -20,6 +21,8 @@ use carillon_core::settings::{
 };
 use carillon_core::*;
 use proptest::prelude::*;
+
+use crate::baseline;
 
 const USERS: usize = 5;
 /// An encoded `Content` with `mentions_all`.
@@ -119,8 +122,11 @@ struct Model {
 impl Model {
     fn apply(&mut self, command: impl Into<Command>) -> Reply {
         let (before, end, now) = (self.view.clone(), self.end(), self.time(0));
+        let command = command.into();
+        let shard = baseline::Shard::whole(ShardId(1), self.clock);
+        baseline::record(&self.view, shard, (BatchContext::default(), now), &command);
         let mut cx = ApplyContext::new(ShardId(1), SlotRange::ALL, now, &mut self.clock);
-        let effects = apply(&mut self.view, &mut cx, command.into());
+        let effects = apply(&mut self.view, &mut cx, command);
         let reported = match effects.side_effect {
             Some(SideEffect::Stored { .. }) => 1,
             Some(SideEffect::StoredAfterSystemMessage { .. }) => 2,

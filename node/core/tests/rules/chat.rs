@@ -25,6 +25,7 @@ use carillon_core::view::{ReadView, ScanCallback};
 use carillon_core::webhooks::WebhookPolicy;
 use carillon_core::*;
 
+use crate::baseline;
 use crate::rules::counting::{Cost, CountingView};
 
 pub const START: TimestampMs = TimestampMs(MESSAGE_ID_EPOCH_MS + 1_000);
@@ -90,11 +91,15 @@ impl Chat {
             inbox_ttl_s: self.inbox_ttl_s,
             push_delay_ms: self.push_delay_ms,
             tenancy: self.tenancy,
+            ..BatchContext::default()
         };
+        let command = command.into();
+        let shard = baseline::Shard::whole(ShardId(1), self.clock);
+        baseline::record(&self.view, shard, (batch_context, self.now), &command);
         let mut cx = ApplyContext::new(ShardId(1), SlotRange::ALL, self.now, &mut self.clock)
             .with_batch_context(batch_context);
         let mut view = CountingView::new(&mut self.view);
-        (apply(&mut view, &mut cx, command.into()), view.cost())
+        (apply(&mut view, &mut cx, command), view.cost())
     }
 
     pub fn send(&mut self, to: &str, sender: &str, id: &str) -> Reply {

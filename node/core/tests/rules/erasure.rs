@@ -144,3 +144,15 @@ fn erasure_reads_only_the_timelines_in_which_its_users_wrote() {
         [(2, vec![user("bo")]), (2, vec![user("cy")]), (0, vec![])]
     );
 }
+
+#[test]
+fn cluster_keeps_only_the_last_erasure() {
+    let mut chat = Chat::new();
+    let key = keys::SlotKeys(records::ERASURE_SLOT).last_erasure();
+    for at in [chat.now, chat.now.later(1)] {
+        let erasure = records::ErasureRecord { at };
+        chat.apply(command::RecordErasure { erasure });
+        assert_eq!(key.get(&chat.view), Some(erasure));
+    }
+    assert_eq!(chat.view.len(), 1);
+}

@@ -1,6 +1,7 @@
 //! Merges of a shard into its left neighbour. A shard that is prepared for a merge changes nothing.
 //! After the merge, the neighbour continues with its conversations and inboxes.
 
+use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{
     AckCursor, AddMembers, AdvanceOutbox, Checksum, CommitMerge, CreateGroup, Deliver,
     PrepareMerge, RemoveMembers, RollbackMerge, Split,
@@ -12,6 +13,7 @@ use carillon_core::records::{ConversationKind, InboxEntry, ShardClock};
 use carillon_core::reply::MessageSent;
 use carillon_core::*;
 
+use crate::baseline;
 use crate::rules::chat::{START, conversation, hello, read_through, user, users};
 
 const LEFT: ShardId = ShardId(1);
@@ -65,9 +67,22 @@ impl Pair {
         } else {
             &mut self.right
         };
+        let command = command.into();
+        let before = baseline::Shard {
+            id: shard.id,
+            slots: shard.slots,
+            merges: shard.merges,
+            clock: shard.clock,
+        };
+        baseline::record(
+            &self.view,
+            before,
+            (BatchContext::default(), self.now),
+            &command,
+        );
         let mut cx = ApplyContext::new(shard.id, shard.slots, self.now, &mut shard.clock)
             .with_merge_state(shard.merges);
-        let effects = apply(&mut self.view, &mut cx, command.into());
+        let effects = apply(&mut self.view, &mut cx, command);
         shard.merges = cx.merge_state();
         effects
     }
@@ -395,6 +410,7 @@ fn rejects_merge_with_a_shard_that_is_not_adjacent() {
 #[test]
 fn message_ids_after_a_merge_are_greater_than_all_before() {
     let clock = |last_ms, counter| ShardClock {
+        cluster_version: version::ClusterVersion::V1,
         last_ms: TimestampMs(MESSAGE_ID_EPOCH_MS + last_ms),
         counter,
     };

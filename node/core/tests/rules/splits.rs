@@ -1,11 +1,13 @@
 //! Splits: both shards continue with the previous state, and reject commands for slots of the other
 //! one.
 
+use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{AddMembers, AdvanceOutbox, Deliver, DeliverRun, Split};
 use carillon_core::records::{Record, ShardClock};
 use carillon_core::reply::MessageSent;
 use carillon_core::*;
 
+use crate::baseline;
 use crate::rules::chat::{Chat, START, conversation, hello, read_through, user, users};
 use crate::rules::merges::halves;
 
@@ -45,8 +47,19 @@ fn apply_within(
     slots: SlotRange,
     command: impl Into<Command>,
 ) -> Effects {
+    let command = command.into();
+    let before = baseline::Shard {
+        slots,
+        ..baseline::Shard::whole(ShardId(shard), chat.clock)
+    };
+    baseline::record(
+        &chat.view,
+        before,
+        (BatchContext::default(), chat.now),
+        &command,
+    );
     let mut cx = ApplyContext::new(ShardId(shard), slots, chat.now, &mut chat.clock);
-    apply(&mut chat.view, &mut cx, command.into())
+    apply(&mut chat.view, &mut cx, command)
 }
 
 #[test]

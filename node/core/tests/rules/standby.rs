@@ -171,6 +171,23 @@ fn data(view: &MemoryView) -> Vec<(&[u8], &Bytes)> {
 }
 
 #[test]
+fn standby_replays_no_entry_of_a_newer_cluster_version() {
+    let (mut source, [left, _]) = (Source::new(), conversations());
+    let mut standby = standby_of(&source);
+    source.send(0, &left, "m1");
+    let newer = BatchContext {
+        cluster_version: version::ClusterVersion(u32::MAX),
+        ..BatchContext::default()
+    };
+    let send = Command::from(hello(&left, "al", "m1"));
+    source.archived[0].1 = encode_batch(newer, START, &[send.encoded()]);
+    complete(&mut standby, 3, source.stage());
+    let end = run(&mut standby, 4, source.replay());
+    assert_eq!(end, RoleProgress::Outdated);
+    assert_eq!(standby.keys_of(keys::MESSAGE), 0);
+}
+
+#[test]
 fn promoted_standby_has_the_bytes_of_its_source() {
     let (mut source, [left, right]) = (Source::new(), conversations());
     let mut standby = standby_of(&source);

@@ -24,6 +24,8 @@ use carillon_core::{
     ShardId, SlotRange, TimestampMs, UserId, apply, keys, read,
 };
 
+use crate::baseline;
+
 pub const DELAYS: Delays = Delays {
     delay_ms: 3_000,
     while_active_ms: 30_000,
@@ -102,6 +104,11 @@ impl World {
             ..BatchContext::default()
         };
         let command: Command = command.into();
+        let shard = baseline::Shard {
+            slots: self.slots,
+            ..baseline::Shard::whole(ShardId(1), self.clock)
+        };
+        baseline::record(&self.view, shard, (batch, self.now), &command);
         let (view, clock) = &mut self.replica;
         let mut cx =
             ApplyContext::new(ShardId(1), self.slots, self.now, clock).with_batch_context(batch);
