@@ -187,6 +187,7 @@ nav:
       - reference/imcluster.md
       - reference/imbackup*.md
       - reference/imshard.md
+      - reference/compatibility.md
       - reference/glossary.md
   - Internals:
       - internals/architecture.md
