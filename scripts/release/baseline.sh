@@ -4,9 +4,9 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 
-frozen=tests/baseline/$(scripts/release/version.py)
-if [ -e "$frozen" ]; then
-    echo "error: $frozen exists, and baseline files never change" >&2
+release=tests/baseline/$(scripts/release/version.py)
+if [ -e "$release" ]; then
+    echo "error: $release exists, and baseline files never change" >&2
     echo "  do:  set the next version with make version" >&2
     exit 1
 fi
@@ -22,5 +22,5 @@ for name in shard-logs meta-logs; do
     LC_ALL=C cat "$work/$name"/* | gzip -9n >"$work/$name.gz"
     rm -r "${work:?}/$name"
 done
-cp -r --no-preserve=mode "$work" "$frozen"
-du -h "$frozen"/*
+cp -r --no-preserve=mode "$work" "$release"
+du -h "$release"/*
