@@ -3,7 +3,7 @@
 # installation files and the signed checksums to DIRECTORY. You can run it again after a failure.
 #   scripts/release/publish.sh DIRECTORY REGISTRY
 # DIRECTORY has the files of `make dist` for both architectures. REGISTRY is a prefix: ghcr.io/example.
-# The files of `make dist DEBUG=1` go only to a registry on 127.0.0.1, and one architecture suffices.
+# The files of `make dist DEBUG=1` go only to a registry on 127.0.0.1. There, one architecture suffices.
 # Needs `scripts/build/install-tools.sh release`, and `docker login`. Signs with the OIDC identity of the
 # workflow, or with the cosign key in CARILLON_SIGNING_KEY. A key's signatures enter no public log.
 set -euo pipefail
@@ -75,13 +75,12 @@ archive() {
 }
 
 echo "[1/5] checks"
-development=$(find "$dist" -name 'DEVELOPMENT-*.txt' -printf '%f\n' | sed -E 's/DEVELOPMENT-(.*)\.txt/\1/')
 if [[ $registry != 127.0.0.1:* ]]; then
-    [ -z "$development" ] || fail "$dist has development builds" "run make dist without DEBUG=1"
+    ! compgen -G "$dist/DEVELOPMENT-*.txt" >/dev/null || fail "$dist has development builds" "run make dist without DEBUG=1"
     (cd "$root" && scripts/check/contract.sh --complete)
-elif [ -n "$development" ]; then
+elif [ "$(echo "$dist"/SHA256SUMS-*)" = "$dist/SHA256SUMS-$(uname -m)" ]; then
     # A test on one machine has only its own architecture.
-    mapfile -t architectures <<<"$development"
+    architectures=("$(uname -m)")
 fi
 chart=$work/carillon
 cp -r "$root/charts/carillon" "$chart"

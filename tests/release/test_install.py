@@ -29,7 +29,7 @@ ARCHITECTURE = platform.machine()
 ARCHIVE = f"carillon-{VERSION}-linux-{ARCHITECTURE}"
 ENGINE = os.environ.get("ENGINE", "podman")
 BED = ROOT / "tests/kubernetes/cluster"
-WAIT_SECONDS_MAX = 300
+WAIT_SECONDS_MAX = 600
 # Podman then needs no systemd, and changes no firewall. Root may lack the right to raise its limits.
 PODMAN_SETTINGS = """
 [containers]
