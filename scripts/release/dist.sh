@@ -64,8 +64,9 @@ for manifest in node/server clients/tools/cli clients/tools/import-export client
 done
 
 step 3 "archive and Debian package"
-tar -C "$work" --sort=name --mtime=@0 --owner=0 --group=0 --numeric-owner -cf - "$name" | gzip -n >"$out/$name.tar.gz"
-scripts/release/pack-deb.sh "$files" "$out"
+tar -C "$work" --sort=name --mtime=@0 --owner=0 --group=0 --numeric-owner -cf - "$name" |
+    gzip -n ${debug:+--fast} >"$out/$name.tar.gz"
+scripts/release/pack-deb.sh "$files" "$out" ${debug:+-Zzstd -z1}
 
 step 4 "container images"
 for image in node operator; do

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Packs the unpacked archive of a release as a Debian package, with debhelper and packaging/debian.
-#   scripts/release/pack-deb.sh PROGRAMS-DIRECTORY OUTPUT-DIRECTORY
+#   scripts/release/pack-deb.sh PROGRAMS-DIRECTORY OUTPUT-DIRECTORY [DPKG-DEB-OPTION]...
 set -euo pipefail
-usage='usage: scripts/release/pack-deb.sh PROGRAMS-DIRECTORY OUTPUT-DIRECTORY'
+usage='usage: scripts/release/pack-deb.sh PROGRAMS-DIRECTORY OUTPUT-DIRECTORY [DPKG-DEB-OPTION]...'
 programs=$(realpath "${1:?$usage}")
 out=$(realpath "${2:?$usage}")
 cd "$(dirname "$0")/../.."
@@ -29,4 +29,4 @@ dh_shlibdeps
 dh_installdeb
 dh_gencontrol
 dh_md5sums
-dh_builddeb --destdir "$out" -- -Zgzip -z6 >/dev/null
+dh_builddeb --destdir "$out" -- "${@:3}" >/dev/null

@@ -154,7 +154,8 @@ class Packages(unittest.TestCase):
         self.assertEqual(self.run_here("java", "-cp", "target/classes:lib/*", "FirstKt", self.endpoint), "alice: Hello!")
 
     def assert_sends(self, *command):
-        self.assertGreater(int(self.run_here(*command, self.endpoint)), 0, "the example prints the message's seq")
+        # The example prints the message's seq. JavaScript marks a bigint with n.
+        self.assertRegex(self.run_here(*command, self.endpoint), r"^[1-9]\d*n?$")
 
     def test_node_backend_sends(self):
         self.save_example(self.npm_install("backend"), "hello.ts")
