@@ -158,7 +158,7 @@ async fn cluster_is_upgraded_rolled_back_and_finalized() -> Result<()> {
             old.wait_for_operators(trial).await?;
             old.check_members(chat).await?;
             let version = cluster_version(&chat.ready().await?)?;
-            send(chat, "before the backup").await?;
+            send(chat, "before-the-backup").await?;
             let spec = json!({"cluster": NAME, "store": backup_store});
             let backup = json!({"metadata": {"name": "old"}, "spec": spec});
             chat.namespace.create::<ImBackup>(backup).await?;
@@ -172,9 +172,9 @@ async fn cluster_is_upgraded_rolled_back_and_finalized() -> Result<()> {
             let standby = standby.await?;
             standby.ready().await?;
             new.check_members(&standby).await?;
-            reads(&standby, "before the backup").await?;
-            send(chat, "from the old source").await?;
-            reads(&standby, "from the old source").await?;
+            reads(&standby, "before-the-backup").await?;
+            send(chat, "from-the-old-source").await?;
+            reads(&standby, "from-the-old-source").await?;
             old.check_members(chat).await?;
 
             for (from, to) in [(&old, &new), (&new, &old), (&old, &new)] {
@@ -183,8 +183,8 @@ async fn cluster_is_upgraded_rolled_back_and_finalized() -> Result<()> {
                 ensure!(cluster_version(&seen)? == version, "{:?}", seen.status);
             }
             finalize(trial, version + 1).await?;
-            send(chat, "after the upgrade").await?;
-            reads(&standby, "after the upgrade").await?;
+            send(chat, "after-the-upgrade").await?;
+            reads(&standby, "after-the-upgrade").await?;
             standby.remove().await?;
 
             let spec = one_new_node(json!({"store": backup_store, "backup": backup}), "Primary");
@@ -193,8 +193,8 @@ async fn cluster_is_upgraded_rolled_back_and_finalized() -> Result<()> {
             let restored = restored.await?;
             restored.ready().await?;
             new.check_members(&restored).await?;
-            reads(&restored, "before the backup").await?;
-            send(&restored, "after the upgrade").await?;
+            reads(&restored, "before-the-backup").await?;
+            send(&restored, "after-the-upgrade").await?;
             restored.remove().await
         })
         .await
