@@ -84,7 +84,9 @@ cp "$jar" "$out/$name.jar"
 
 # All architectures share these files, so only the checksums of the whole release have them.
 step 6 "chart and other SDKs"
-"$CARILLON_CACHE/bin/helm" package charts/carillon --destination "$out" >/dev/null
+cp -r charts/carillon "$work/chart"
+cp LICENSE "$work/chart/"
+"$CARILLON_CACHE/bin/helm" package "$work/chart" --destination "$out" >/dev/null
 cp clients/kotlin/pom.xml "$out/carillon-$version.pom"
 clients/typescript/pack.sh "$out" >/dev/null
 clients/backend/pack.sh "$out" >&2
