@@ -257,3 +257,29 @@ fn only_moderators_delete_reactions_of_others() {
     let own = read::own_reactions(&chat.view, &conversation("team"), Seq(seq), &user("u1"));
     assert!(own.is_empty(), "no user adds a reaction for another");
 }
+
+#[test]
+fn pin_ends_when_it_is_removed_or_its_message_is_deleted() {
+    let (mut chat, seq) = group(2);
+    for is_set in [true, false, true] {
+        chat.apply(AnnotateMessage {
+            is_set,
+            ..pin("team", "al", seq)
+        });
+        assert_eq!(chat.keys_of(keys::PIN), usize::from(is_set));
+    }
+    chat.delete("team", "al", seq);
+    assert_eq!(chat.keys_of(keys::PIN), 0);
+}
+
+/// Unlike the tests with [`MANY`] reactions, this one fits into a baseline log.
+#[test]
+fn one_timer_purges_the_reactions_that_a_deletion_leaves() {
+    let (mut chat, seq) = group(21);
+    for number in 1..=20 {
+        chat.react("team", &member(number), seq, "👍");
+    }
+    chat.delete("team", "al", seq);
+    assert!(chat.keys_of(keys::REACTION) > 0);
+    assert_eq!((chat.purge(), chat.keys_of(keys::REACTION)), (1, 0));
+}

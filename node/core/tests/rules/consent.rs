@@ -3,13 +3,14 @@
 
 use carillon_core::budget::Expense;
 use carillon_core::command::{
-    AddMembers, ChangeAccount, ChangeRelation, CountInvitations, DeclineInvitation,
+    AddMembers, ChangeAccount, ChangeRelation, CountInvitations, DeclineInvitation, EndGrants,
     EraseConsentRecords, JoinGroup, SendMessage, SpendBudget, UpdateBlocker,
 };
 use carillon_core::consent::{
     Consent, INVITATIONS_MAX, RECENT_GROUPS_MAX, RECENT_INVITERS_MAX, Who,
 };
 use carillon_core::contacts::{BlockMode, RelationChange};
+use carillon_core::credential::Credential;
 use carillon_core::records::{BlockerRecord, Side};
 use carillon_core::settings::{JoinRule, SettingsChange};
 use carillon_core::users::AccountChange;
@@ -429,4 +430,39 @@ fn erased_user_leaves_consent_records_of_others() {
     };
     assert_eq!(invited("team"), [(user("bo"), user("al"))]);
     assert_eq!(invited("club"), []);
+}
+
+#[test]
+fn repeated_invitation_has_the_newer_credential() {
+    let (mut chat, team) = (Chat::new(), conversation("team"));
+    chat.create("team", "al", &[]);
+    for credential in [1, 2].map(Credential::ApiKey) {
+        chat.apply(AddMembers {
+            conversation: team.clone(),
+            actor: user("al"),
+            members: users(&["bo"]),
+            consent: Some(Consent {
+                invite: users(&["bo"]),
+                credential,
+                ..Consent::default()
+            }),
+        });
+        let invitations = read::invitations(&chat.view, &team, None, 1).items;
+        assert_eq!(invitations[0].1.last().credential, credential);
+    }
+}
+
+#[test]
+fn invitation_that_ended_with_its_credential_can_be_repeated_at_once() {
+    let mut chat = Chat::new();
+    chat.create("team", "al", &[]);
+    invite(&mut chat, users(&["bo"]));
+    chat.apply(EndGrants {
+        conversation: conversation("team"),
+        grantor: user("al"),
+        invitee: Some(user("bo")),
+    });
+    assert_eq!(inviter(&chat), None);
+    invite(&mut chat, users(&["bo"]));
+    assert_eq!(inviter(&chat), Some(user("al")));
 }

@@ -1,6 +1,6 @@
 //! Devices: connections, the limit of concurrent devices, and removal.
 
-use carillon_core::command::{DeleteDevice, UpdateDevice};
+use carillon_core::command::{AckCursor, DeleteDevice, UpdateDevice};
 use carillon_core::devices::{ConcurrentDevices, DEVICES_MAX, DeviceEvent};
 use carillon_core::text::Text;
 use carillon_core::{read, *};
@@ -128,4 +128,29 @@ fn oldest_device_is_removed_above_the_limit() {
         !known.iter().any(|(id, _)| id == "device0"),
         "the oldest device is removed"
     );
+}
+
+#[test]
+fn removal_deletes_the_cursors_of_all_removed_devices() {
+    let mut chat = Chat::new();
+    chat.sent("direct:al,bo", "bo", "m1");
+    chat.deliver_all("direct:al,bo");
+    for id in ["phone", "laptop"] {
+        chat.comes(id, "web", 1, ConcurrentDevices::Unlimited);
+    }
+    let cursor = |chat: &Chat| read::cursor(&chat.view, &user("al"), &device("phone"));
+    // The stream of the phone stores its cursor once more after the removal.
+    for removed in ["phone", "laptop"] {
+        chat.apply(AckCursor {
+            user: user("al"),
+            device: device("phone"),
+            inbox_seq: InboxSeq(1),
+        });
+        assert_eq!(cursor(&chat), InboxSeq(1));
+        chat.apply(DeleteDevice {
+            user: user("al"),
+            device: device(removed),
+        });
+        assert_eq!(cursor(&chat), InboxSeq(0));
+    }
 }

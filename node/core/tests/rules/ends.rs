@@ -1,8 +1,10 @@
 //! The end of the records of groups without members, and of trimmed messages.
 
-use carillon_core::command::{ChangeGroup, HideMessages};
+use bytes::Bytes;
+use carillon_core::command::{ChangeGroup, ChangeMessage, HideMessages, ModerateMessage};
 use carillon_core::keys::ConversationKeys;
 use carillon_core::settings::{GroupChange, SettingsChange};
+use carillon_core::timers::Expiry;
 use carillon_core::*;
 
 use crate::rules::chat::{Chat, conversation, user};
@@ -99,4 +101,50 @@ fn revisions_and_bitmaps_of_trimmed_messages_do_not_accumulate() {
         pass_days(&mut chat, 2);
     }
     assert_eq!(chat.keys_of(keys::HIDDEN), 2);
+}
+
+#[test]
+fn moderator_deletes_a_message_of_a_deleted_group_without_a_new_entry() {
+    let (mut chat, team) = (deleted_group(30), conversation("team"));
+    let end = read::timeline_end(&chat.view, &team);
+    chat.apply(ModerateMessage {
+        conversation: team.clone(),
+        seq: Seq(2),
+        reactor: None,
+    });
+    let message = read::unrestricted::message(&chat.view, &team, Seq(2)).expect("the message");
+    assert!(message.content.is_empty());
+    assert_eq!(read::timeline_end(&chat.view, &team), end);
+}
+
+#[test]
+fn trimmed_message_leaves_no_former_content_and_awaits_no_reader() {
+    let (mut chat, team) = (Chat::new(), conversation("team"));
+    chat.create("team", "al", &["bo"]);
+    let expiry = Expiry {
+        after_s: 60,
+        starts_on_read: true,
+    };
+    chat.send_for("team", "m1", expiry);
+    chat.apply(ChangeMessage {
+        conversation: team.clone(),
+        actor: user("al"),
+        seq: Seq(2),
+        content: Some(Bytes::from_static(b"hallo")),
+        window_ms: u64::MAX,
+    });
+    let change = SettingsChange {
+        retention_days: Some(1),
+        ..SettingsChange::default()
+    };
+    chat.change_settings("team", change);
+    chat.deliver_all("team");
+    let keys = ConversationKeys::new(&team);
+    let records = |chat: &Chat| {
+        let edits = keys.edit_records().all().count(&chat.view);
+        (edits, keys.awaiting_readers().all().count(&chat.view))
+    };
+    assert_eq!(records(&chat), (1, 1));
+    pass_days(&mut chat, 2);
+    assert_eq!(records(&chat), (0, 0));
 }

@@ -3,8 +3,10 @@
 use bytes::Bytes;
 use carillon_core::annotations::{Annotation, Reaction};
 use carillon_core::command::{
-    EraseMessage, ImportAnnotation, ImportMessage, ImportedEdits, UpdateConversationState,
+    ChangeRelation, EraseMessage, ImportAnnotation, ImportMessage, ImportedEdits,
+    UpdateConversationState,
 };
+use carillon_core::contacts::{BlockMode, RelationChange};
 use carillon_core::conversation_state::ConversationStateChange;
 use carillon_core::keys::{ConversationKeys, UserKeys};
 use carillon_core::records::{EditRecord, Expires};
@@ -150,4 +152,21 @@ fn posts_need_no_creation_and_have_only_their_author_as_sender() {
     assert!(matches!(chat.apply(post("al")).reply, Reply::Sent(_)));
     let keys = ConversationKeys::new(&posts);
     assert!(keys.members().get(&chat.view, user("al")).is_some());
+}
+
+#[test]
+fn block_that_is_older_than_an_imported_conversation_holds() {
+    let (mut chat, both) = (Chat::new(), conversation("direct:al,bo"));
+    chat.apply(ChangeRelation {
+        conversation: both.clone(),
+        actor: user("bo"),
+        change: RelationChange::Block(Some(BlockMode::Reject)),
+    });
+    let first = ImportMessage {
+        conversation: both.clone(),
+        ..old(1)
+    };
+    assert!(matches!(chat.apply(first).reply, Reply::Sent(_)));
+    let blocked = rejected(CommandError::BlockedByRecipient);
+    assert_eq!(chat.send(both.as_str(), "al", "new"), blocked);
 }

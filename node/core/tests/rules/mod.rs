@@ -9,6 +9,7 @@ mod contacts;
 mod counting;
 mod dead_letters;
 mod devices;
+mod drafts;
 mod ends;
 mod erasure;
 mod expiry;

@@ -143,6 +143,27 @@ fn member_whose_joining_is_lost_leaves_the_index() {
 }
 
 #[test]
+fn member_who_leaves_one_large_group_stays_in_the_index_of_another() {
+    let mut chat = Chat::new();
+    rename(&mut chat, "jose", "José");
+    for group in ["team", "club"] {
+        chat.create(group, "al", &["jose"]);
+        let large = SettingsChange {
+            large_group_threshold: Some(0),
+            ..SettingsChange::default()
+        };
+        chat.change_settings(group, large);
+        chat.deliver_all(group);
+    }
+    chat.remove("team", "al", &["jose"]);
+    chat.deliver_all("team");
+    let found = ["team", "club"]
+        .map(conversation)
+        .map(|group| find(&mut chat, "jo", &[UserList::Members(&group)], 5).0);
+    assert_eq!(found, [Vec::new(), vec![user("jose")]]);
+}
+
+#[test]
 fn search_leaves_out_users_who_block_the_caller() {
     let mut chat = Chat::new();
     rename(&mut chat, "bo", "Bo Jones");

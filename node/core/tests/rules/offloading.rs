@@ -680,3 +680,25 @@ fn creation_of_a_group_does_not_keep_older_imported_messages() {
         assert_eq!(read::trimmed_through(&chat.view, &team), Seq(trimmed));
     }
 }
+
+#[test]
+fn former_content_leaves_and_comes_back_with_its_message() {
+    let (mut chat, id) = (Chat::new(), conversation(DIRECT));
+    chat.write(DIRECT, KEPT + 5);
+    chat.apply(ChangeMessage {
+        conversation: id.clone(),
+        actor: user("al"),
+        seq: Seq(2),
+        content: Some(Bytes::from_static(b"hallo")),
+        window_ms: u64::MAX,
+    });
+    chat.deliver_all(DIRECT);
+    chat.now.0 += 2 * WEEK_MS;
+    let keys = keys::ConversationKeys::new(&id);
+    let former = |chat: &Chat| keys.edit_records().get(&chat.view, (Seq(2), 0));
+    let range = chat.next_offloadable(DIRECT, 0).expect("they are old");
+    assert!(chat.offload(DIRECT, &range, 1));
+    assert_eq!(former(&chat), None);
+    chat.come_back(DIRECT, range.last, &range);
+    assert_eq!(former(&chat).expect("it is back").content, "hello");
+}

@@ -4,16 +4,21 @@
 use bytes::Bytes;
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{
-    CommitMerge, PrepareMerge, RoleStep, RunRoleStep, Split, encode_batch,
+    CommitMerge, MoveOffloadTimer, PrepareMerge, RoleStep, RunRoleStep, RunTimer, Split,
+    encode_batch,
 };
 use carillon_core::keys::{ROLE, SlotKeys, kind_of};
 use carillon_core::memory::MemoryView;
 use carillon_core::merge::{MergeId, MergeState};
-use carillon_core::records::{Record as _, RoleEpoch, ShardClock, SourcePosition, SourceShard};
+use carillon_core::records::{
+    ConversationKind, Record as _, RoleEpoch, ShardClock, SourcePosition, SourceShard,
+};
 use carillon_core::reply::RoleProgress;
+use carillon_core::timers::Timer;
 use carillon_core::*;
 
-use crate::rules::chat::{Chat, START, hello};
+use crate::baseline;
+use crate::rules::chat::{Chat, START, conversation, hello};
 use crate::rules::merges::halves;
 
 /// Direct conversations in the first and in the second half of the slots.
@@ -72,6 +77,18 @@ impl Source {
         let key = SlotKeys(slots.first).staged(id.0).key(index);
         let entry = encode_batch(BatchContext::default(), START, &[command.encoded()]);
         self.archived.push((Bytes::copy_from_slice(&key), entry));
+        let recorded = baseline::Shard {
+            id,
+            slots,
+            merges: shard.merges,
+            clock: shard.clock,
+        };
+        baseline::record(
+            &self.view,
+            recorded,
+            (BatchContext::default(), START),
+            &command,
+        );
         let mut cx =
             ApplyContext::new(id, slots, START, &mut shard.clock).with_merge_state(shard.merges);
         let effects = apply(&mut self.view, &mut cx, command);
@@ -291,4 +308,31 @@ fn demotion_survives_a_split_and_ignores_late_commands() {
         }
         source.send(place, to, "m1");
     }
+}
+
+/// No command leaves such timers, so they arrive as loaded keys.
+#[test]
+fn timers_of_a_missing_conversation_run_once() {
+    let (mut shard, team) = (standby_of(&Source::new()), conversation("team"));
+    let (at, kind, timer) = (START, ConversationKind::Group, Timer::Trim(team.clone()));
+    let offloads = SlotKeys(team.slot()).offload_timers();
+    let pair = |key: &[u8]| (Bytes::copy_from_slice(key), Bytes::new());
+    let pairs = vec![
+        pair(&timer.clone().key(at)),
+        pair(&offloads.key((kind, (at, team.clone())))),
+    ];
+    complete(&mut shard, 2, RoleStep::Put { pairs });
+    let clock = ShardClock::default();
+    complete(&mut shard, 3, RoleStep::Activate { clock });
+    let before = data(&shard.view).len();
+    shard.now = at;
+    shard.apply(RunTimer { at, timer });
+    shard.apply(MoveOffloadTimer {
+        conversation: team,
+        kind,
+        from: at,
+        last_seq: Seq(0),
+        to: None,
+    });
+    assert_eq!(data(&shard.view).len(), before - 2);
 }

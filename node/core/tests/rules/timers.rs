@@ -1,6 +1,7 @@
 //! Timers: disappearing messages, scheduled messages and retention.
 
 use bytes::Bytes;
+use carillon_core::apply::DEDUP_PRUNE_ENTRIES_MAX;
 use carillon_core::command::{ChangeGroup, ChangeSchedule, RunTimer, SendMessage, UpdateReceipt};
 use carillon_core::credential::Credential;
 use carillon_core::keys::UserKeys;
@@ -433,4 +434,17 @@ fn scheduled_page(
     let range = UserKeys::new(&user("al")).scheduled().after(after);
     let page = range.page_within(view, limit, bytes_max, |entry| Some(entry.record()));
     (page.items, page.next)
+}
+
+#[test]
+fn dedup_record_is_pruned_after_more_system_messages_than_one_timer_reads() {
+    let mut chat = Chat::new();
+    chat.create("team", "al", &[]);
+    for number in 0..DEDUP_PRUNE_ENTRIES_MAX {
+        chat.add("team", "al", vec![user(&format!("u{number}"))]);
+    }
+    chat.sent("team", "al", "m1");
+    assert_eq!(chat.keys_of(keys::DEDUP), 1);
+    chat.expire(8 * DAY_MS);
+    assert_eq!(chat.keys_of(keys::DEDUP), 0);
 }
