@@ -4,7 +4,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>dev.carillon</groupId>
   <artifactId>carillon</artifactId>
-  <version>0.4.0</version>
+  <version>0.5.0</version>
   <description>The Carillon chat SDK for Kotlin on the JVM and Android</description>
   <licenses>
     <license><name>Apache-2.0</name></license>

@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>dev.carillon</groupId>
   <artifactId>carillon-backend</artifactId>
-  <version>0.4.0</version>
+  <version>0.5.0</version>
   <description>Calls, user tokens and webhooks for application backends of Carillon</description>
   <licenses>
     <license><name>Apache-2.0</name></license>

@@ -3,7 +3,7 @@ apiVersion: carillon.dev/v1alpha1
 kind: ImCluster
 metadata: {name: chat}
 spec:
-  version: 0.4.0
+  version: 0.5.0
   nodes: 3
   storage: {size: 5Gi}
   search: {enabled: true}

@@ -5,7 +5,7 @@ kind: ImCluster
 metadata:
   name: small
 spec:
-  version: 0.4.0
+  version: 0.5.0
   nodes: 1
   replicationFactor: 1
   shards: 4

@@ -6,7 +6,7 @@ kind: ImCluster
 metadata:
   name: chat
 spec:
-  version: 0.4.0
+  version: 0.5.0
   nodes: 3
   replicationFactor: 3
   topology:

@@ -5,7 +5,7 @@ kind: ImCluster
 metadata:
   name: chat
 spec:
-  version: 0.4.0
+  version: 0.5.0
   storage:
     size: 20Gi
   auth:

@@ -10,7 +10,7 @@
     <dependency>
       <groupId>dev.carillon</groupId>
       <artifactId>carillon-backend</artifactId>
-      <version>0.4.0</version>
+      <version>0.5.0</version>
     </dependency>
     <dependency>
       <groupId>com.google.code.gson</groupId>

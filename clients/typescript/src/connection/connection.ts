@@ -10,7 +10,7 @@ import { errorOf, noConnection, openStream, type Stream, type StreamEnd } from "
 import { ATTEMPT_MS, urlOfNode, withoutReply, type Reply } from "./wire.ts";
 
 /** The name and version of this client. node/gateway/src/web/mod.rs checks the version. */
-const LIBRARY = "carillon-js/0.4.0";
+const LIBRARY = "carillon-js/0.5.0";
 /** If a stream lasted this long, the client reconnects without a delay. */
 const STABLE_MS = 5_000;
 /** After a node has sent the stream away, the client reports no failure for this time. */

@@ -4,7 +4,7 @@ kind: ImCluster
 metadata:
   name: chat
 spec:
-  version: 0.4.0
+  version: 0.5.0
   # Twice the autoscaler's maximum, so that each node can lead shards.
   shards: 18
   storage:
