@@ -42,6 +42,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".carillon.v1.Message.annotations");
     config.boxed(".carillon.v1.SystemMessage.change.updated");
     config.boxed(".carillon.v1.Conversation.support");
+    config.boxed(".carillon.v1.Conversation.root");
+    config.boxed(".carillon.v1.ConversationSummary.root");
+    config.boxed(".carillon.v1.Repost.original");
     config.boxed(".carillon.v1.Disconnect.next_node");
     config.boxed(".carillon.v1.InboxEntry.state");
     config.boxed(".carillon.v1.InboxEntry.contact");
