@@ -92,6 +92,10 @@ impl ChatHandle {
         Ok(self.chat.search(&query, &page_token).await?.into())
     }
 
+    pub async fn search_posts(&self, query: String, page_token: String) -> Result<SearchPage> {
+        Ok(self.chat.search_posts(&query, &page_token).await?.into())
+    }
+
     pub async fn download(&self, url: String) -> Result<String> {
         Ok(self.chat.download(&url).await?.display().to_string())
     }

@@ -3,7 +3,7 @@
 use carillon_sdk as sdk;
 
 use crate::error::Result;
-use crate::input::NewMessage;
+use crate::input::{NewMessage, unsigned};
 use crate::updates::FeedUpdates;
 
 #[derive(uniffi::Object)]
@@ -29,6 +29,11 @@ impl FeedHandle {
 
     pub async fn post(&self, message: NewMessage) -> Result<String> {
         Ok(self.0.post(sdk::NewMessage::try_from(message)?).await?)
+    }
+
+    pub async fn repost(&self, conversation_id: String, seq: i64, text: String) -> Result<String> {
+        let seq = unsigned("seq", seq)?;
+        Ok(self.0.repost(&conversation_id, seq, &text).await?)
     }
 
     pub async fn follow(&self, user: String) -> Result<bool> {

@@ -40,7 +40,8 @@ pub enum Event {
     /// `seq`, and do not move the cursor. After a reconnect, or if the application is slow,
     /// unlisted entries and hidden messages can be missing: [`Event::MessagesUpdated`] reports
     /// edits and deletions reliably. An entry that concerns the user also arrives as
-    /// [`Event::Message`]. Any entry of a room can be missing.
+    /// [`Event::Message`]. Any entry of a room can be missing. A watched thread is like a room
+    /// while the user is no member of it.
     TimelineMessage(Message),
     /// An early copy of a new message in a watched conversation, if the session has
     /// [`crate::ClientBuilder::live_messages`]. The message also arrives as [`Event::Message`],
@@ -54,7 +55,7 @@ pub enum Event {
     /// A number of messages of a room is missing before its next [`Event::TimelineMessage`],
     /// because the application was too slow.
     RoomMessagesSkipped(RoomMessagesSkipped),
-    /// The session is no longer in a room that it had entered.
+    /// The session is no longer in a room that it had entered, or has lost a watched thread.
     RoomLeft {
         /// The room.
         conversation_id: String,

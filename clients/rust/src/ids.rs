@@ -29,12 +29,31 @@ impl ConversationId {
         Self(format!("posts:{author}"))
     }
 
+    /// Returns the id of the thread of the message `seq` in `parent`, such as `thread:42,team`.
+    pub fn thread(parent: &str, seq: u64) -> Self {
+        Self(format!("thread:{seq},{parent}"))
+    }
+
+    /// Returns the parent and the position of the root, if this is a thread.
+    pub fn thread_root(&self) -> Option<(&str, u64)> {
+        let (digits, parent) = self.0.strip_prefix("thread:")?.split_once(',')?;
+        // `parse` also takes a sign and leading zeros, which would give a thread several ids.
+        let is_canonical = !digits.starts_with(['0', '+']);
+        let seq = digits.parse().ok().filter(|_| is_canonical)?;
+        Some((parent, seq))
+    }
+
     /// Returns the conversation that `user` means by an id. `@bob` is the direct conversation with
-    /// bob. Calls take such ids, too, but answers and events never contain them.
+    /// bob, and `thread:42,@bob` is a thread in it. Calls take such ids, too, but answers and
+    /// events never contain them.
     pub fn named(user: &str, id: &str) -> Self {
-        match id.strip_prefix('@') {
+        let full = |id: &str| match id.strip_prefix('@') {
             Some(other) => Self::direct(user, other),
             None => id.into(),
+        };
+        match Self::from(id).thread_root() {
+            Some((parent, seq)) => Self::thread(full(parent).as_str(), seq),
+            None => full(id),
         }
     }
 
@@ -196,6 +215,22 @@ mod tests {
         let named = |id| ConversationId::named("bob", id).to_string();
         assert_eq!(named("@alice"), "direct:alice,bob");
         assert_eq!(named("team"), "team");
+    }
+
+    #[test]
+    fn thread_id_names_its_parent_and_root() {
+        let id = ConversationId::named("bob", "thread:42,@alice");
+        assert_eq!(id, ConversationId::thread("direct:alice,bob", 42));
+        assert_eq!(id.thread_root(), Some(("direct:alice,bob", 42)));
+        for other in [
+            "team",
+            "thread:0,a",
+            "thread:07,a",
+            "thread:+7,a",
+            "thread:7",
+        ] {
+            assert_eq!(ConversationId::from(other).thread_root(), None, "{other}");
+        }
     }
 
     #[test]

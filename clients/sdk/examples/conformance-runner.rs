@@ -261,6 +261,7 @@ fn item_json(item: &TimelineItem) -> Value {
         "edited": item.edited,
         "attachments": attachments.map(kind_of).collect::<Vec<_>>(),
         "reactions": reactions.collect::<Vec<_>>(),
+        "reply_count": item.thread().map_or(0, |thread| thread.reply_count),
         "delivery": delivery,
         "reason": reason,
     })
@@ -279,6 +280,7 @@ fn kind_of(attachment: &proto::Attachment) -> &'static str {
         Some(Kind::Location(_)) => "location",
         Some(Kind::Contact(_)) => "contact",
         Some(Kind::Forwarded(_)) => "forwarded",
+        Some(Kind::Repost(_)) => "repost",
         None => "",
     }
 }

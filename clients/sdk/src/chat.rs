@@ -199,7 +199,8 @@ impl Chat {
     }
 
     /// Opens a conversation at its newest messages. It has those of the store when the call
-    /// returns. `@bob` is the direct conversation with bob.
+    /// returns. `@bob` is the direct conversation with bob. [`ConversationId::thread`] returns the
+    /// id of a thread.
     ///
     /// # Errors
     /// `INVALID_ID`.
@@ -232,6 +233,17 @@ impl Chat {
         self.call(v1::SearchRequest {
             query: query.to_owned(),
             page_token: page_token.to_owned(),
+            ..Default::default()
+        })
+        .await
+    }
+
+    /// Like [`Chat::search`], in the posts that the user may read, for example for `#tag`.
+    pub async fn search_posts(&self, query: &str, page_token: &str) -> Result<v1::SearchResponse> {
+        self.call(v1::SearchRequest {
+            query: query.to_owned(),
+            page_token: page_token.to_owned(),
+            posts: true,
             ..Default::default()
         })
         .await

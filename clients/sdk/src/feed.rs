@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use carillon_client::ConversationId;
+use carillon_client::{ConversationId, attaching};
 use carillon_proto::v1;
 
 use crate::engine::{FeedMove, feed_item_id};
@@ -77,6 +77,22 @@ impl Feed {
         })
         .await;
         Ok(feed_item_id(&conversation, sent.seq))
+    }
+
+    /// Like [`Feed::post`], with a reference to the post `seq` of `conversation`, such as
+    /// `posts:bob`. The text may be empty.
+    ///
+    /// # Errors
+    /// `MESSAGE_NOT_FOUND` if the user may not read that post.
+    pub async fn repost(&self, conversation: &str, seq: u64, text: &str) -> Result<String> {
+        let repost = v1::attachment::Kind::Repost(v1::Repost {
+            conversation_id: conversation.to_owned(),
+            seq,
+            original: None,
+        });
+        // Apps that know no reposts show the fallback.
+        let content = attaching(v1::Content::plain(text), repost, "Repost");
+        self.post(content).await
     }
 
     /// Follows a user. Returns false if the user must approve the request first.

@@ -43,7 +43,7 @@ mod updates;
 mod video;
 mod worker;
 
-pub use carillon_client::{ChatRequest, Credentials};
+pub use carillon_client::{ChatRequest, ConversationId, Credentials};
 /// The JSON form of the contract's types.
 pub use carillon_proto::json;
 /// The types of the contract, `carillon.v1`.

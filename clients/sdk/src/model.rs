@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use carillon_proto::v1;
 
 use crate::diff::Keyed;
+use crate::engine::render;
 use crate::error::Error;
 
 /// The connection of a chat.
@@ -62,7 +63,7 @@ pub struct ConversationRow {
     pub draft: String,
     /// The time by which the list is sorted, in milliseconds since the Unix epoch.
     pub active_at_ms: i64,
-    /// The row as the contract has it.
+    /// The row as the contract has it. That of a thread has `root`, and the title of its parent.
     pub summary: v1::ConversationSummary,
 }
 
@@ -174,6 +175,21 @@ pub struct TimelineItem {
 }
 
 impl TimelineItem {
+    /// Returns the summary of the replies in its thread, if it ever had one. A deleted item keeps
+    /// it.
+    pub fn thread(&self) -> Option<&v1::ThreadSummary> {
+        render::thread_of(&self.message)
+    }
+
+    /// Returns the post that this one reposts. The items of a feed have its `original`.
+    pub fn repost(&self) -> Option<&v1::Repost> {
+        let mut attachments = self.message.content()?.attachments.iter();
+        attachments.find_map(|attachment| match &attachment.kind {
+            Some(v1::attachment::Kind::Repost(repost)) => Some(repost),
+            _ => None,
+        })
+    }
+
     /// Whether a moderator has deleted the message: one of the cluster, or the group's owner or an
     /// admin.
     pub fn is_deleted_by_moderator(&self) -> bool {
@@ -203,6 +219,9 @@ pub struct TimelineState {
     pub read_seq: u64,
     /// The read positions of up to 100 other members, sorted by id. They are not stored.
     pub receipts: Vec<v1::Receipt>,
+    /// The root, if this is a thread. It may be deleted. Its changes arrive live while the parent
+    /// is open, too.
+    pub root: Option<TimelineItem>,
     /// The last rejection of a read, an edit, a deletion or a reaction. The rejected
     /// change is undone. The next change clears the error.
     pub error: Option<Error>,

@@ -80,7 +80,8 @@ impl Messenger {
         Ok(self.0.add_members(&id, user_ids).await?)
     }
 
-    /// Joins a group. Returns false if a member must approve the request, which has the message.
+    /// Joins a group, or follows a thread. Returns false if a member must approve the request,
+    /// which has the message.
     #[uniffi::method(default(invite_code = "", message = ""))]
     pub async fn join_conversation(
         &self,
@@ -94,7 +95,7 @@ impl Messenger {
             .await?)
     }
 
-    /// Leaves a group.
+    /// Leaves a group, or stops following a thread.
     pub async fn leave_conversation(&self, id: String) -> Result<()> {
         Ok(self.0.leave_conversation(&id).await?)
     }

@@ -36,12 +36,16 @@ pub struct ConversationPermissions {
     pub change_roles: bool,
     pub delete_conversation: bool,
     pub leave: bool,
+    /// Follow and unfollow this thread.
+    pub follow: bool,
 }
 
 /// What a user may do with a message.
 #[uniffi::remote(Record)]
 pub struct MessagePermissions {
     pub reply: bool,
+    pub reply_in_thread: bool,
+    pub repost: bool,
     pub react: bool,
     pub edit: bool,
     pub delete: bool,
@@ -78,6 +82,7 @@ impl Permissions {
             change_roles: all.change_roles,
             delete_conversation: all.delete_conversation,
             leave: all.leave,
+            follow: all.follow,
         }
     }
 

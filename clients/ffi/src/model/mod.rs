@@ -1,11 +1,13 @@
 //! The plain data that views show.
 
+mod threads;
 mod timeline;
 
 use std::collections::HashMap;
 
 use carillon_sdk::{self as sdk, json, proto};
 
+use self::threads::MessagePreview;
 use crate::error::ErrorInfo;
 pub use carillon_sdk::User;
 pub use timeline::{TimelineItem, TimelineState};
@@ -58,6 +60,9 @@ pub struct ConversationRow {
     pub active_at_ms: i64,
     /// The `ConversationSummary` of the contract.
     pub summary_json: String,
+    /// The root, if this is a thread. The row then has the title and the picture of the parent.
+    #[uniffi(default = None)]
+    pub root: Option<MessagePreview>,
 }
 
 /// What a conversation list has besides its rows.
@@ -166,6 +171,7 @@ impl From<sdk::ConversationRow> for ConversationRow {
             draft: row.draft,
             active_at_ms: row.active_at_ms,
             summary_json: json::to_value(&row.summary).to_string(),
+            root: row.summary.root.as_deref().map(Into::into),
             attributes: row.summary.attributes.into_iter().collect(),
         }
     }

@@ -3,6 +3,7 @@
 use carillon_sdk::proto::attachment::Kind;
 use carillon_sdk::{self as sdk, ItemKind, PartialProgress, PartialState, User, json, proto};
 
+use super::threads::{MessagePreview, ThreadSummary};
 use super::{int, long};
 use crate::error::ErrorInfo;
 
@@ -79,6 +80,7 @@ pub enum AttachmentKind {
     Location,
     Contact,
     Forwarded,
+    Repost,
     /// A kind that is newer than this SDK.
     Unknown,
 }
@@ -173,6 +175,12 @@ pub struct TimelineItem {
     pub partial: Option<PartialProgress>,
     /// The `Message` of the contract: content with styles, system message or deletion.
     pub message_json: String,
+    /// The replies in its thread, if it ever had one. A deleted item keeps this.
+    #[uniffi(default = None)]
+    pub thread: Option<ThreadSummary>,
+    /// The original, if this is a repost in a feed.
+    #[uniffi(default = None)]
+    pub repost: Option<MessagePreview>,
 }
 
 /// The read position of another member.
@@ -205,6 +213,9 @@ pub struct TimelineState {
     /// The last rejection of a read, an edit, a deletion or a reaction. The rejected
     /// change is undone. The next change clears the error.
     pub error: Option<ErrorInfo>,
+    /// The root, if this is a thread. It may be deleted.
+    #[uniffi(default = None)]
+    pub root: Option<TimelineItem>,
 }
 
 impl TimelineItem {
@@ -278,6 +289,7 @@ impl From<proto::Attachment> for Attachment {
             Some(Kind::Location(_)) => (AttachmentKind::Location, None),
             Some(Kind::Contact(_)) => (AttachmentKind::Contact, None),
             Some(Kind::Forwarded(_)) => (AttachmentKind::Forwarded, None),
+            Some(Kind::Repost(_)) => (AttachmentKind::Repost, None),
             None => (AttachmentKind::Unknown, None),
         };
         Self {
@@ -311,6 +323,9 @@ impl From<sdk::TimelineItem> for TimelineItem {
         let content = item.message.content().cloned().unwrap_or_default();
         let is_deleted_by_moderator = item.is_deleted_by_moderator();
         let is_unavailable = item.is_unavailable();
+        let thread = item.thread().map(ThreadSummary::from);
+        let original = item.repost().and_then(|repost| repost.original.as_deref());
+        let repost = original.map(MessagePreview::from);
         let reactions = item.reactions.into_iter().map(|reaction| Reaction {
             reaction: reaction.reaction,
             count: int(reaction.count),
@@ -338,6 +353,8 @@ impl From<sdk::TimelineItem> for TimelineItem {
                 .collect(),
             partial: item.partial,
             message_json: json::to_value(&item.message).to_string(),
+            thread,
+            repost,
         }
     }
 }
@@ -358,6 +375,7 @@ impl From<sdk::TimelineState> for TimelineState {
             read_seq: long(state.read_seq),
             receipts: receipts.collect(),
             error: state.error.map(Into::into),
+            root: state.root.map(Into::into),
         }
     }
 }

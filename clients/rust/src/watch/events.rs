@@ -3,6 +3,7 @@
 //! Invariants:
 //! - The messages of a room are in the order of `seq`. [`Event::RoomMessagesSkipped`] precedes each
 //!   known gap. The session does not read the room messages that it missed.
+//! - A watched thread counts as a room: a user who is no member gets its replies in the same way.
 //! - The last revision of a conversation and the last presence of a user are never dropped.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -53,7 +54,10 @@ impl WatchEvents {
         self.updates
             .retain(|update| is_watched(&update.conversation_id));
         for conversation in conversations {
-            if conversation.kind() == v1::ConversationKind::Room {
+            if matches!(
+                conversation.kind(),
+                v1::ConversationKind::Room | v1::ConversationKind::Thread
+            ) {
                 let room = self.rooms.entry(conversation.conversation_id.clone());
                 room.or_default().has_left = false;
             }
@@ -209,6 +213,18 @@ mod tests {
         events.leave("live");
         events.push("live".into(), timeline_message(999));
         assert!(!events.has_next());
+    }
+
+    #[test]
+    fn first_reply_of_a_watched_thread_needs_no_head() {
+        let mut events = WatchEvents::default();
+        events.watch(&[v1::Conversation {
+            conversation_id: "thread:7,team".into(),
+            kind: v1::ConversationKind::Thread.into(),
+            ..Default::default()
+        }]);
+        events.push("thread:7,team".into(), timeline_message(1));
+        assert!(matches!(events.next(), Some(Event::TimelineMessage(message)) if message.seq == 1));
     }
 
     #[test]

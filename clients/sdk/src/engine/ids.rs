@@ -1,9 +1,11 @@
 //! The form of ids (`docs/chat/ids.md`). The cluster rejects a whole watch for one invalid id, so
 //! no view may have one.
 
+use carillon_client::ConversationId;
 use carillon_proto::limits::{ID_BYTES_MAX, USER_ID_BYTES_MAX};
 
 use crate::error::{Error, Result};
+use crate::store::Span;
 
 fn is_user(id: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b",/".contains(&byte);
@@ -27,9 +29,25 @@ pub(super) fn check_user(id: &str) -> Result<()> {
     check(is_user(id), "user", id)
 }
 
+pub(super) fn is_thread(id: &str) -> bool {
+    id.starts_with("thread:")
+}
+
 pub(super) fn check_conversation(id: &str) -> Result<()> {
+    let is_valid = match ConversationId::from(id).thread_root() {
+        Some((parent, seq)) => {
+            let has_threads = !parent.starts_with("support:") && !parent.starts_with("broadcast:");
+            seq <= Span::SEQ_MAX && has_threads && is_main_conversation(parent)
+        }
+        None => is_main_conversation(id),
+    };
+    check(is_valid, "conversation", id)
+}
+
+/// Whether this is the id of any conversation but a thread.
+fn is_main_conversation(id: &str) -> bool {
     let is_group = |id: &str| is_name(id, b"._-");
-    let is_valid = match id.split_once(':') {
+    match id.split_once(':') {
         None => is_group(id),
         Some(("direct", users)) => users
             .split_once(',')
@@ -40,6 +58,27 @@ pub(super) fn check_conversation(id: &str) -> Result<()> {
         Some(("posts", author)) => is_user(author),
         Some(("broadcast", tag)) => is_name(tag, b"._-@+="),
         Some(_) => false,
-    };
-    check(is_valid, "conversation", id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn thread_needs_a_position_and_a_parent_that_can_have_threads() {
+        for (id, is_valid) in [
+            ("thread:42,team", true),
+            ("thread:1,direct:ann,bob", true),
+            ("thread:1,posts:ann", true),
+            ("thread:0,team", false),
+            ("thread:9007199254740992,team", false),
+            ("thread:1,", false),
+            ("thread:1,thread:2,team", false),
+            ("thread:1,support:help,ann", false),
+            ("thread:1,broadcast:everyone", false),
+        ] {
+            assert_eq!(check_conversation(id).is_ok(), is_valid, "{id}");
+        }
+    }
 }

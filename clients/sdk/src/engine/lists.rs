@@ -123,6 +123,9 @@ impl Engine {
                         .last_message
                         .iter_mut()
                         .for_each(|last| expiry.apply(last));
+                    if let Some(root) = &mut summary.root {
+                        expiry.apply(root);
+                    }
                     if let Some(sender) = &mut summary.last_sender
                         && let Some((newer, _)) = self.store.profile(&sender.user_id)?
                         && newer.changed_at_ms > sender.changed_at_ms
@@ -136,6 +139,9 @@ impl Engine {
                 .last_message
                 .iter()
                 .for_each(|last| expiry.note(last));
+            if let Some(root) = &row.summary.root {
+                expiry.note(root);
+            }
             list.unchanged.insert(id, row.clone());
             rows.push(row);
         }

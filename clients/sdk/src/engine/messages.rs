@@ -6,7 +6,7 @@ use carillon_proto::v1;
 use carillon_proto::v1::deletion::Reason;
 use carillon_proto::v1::system_message::Change;
 
-use super::{Engine, Purpose};
+use super::{Engine, Purpose, render};
 use crate::error::Result;
 use crate::store::{Order, Span, Stored};
 
@@ -107,9 +107,13 @@ impl Engine {
     /// message may be in flight with an older copy, and no later revision would repair that.
     pub(super) fn put(&mut self, id: &str, mut message: v1::Message, source: Source) -> Result<()> {
         id.clone_into(&mut message.conversation_id);
+        drop_original(&mut message);
         let item_id = self.item_id_of(&message).map(str::to_owned);
         if let Some(position) = item_id.as_ref().and_then(|item| self.position_of(id, item)) {
             self.remove_entry(position)?;
+        }
+        if source == Source::Change || render::thread_of(&message).is_some() {
+            self.update_root(&message)?;
         }
         self.touch(id);
         let reason = message.deletion().map(v1::Deletion::reason);
@@ -229,6 +233,17 @@ impl Engine {
                 self.store.delete_through(id, through.min(limit))
             }
             None => Ok(()),
+        }
+    }
+}
+
+/// Removes the original of a repost. No revision reports its end, so a stored copy would outlive it.
+fn drop_original(message: &mut v1::Message) {
+    if let Some(v1::message::Body::Content(content)) = &mut message.body {
+        for attachment in &mut content.attachments {
+            if let Some(v1::attachment::Kind::Repost(repost)) = &mut attachment.kind {
+                repost.original = None;
+            }
         }
     }
 }

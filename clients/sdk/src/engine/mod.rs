@@ -23,6 +23,7 @@ mod rows;
 mod sending;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod time;
 mod timelines;
 mod window;

@@ -12,7 +12,7 @@ use super::io::Effect;
 use super::time::Retry;
 use super::timelines::check_seq;
 use super::window::Scroll;
-use super::{Engine, Purpose, ViewId, change};
+use super::{Engine, Purpose, ViewId, change, ids};
 use crate::error::{Error, Result};
 use crate::files::Copied;
 use crate::model::{Delivery, NewMessage};
@@ -361,7 +361,8 @@ impl Engine {
     }
 
     /// Removes the entries that name a message, because its position may mean another one now.
-    /// For the same reason an unsent reply becomes an ordinary message.
+    /// For the same reason an unsent reply becomes an ordinary message, and one in a thread is
+    /// rejected.
     pub(super) fn drop_entries_with_positions(&mut self) -> Result<()> {
         for position in self.outbox.keys().copied().collect::<Vec<_>>() {
             match self.outbox[&position].entry.action {
@@ -371,6 +372,11 @@ impl Engine {
                         .and_modify(|pending| pending.searched_seq = None);
                     self.update_outgoing(position, |outgoing| {
                         outgoing.after_seq = 0;
+                        if ids::is_thread(&outgoing.request.conversation_id) {
+                            let message = "the cluster was restored, so the thread may have \
+                                           another root now; check it, and retry";
+                            outgoing.rejection = Some(Error::new("HISTORY_CHANGED", message));
+                        }
                         if let Some(content) = &mut outgoing.request.content {
                             content.reply_to_seq = 0;
                         }

@@ -339,6 +339,8 @@ impl Engine {
                 continue;
             };
             open.is_room = conversation.kind() == v1::ConversationKind::Room;
+            open.is_dirty |= conversation.root.is_some();
+            open.root = conversation.root;
             // Later receipts come live. Those of a large group are too expensive to read unasked.
             if !std::mem::replace(&mut open.has_receipts, true)
                 && !conversation.large

@@ -11,7 +11,7 @@ use carillon_proto::v1::system_message::Change;
 use super::io::{Request, Response};
 use super::link::Link;
 use super::time::Retry;
-use super::{Engine, PAGE_SIZE, Purpose, unexpected};
+use super::{Engine, PAGE_SIZE, Purpose, ids, unexpected};
 use crate::error::{Error, Result};
 use crate::model::Status;
 use crate::store::StoredRow;
@@ -75,6 +75,12 @@ impl ListSync {
         self.is_stale = true;
     }
 
+    fn has_changes(&self) -> bool {
+        self.is_stale
+            || self.required_inbox_seq > self.listed_inbox_seq
+            || !self.changes.page_token.is_empty()
+    }
+
     fn pages(&mut self, listing: Listing) -> &mut Pages {
         match listing {
             Listing::Changes => &mut self.changes,
@@ -86,6 +92,13 @@ impl ListSync {
 impl Engine {
     fn is_listing(&self, listing: Listing) -> bool {
         self.is_waiting_for(|purpose| matches!(purpose, Purpose::List(other) if *other == listing))
+    }
+
+    /// Whether the store has each row that the cluster is known to have.
+    pub(super) fn is_list_current(&self) -> bool {
+        self.account.is_list_complete
+            && !self.list_sync.has_changes()
+            && !self.is_listing(Listing::Changes)
     }
 
     /// Reads the first page of a new device. Its inbox head becomes the cursor.
@@ -110,10 +123,7 @@ impl Engine {
             return;
         }
         let sync = &self.list_sync;
-        let has_changes = sync.is_stale
-            || sync.required_inbox_seq > sync.listed_inbox_seq
-            || !sync.changes.page_token.is_empty();
-        if has_changes
+        if sync.has_changes()
             && !self.is_listing(Listing::Changes)
             && sync.changes.retry.is_due(&self.clock)
         {
@@ -306,6 +316,10 @@ impl Engine {
     }
 
     pub(super) fn apply_head_to_row(&mut self, id: &str, last_seq: u64) -> Result<()> {
+        // Only the inbox changes the row of a thread. Its frames are for watchers who have none.
+        if ids::is_thread(id) {
+            return Ok(());
+        }
         self.list_sync.is_stale |= match self.store.row(id)? {
             Some(row) => row.state.last_seq < last_seq,
             // A page in flight may bring the row as it was before this entry.

@@ -14,7 +14,7 @@ use carillon_proto::v1::list_messages_request::Start;
 use super::io::{Request, Response};
 use super::messages::Source;
 use super::outbox::{Pending, upload_of};
-use super::{Engine, Purpose, change};
+use super::{Engine, Purpose, change, ids};
 use crate::error::{Error, Result};
 use crate::model::Unsent;
 use crate::store::{Action, OutboxEntry, Outgoing, Span, Stored};
@@ -35,6 +35,7 @@ impl Engine {
         if !self.is_connected() {
             return Ok(());
         }
+        self.drop_watchers_read_positions()?;
         let is_upload = |position: &u64| {
             self.outbox[position]
                 .outgoing()
@@ -79,6 +80,23 @@ impl Engine {
         }
         due.into_iter()
             .try_for_each(|position| self.attempt(position))
+    }
+
+    /// Removes the read positions of closed threads that the user has only watched. They would wait
+    /// for a row that never comes.
+    fn drop_watchers_read_positions(&mut self) -> Result<()> {
+        let mut dropped = Vec::new();
+        for (position, Pending { entry, .. }) in &self.outbox {
+            if matches!(entry.action, Action::MarkRead { .. })
+                && ids::is_thread(&entry.conversation)
+                && !self.conversations.contains_key(&entry.conversation)
+                && self.is_list_current()
+                && self.waits_for_row(entry)?
+            {
+                dropped.push(*position);
+            }
+        }
+        (dropped.into_iter()).try_for_each(|position| self.remove_entry(position))
     }
 
     /// The cluster keeps a state only for a conversation in the user's list.

@@ -49,6 +49,8 @@ pub(super) struct OpenConversation {
     pub(super) is_blocked: bool,
     pub(super) retry: Retry,
     pub(super) is_room: bool,
+    /// The root of a thread, from the last watch or a later change.
+    pub(super) root: Option<Box<v1::Message>>,
     /// The users who type, each with the uptime at which that ends.
     pub(super) typing: BTreeMap<String, u64>,
     /// The uptime from which the user's next key sends an event.
@@ -111,9 +113,13 @@ impl Engine {
         id: String,
         around: Option<u64>,
     ) -> Result<Reader<TimelineItem, TimelineState>> {
-        ids::check_conversation(&id)?;
+        let row = self.store.row(&id)?;
+        // A newer cluster may list a kind of conversation that this SDK does not know.
+        if row.is_none() {
+            ids::check_conversation(&id)?;
+        }
         around.map_or(Ok(()), check_seq)?;
-        let row = self.store.row(&id)?.filter(|row| !row.state.hidden);
+        let row = row.filter(|row| !row.state.hidden);
         let stored_seq = self.store.newest_span(&id)?.map_or(0, |span| span.to);
         self.people.timeline_opened(self.clock.now.unix_ms);
         let open = self.conversations.entry(id).or_default();
@@ -292,8 +298,11 @@ impl Engine {
             gap_max,
         };
         let own_state = self.own_state(id)?;
+        let mut expiry = Expiry::new(&self.clock);
+        let root = self.root_item(id, open, &mut expiry, users)?;
         let typing = open.typing.keys().map(|user| self.user_of(user, users));
         let state = TimelineState {
+            root,
             typing: typing.collect::<Result<_>>()?,
             draft: own_state.draft.unwrap_or_default().text,
             read_seq: own_state.read_seq,
@@ -303,7 +312,6 @@ impl Engine {
         };
         let can_load =
             !open.is_blocked && matches!(self.status, Status::Connecting | Status::Online);
-        let mut expiry = Expiry::new(&self.clock);
         for view in open.views.values_mut() {
             view.needed = view.window.settle(&history)?;
             let items = self.items(id, view, &mut expiry, users)?;

@@ -62,8 +62,8 @@ impl Chat {
         Ok(self.call(request).await?.invited_ids)
     }
 
-    /// Joins a group. Returns false if a member must approve the request, which has `message`. The
-    /// code and the message may be empty.
+    /// Joins a group, or follows a thread. Returns false if a member must approve the request,
+    /// which has `message`. The code and the message may be empty.
     pub async fn join_conversation(
         &self,
         id: &str,
@@ -78,7 +78,7 @@ impl Chat {
         Ok(self.call(request).await?.conversation.is_some())
     }
 
-    /// Leaves a group.
+    /// Leaves a group, or stops following a thread.
     pub async fn leave_conversation(&self, id: &str) -> Result<()> {
         let own = vec![self.user().to_owned()];
         self.remove_members(id, own, 0).await

@@ -2,10 +2,12 @@
 
 use std::time::SystemTime;
 
+use carillon_client::ConversationId;
 use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use carillon_proto::v1::{self, ConversationKind as Kind, GroupPermission, MemberRole};
 
 use crate::chat::Chat;
+use crate::engine::render;
 use crate::error::Result;
 
 /// The pages of members, or of blocked users, that one call reads.
@@ -55,6 +57,8 @@ pub struct Permissions {
     pub delete_conversation: bool,
     /// Leave the group.
     pub leave: bool,
+    /// Follow and unfollow this thread.
+    pub follow: bool,
     facts: Facts,
 }
 
@@ -63,6 +67,10 @@ pub struct Permissions {
 pub struct MessagePermissions {
     /// Reply to it.
     pub reply: bool,
+    /// Reply in its thread.
+    pub reply_in_thread: bool,
+    /// Repost it.
+    pub repost: bool,
     /// Add and delete a reaction.
     pub react: bool,
     /// Edit it.
@@ -96,7 +104,11 @@ pub struct MemberPermissions {
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Facts {
     user: String,
+    /// For a thread, this and the members are those of its parent.
     conversation: v1::Conversation,
+    is_thread: bool,
+    /// Whether the cluster has the feature `threads`.
+    has_threads: bool,
     /// The user's membership, and those of the owner and the admins that are known.
     members: Vec<v1::Member>,
     is_blocked: bool,
@@ -131,6 +143,16 @@ impl Facts {
         })
     }
 
+    /// Whether the user's role allows it. Mutes and blocks do not count here.
+    fn may_reply_in_threads(&self) -> bool {
+        self.has_threads
+            && match self.conversation.reply_permission() {
+                GroupPermission::Everyone => true,
+                GroupPermission::Admins => self.rank(&self.user) > 0,
+                GroupPermission::Unspecified => false,
+            }
+    }
+
     fn is(&self, kinds: &[Kind]) -> bool {
         kinds.contains(&self.conversation.kind())
     }
@@ -162,15 +184,21 @@ impl Permissions {
             .map(|member| member.muted_until_ms)
             .filter(|until_ms| *until_ms > now_ms());
         let is_reader = facts.is(&[Kind::Broadcast, Kind::Posts]) && rank == 0;
+        let may_write = if facts.is_thread {
+            facts.may_reply_in_threads()
+        } else {
+            !is_reader && allows(conversation.send_permission())
+        };
         let can = |call: &str| facts.may_call(call);
+        // A thread has no settings, roles or invitations of its own.
+        let can_manage = |call: &str| !facts.is_thread && can(call);
         let send_denied = match member {
             None if conversation.inviter_id.is_empty() => Some(SendDenied::NotMember),
             None => Some(SendDenied::Invited),
             Some(_) if facts.is_blocked => Some(SendDenied::Blocked),
             Some(_) if muted_until_ms.is_some() => Some(SendDenied::Muted),
             Some(_) if facts.awaits_backend || !can("SendMessage") => Some(SendDenied::ReadOnly),
-            Some(_) => (is_reader || !allows(conversation.send_permission()))
-                .then_some(SendDenied::ReadOnly),
+            Some(_) => (!may_write).then_some(SendDenied::ReadOnly),
         };
         let send = send_denied.is_none();
         let list_members =
@@ -186,14 +214,18 @@ impl Permissions {
             mention_all: send && is_group && allows(conversation.mention_all_permission()),
             skip_slow_mode: is_admin,
             list_members: list_members && can("ListMembers"),
-            add_members: can("AddMembers")
+            add_members: can_manage("AddMembers")
                 && is_group
                 && list_members
                 && allows(conversation.add_members_permission()),
-            change_settings: can("UpdateConversation") && is_admin,
-            change_roles: can("UpdateMember") && is_owner,
-            delete_conversation: can("DeleteConversation") && is_owner,
-            leave: can("RemoveMembers") && is_group && has_joined && !needs_successor,
+            change_settings: can_manage("UpdateConversation") && is_admin,
+            change_roles: can_manage("UpdateMember") && is_owner,
+            delete_conversation: can_manage("DeleteConversation") && is_owner,
+            leave: can_manage("RemoveMembers") && is_group && has_joined && !needs_successor,
+            follow: facts.is_thread
+                && member.is_some()
+                && can("JoinConversation")
+                && can("RemoveMembers"),
             facts,
         }
     }
@@ -210,6 +242,10 @@ impl Permissions {
         let is_silenced =
             self.muted_until_ms.is_some() || facts.is_blocked || facts.is(&[Kind::Broadcast]);
         let react = is_sent && is_member && !is_silenced;
+        let is_comment = facts.is_thread && facts.is(&[Kind::Posts]);
+        let may_withdraw = may_change || (is_sent && is_own && is_comment);
+        // A deleted message takes replies only if it has a thread already.
+        let is_root = !facts.is_thread && (is_sent || render::thread_of(message).is_some());
         let sender_rank = if is_own {
             0
         } else {
@@ -218,12 +254,22 @@ impl Permissions {
         let can = |call: &str| facts.may_call(call);
         MessagePermissions {
             reply: is_sent && self.send,
+            reply_in_thread: can("SendMessage")
+                && is_root
+                && is_member
+                && !is_silenced
+                && facts.may_reply_in_threads(),
+            repost: can("SendMessage")
+                && facts.has_threads
+                && is_sent
+                && !facts.is_thread
+                && facts.is(&[Kind::Posts]),
             react: react && can("AddReaction") && can("DeleteReaction"),
             edit: can("EditMessage")
                 && may_change
                 && self.send
                 && !facts.has_reserved_attribute(message),
-            delete: can("DeleteMessage") && (may_change || (is_sent && rank > sender_rank)),
+            delete: can("DeleteMessage") && (may_withdraw || (is_sent && rank > sender_rank)),
             pin: can("PinMessage")
                 && can("UnpinMessage")
                 && react
@@ -245,7 +291,7 @@ impl Permissions {
         let outranks = is_admin && is_other && self.facts.rank(&self.facts.user) > rank(role);
         MemberPermissions {
             remove: outranks && self.facts.may_call("RemoveMembers"),
-            mute: outranks && self.facts.may_call("UpdateMember"),
+            mute: outranks && !self.facts.is_thread && self.facts.may_call("UpdateMember"),
             change_role: self.change_roles && is_other,
         }
     }
@@ -255,14 +301,32 @@ impl Chat {
     /// Reads what this user may do in a conversation. Read it again after a system message, and when
     /// a mute ends.
     pub async fn permissions(&self, id: &str) -> Result<Permissions> {
-        let (id, user) = (self.full_id(id), self.user());
+        let id = ConversationId::named(self.user(), id);
+        let Some((parent, _)) = id.thread_root() else {
+            return Ok(Permissions::of(self.facts(id.as_str()).await?));
+        };
+        let mut facts = self.facts(parent).await?;
+        facts.is_thread = true;
+        if self.find(id.as_str()).await?.conversation.is_none() {
+            // The user cannot read the root.
+            facts.members.clear();
+        }
+        Ok(Permissions::of(facts))
+    }
+
+    /// The response is empty if the user cannot read the conversation.
+    async fn find(&self, id: &str) -> Result<v1::GetConversationResponse> {
         let request = v1::GetConversationRequest {
-            conversation_id: id.clone(),
+            conversation_id: id.to_owned(),
         };
-        let response = match self.call(request).await {
-            Err(error) if error.reason == "CONVERSATION_NOT_FOUND" => Default::default(),
-            result => result?,
-        };
+        match self.call(request).await {
+            Err(error) if error.reason == "CONVERSATION_NOT_FOUND" => Ok(Default::default()),
+            result => result,
+        }
+    }
+
+    async fn facts(&self, id: &str) -> Result<Facts> {
+        let (response, user) = (self.find(id).await?, self.user());
         let server = self.server_info().await?;
         let found = response.conversation;
         let is_new = found.is_none();
@@ -271,6 +335,7 @@ impl Chat {
             user: user.to_owned(),
             conversation: found.unwrap_or_default(),
             change_window_ms: response.message_change_window_ms,
+            has_threads: server.features.iter().any(|name| name == "threads"),
             reserved_calls: server.reserved_calls,
             reserved_attributes: server.reserved_attributes,
             ..Facts::default()
@@ -290,7 +355,7 @@ impl Chat {
             }
             facts.is_blocked = prefix == "direct" && self.blocks_any(&names).await?;
         } else if is_member && facts.may_call("ListMembers") {
-            facts.members = match self.ranked_members(&id).await {
+            facts.members = match self.ranked_members(id).await {
                 // Only admins may list the members of this group.
                 Err(error) if error.reason == "INSUFFICIENT_ROLE" => Vec::new(),
                 result => result?,
@@ -303,7 +368,7 @@ impl Chat {
                 ..Default::default()
             });
         }
-        Ok(Permissions::of(facts))
+        Ok(facts)
     }
 
     /// Returns this user's membership, and those with a role among the first members.
@@ -387,6 +452,36 @@ mod tests {
                 ..Default::default()
             });
             assert_eq!((may.edit, may.delete), (may_edit, true), "{name}");
+        }
+    }
+
+    #[test]
+    fn reader_of_posts_comments_only_if_the_author_allows_it() {
+        let post = v1::Message {
+            seq: 1,
+            sender_id: "ann".to_owned(),
+            body: Some(v1::message::Body::Content(Default::default())),
+            ..Default::default()
+        };
+        for (rule, has_threads, expected) in [
+            (GroupPermission::Everyone, true, true),
+            (GroupPermission::Admins, true, false),
+            (GroupPermission::Everyone, false, false),
+        ] {
+            let mut facts = Facts {
+                has_threads,
+                members: vec![v1::Member::default()],
+                ..Facts::default()
+            };
+            facts.conversation.set_kind(Kind::Posts);
+            facts.conversation.set_reply_permission(rule);
+            let posts = Permissions::of(facts.clone());
+            assert!(!posts.send && !posts.follow);
+            assert_eq!(posts.message(&post).reply_in_thread, expected);
+            facts.is_thread = true;
+            let thread = Permissions::of(facts);
+            assert_eq!(thread.send, expected);
+            assert!(thread.follow && !thread.message(&post).reply_in_thread);
         }
     }
 
