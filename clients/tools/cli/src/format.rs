@@ -8,7 +8,11 @@ mod message;
 use carillon_client::ConversationId;
 use carillon_client::proto as v1;
 
-pub use message::{content, is_pinned, preview_text, words};
+pub use message::{content, is_pinned, preview_text, reply_count, words};
+
+/// The title of a thread has the first words of its root, within these limits.
+const ROOT_WORDS_MAX: usize = 4;
+const ROOT_CHARACTERS_MAX: usize = 30;
 
 /// Whether a terminal would interpret a character. Direction marks can hide or reorder text.
 pub fn is_control(c: char) -> bool {
@@ -60,7 +64,20 @@ pub fn title(conversation: &str, name: &str, user: &str) -> String {
         return printable(name);
     }
     let id = ConversationId::from(conversation);
-    printable(id.direct_peer(user).unwrap_or(conversation))
+    let parent = id.thread_root().map_or(conversation, |(parent, _)| parent);
+    let parent_id = ConversationId::from(parent);
+    printable(parent_id.direct_peer(user).unwrap_or(parent))
+}
+
+/// Adds the beginning of a thread's root to the title of its parent: `Team › Who can drive?`.
+pub fn thread_title(parent: String, root: Option<&v1::Message>) -> String {
+    let Some(root) = root else {
+        return parent;
+    };
+    let text = root.content().map_or_else(|| "[deleted]".to_owned(), words);
+    let first: Vec<&str> = text.split_whitespace().take(ROOT_WORDS_MAX).collect();
+    let first: String = first.join(" ").chars().take(ROOT_CHARACTERS_MAX).collect();
+    format!("{parent} › {}", first.trim_end())
 }
 
 /// Returns the name of a row of the list: the group's name, or that of the other user.
@@ -72,7 +89,8 @@ pub fn summary_title(summary: &v1::ConversationSummary, user: &str) -> String {
         Some(other) if summary.name.is_empty() => &other.name,
         _ => &summary.name,
     };
-    title(&summary.conversation_id, name, user)
+    let parent = title(&summary.conversation_id, name, user);
+    thread_title(parent, summary.root.as_deref())
 }
 
 /// Local time of day: `14:03`.
@@ -196,6 +214,7 @@ pub fn kind(kind: v1::ConversationKind) -> &'static str {
         v1::ConversationKind::Support => "support",
         v1::ConversationKind::Broadcast => "broadcast",
         v1::ConversationKind::Posts => "posts",
+        v1::ConversationKind::Thread => "thread",
         v1::ConversationKind::Unspecified => "unknown",
     }
 }
@@ -238,6 +257,20 @@ mod tests {
         };
         assert_eq!(summary_title(&summary("Alice A."), "bob"), "Alice A.");
         assert_eq!(summary_title(&summary(""), "bob"), "alice");
+    }
+
+    #[test]
+    fn thread_title_has_the_parent_and_the_beginning_of_the_root() {
+        let content = v1::Content::plain("Who can\ndrive on Saturday?");
+        let summary = v1::ConversationSummary {
+            conversation_id: "thread:7,direct:alice,bob".into(),
+            root: Some(Box::new(v1::Message {
+                body: Some(v1::message::Body::Content(content)),
+                ..Default::default()
+            })),
+            ..Default::default()
+        };
+        assert_eq!(summary_title(&summary, "bob"), "alice › Who can drive on");
     }
 
     #[test]

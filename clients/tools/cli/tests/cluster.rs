@@ -293,6 +293,7 @@ fn commands_work(place: &Place) {
     chatting::chat_lists_unread_broadcasts(place);
     chatting::chat_skips_long_line_and_removes_its_store_after_a_signal(place);
     chatting::chat_shows_changes_live_and_after_returning(place);
+    chatting::chat_opens_and_answers_a_thread(place);
     chatting::searches_filter_sort_and_find_names(place);
     group_settings_apply(place);
     push::web_chat_has_its_manifest_and_its_service_worker(place);

@@ -21,6 +21,9 @@ pub struct SearchArguments {
     /// Conversation ID
     #[arg(short, long, value_name = "ID")]
     conversation: Option<String>,
+    /// Search all readable posts instead of conversations
+    #[arg(long, conflicts_with_all = ["peer", "conversation"])]
+    posts: bool,
     /// Maximum number of results
     #[arg(short = 'n', long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=100))]
     limit: u32,
@@ -96,6 +99,7 @@ pub async fn run(
         page_size: arguments.limit,
         page_token: String::new(),
         time_zone: format::time_zone(),
+        posts: arguments.posts,
     };
     let found = all(&api(cluster, user)?, request, arguments.limit as usize).await;
     let found = found.context("cannot search")?;

@@ -94,6 +94,18 @@ async fn create_once(users: &[Api; 4], picture_url: Option<String>) -> Result<()
         user.add_reaction(GROUP, ridge, reaction).await?;
     }
     let offer = say(bob, &trip, text("I'm in. I can drive four people.")).await?;
+    let seats = ConversationId::thread(GROUP, offer);
+    match say(carol, &seats, text("Is there room for my tripod?")).await {
+        // An upgraded cluster has no threads until its upgrade is finalized.
+        Err(error) if error.reason() == Some("UPGRADE_NOT_FINALIZED") => {}
+        asked => {
+            asked?;
+            let answer = say(bob, &seats, text("Sure, the boot is empty.")).await?;
+            for user in [bob, carol] {
+                mark_read(user, &seats, answer).await?;
+            }
+        }
+    }
     let coffee = reply(text("Perfect, I'll bring coffee ☕"), offer);
     let last = say(alice, &trip, coffee).await?;
     mark_read(alice, &with("dave"), thanks).await?;

@@ -11,14 +11,16 @@ use super::{format_time, printable};
 
 const UNKNOWN: &str = "[unsupported message; update carillon]";
 
-/// Formats a message with its reactions and pin, on one or more lines.
+/// Formats a message with its reactions, pin and number of replies, on one or more lines.
 pub fn content(message: &v1::Message) -> String {
     let mut text = match &message.body {
         Some(Body::Content(content)) => content_text(Some(content)),
         Some(Body::System(system_message)) => {
             return format!("* {}", printable(&change(system_message)));
         }
-        Some(Body::Deletion(deletion)) => return deleted(deletion),
+        Some(Body::Deletion(deletion)) => {
+            return deleted(deletion) + &reply_count(message).unwrap_or_default();
+        }
         None => return UNKNOWN.to_owned(),
     };
     if message.edited_at_ms > 0 {
@@ -31,7 +33,14 @@ pub fn content(message: &v1::Message) -> String {
         let symbol = printable(&reaction.reaction);
         text.push_str(&format!("  {symbol} {}", reaction.count));
     }
-    text
+    text + &reply_count(message).unwrap_or_default()
+}
+
+/// Formats the number of replies in a message's thread, with the `seq` that opens it.
+pub fn reply_count(message: &v1::Message) -> Option<String> {
+    let count = message.annotations.as_ref()?.thread.as_ref()?.reply_count;
+    let noun = if count == 1 { "reply" } else { "replies" };
+    (count > 0).then(|| format!("  [{count} {noun} in thread {}]", message.seq))
 }
 
 /// Formats the last message of a conversation with its sender; empty if there is none.
@@ -122,6 +131,16 @@ fn attachment(attachment: &v1::Attachment) -> String {
                 forwarded.title.replace('\n', " ")
             )
         }
+        Some(Kind::Repost(repost)) => match repost.original.as_deref() {
+            Some(original) => match original.content() {
+                Some(said) => {
+                    let said = words(said).replace('\n', "\n    ");
+                    format!("[repost]\n  {}: {said}", original.sender_id)
+                }
+                None => "[repost of a deleted post]".to_owned(),
+            },
+            None => format!("[repost of {} in {}]", repost.seq, repost.conversation_id),
+        },
         Some(Kind::Custom(_) | Kind::Encrypted(_)) | None => match attachment.fallback.as_str() {
             "" => UNKNOWN.to_owned(),
             fallback => format!("[{fallback}]"),
@@ -316,6 +335,7 @@ fn updated(update: &v1::ConversationUpdate) -> String {
         v1::GroupPermission::Admins => parts.push("allowed only admins to add members".to_owned()),
     }
     for (permission, action) in [
+        (update.reply_permission(), "reply in threads"),
         (update.mention_all_permission(), "mention all members"),
         (update.list_members_permission(), "see the members"),
     ] {

@@ -25,6 +25,20 @@ pub fn deliver(place: &Place, sender: &str, recipient: &str, text: &str) {
     );
 }
 
+pub fn chat_opens_and_answers_a_thread(place: &Place) {
+    deliver(place, "theo", "thea", "lunch?");
+    ask(place, "send --as theo -c thread:1,@thea pizza");
+    let mut chat =
+        CarillonProcess::start(&mut place.carillon(&["chat", "--as", "thea", "--with", "theo"]));
+    chat.wait_for("lunch?  [1 reply in thread 1]");
+    chat.type_line("/thread 1");
+    chat.wait_for("theo › lunch?");
+    chat.wait_for("theo  pizza");
+    chat.type_line("pasta");
+    chat.type_line("/with theo");
+    chat.wait_for("lunch?  [2 replies in thread 1]");
+}
+
 pub fn files_share_a_caption(place: &Place) {
     let mut send = place.carillon(&["send", "--as", "fay", "--to", "finn", "two files"]);
     for name in ["dog.png", "notes.txt"] {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use carillon_client::{Api, ClientMessageId};
+use carillon_client::{Api, ClientMessageId, ConversationId};
 use carillon_sdk::{Chat, ItemKind, Status, Timeline, TimelineItem, proto as v1};
 
 use crate::commands::chat::slash::Call;
@@ -25,8 +25,8 @@ pub enum Outcome {
     /// The views show the effect.
     Done,
     Note(&'static str),
-    /// The ID of a new group.
-    Created(String),
+    /// The ID of a new group or of a thread, to open it.
+    Open(String),
     Members(Vec<v1::Member>),
     Found {
         query: String,
@@ -41,7 +41,7 @@ pub enum Outcome {
 #[derive(Debug, Clone, Default)]
 pub struct Details {
     pub name: String,
-    /// The names of the members, or the number of members or participants.
+    /// The names of the members, the number of members or participants, or the root of a thread.
     pub members: String,
 }
 
@@ -58,6 +58,7 @@ impl Commands {
             Call::New { name, members } => return self.create(name, members).await,
             Call::Add(members) => return self.add(members).await,
             Call::Search(query) => return self.search(query).await,
+            Call::Thread(seq) => return self.thread(seq),
             Call::Members => {
                 let members = all_members(&self.api, self.timeline()?.id()).await;
                 let members = members.context("cannot list the members")?;
@@ -92,6 +93,14 @@ impl Commands {
         };
         let response = self.chat.call(request).await?;
         let group = response.conversation.unwrap_or_default();
+        if let Some(root) = group.root.as_deref() {
+            let parent = format::title(&conversation_id, &group.name, self.chat.user());
+            let said = format::content(root).replace('\n', " ");
+            return Ok(Details {
+                name: format::thread_title(parent, Some(root)),
+                members: format!("{}: {said}", root.sender_id),
+            });
+        }
         let members = match (group.kind(), group.member_count) {
             (v1::ConversationKind::Room | v1::ConversationKind::Broadcast, _) => {
                 format!("{} participants", group.participant_count)
@@ -112,6 +121,18 @@ impl Commands {
         self.timeline.as_ref().context(NO_CONVERSATION)
     }
 
+    fn thread(&self, seq: Option<u64>) -> anyhow::Result<Outcome> {
+        let timeline = self.timeline()?;
+        ensure!(
+            ConversationId::from(timeline.id()).thread_root().is_none(),
+            "a reply cannot have a thread; go back with /switch"
+        );
+        let seq = seq.or_else(|| last_seq(timeline, |_| true));
+        let seq = seq.context("there is no recent message here")?;
+        let id = ConversationId::thread(timeline.id(), seq);
+        Ok(Outcome::Open(id.into()))
+    }
+
     async fn last_own_seq(&self) -> anyhow::Result<u64> {
         ensure!(
             wait_for_outbox(&self.chat, STORE_LIMIT).await,
@@ -130,7 +151,7 @@ impl Commands {
         };
         let response = self.chat.call(request).await;
         let group = response.context("cannot create the group")?.conversation;
-        Ok(Outcome::Created(group.unwrap_or_default().conversation_id))
+        Ok(Outcome::Open(group.unwrap_or_default().conversation_id))
     }
 
     async fn add(&self, member_ids: Vec<String>) -> anyhow::Result<Outcome> {

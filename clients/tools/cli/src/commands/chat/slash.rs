@@ -35,10 +35,12 @@ pub enum Call {
     Delete,
     /// React to the last message, from any user.
     React(String),
+    /// Open the thread of this message, or of the last one.
+    Thread(Option<u64>),
 }
 
 /// The commands with their descriptions, for `/help`.
-pub const COMMANDS: [(&str, &str); 15] = [
+pub const COMMANDS: [(&str, &str); 16] = [
     ("/list", "list your conversations"),
     ("/switch NAME", "open a conversation by name, id or number"),
     ("/with USER", "open the direct conversation with a user"),
@@ -53,6 +55,7 @@ pub const COMMANDS: [(&str, &str); 15] = [
     ("/edit TEXT", "replace your last message with TEXT"),
     ("/delete", "delete your last message"),
     ("/react 👍", "react to the last message"),
+    ("/thread [N]", "open thread N, or that of the last message"),
     ("/read", "mark this conversation as read"),
     ("/help", "show this help"),
     ("/quit", "leave"),
@@ -99,6 +102,11 @@ pub fn parse(line: &str) -> Line {
         ("edit", [_, ..]) => Line::Call(Call::Edit(command[typed.len()..].trim().to_owned())),
         ("delete", []) => Line::Call(Call::Delete),
         ("react", [reaction]) => Line::Call(Call::React(reaction.clone())),
+        ("thread", []) => Line::Call(Call::Thread(None)),
+        ("thread", [number]) => match number.parse() {
+            Ok(seq) => Line::Call(Call::Thread(Some(seq))),
+            Err(_) => Line::Wrong("/thread takes the number of a thread".to_owned()),
+        },
         ("read", []) => Line::Read,
         ("help", []) => Line::Help,
         ("quit", []) => Line::Quit,
@@ -120,6 +128,7 @@ fn full_name(typed: &str) -> &str {
         "m" => "members",
         "e" => "edit",
         "r" => "read",
+        "t" => "thread",
         "?" => "help",
         "q" | "exit" => "quit",
         name => name,
@@ -175,6 +184,7 @@ mod tests {
             ),
             ("/delete", Line::Call(Call::Delete)),
             ("/react 👍", Line::Call(Call::React("👍".into()))),
+            ("/thread 7", Line::Call(Call::Thread(Some(7)))),
             ("/q", Line::Quit),
         ];
         for (typed, meant) in rows {

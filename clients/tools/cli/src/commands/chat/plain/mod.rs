@@ -190,7 +190,7 @@ impl PlainChat<'_> {
         match outcome {
             Outcome::Done => Ok(()),
             Outcome::Note(text) => show(&self.paint.dim(text)),
-            Outcome::Created(id) => self.open(&id).await,
+            Outcome::Open(id) => self.open(&id).await,
             Outcome::Members(members) => show(&view.members(&members)),
             Outcome::Found { hits, older, .. } => {
                 for hit in &hits {

@@ -186,6 +186,9 @@ fn content(message: &TimelineItem, context: &Context<'_>) -> Vec<Span<'static>> 
         };
         spans.push(Span::raw(text).fg(Color::Yellow));
     }
+    if let Some(text) = format::reply_count(&message.message) {
+        spans.push(Span::raw(text).fg(Color::Cyan));
+    }
     if message.is_own {
         // A non-breaking space keeps the mark on the row of the last word.
         spans.push(Span::raw("\u{a0}"));

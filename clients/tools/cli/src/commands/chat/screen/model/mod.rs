@@ -254,7 +254,7 @@ impl Model {
         match outcome {
             Outcome::Done => {}
             Outcome::Note(text) => self.say(text),
-            Outcome::Created(id) => self.effects.push(Effect::Open(id)),
+            Outcome::Open(id) => self.effects.push(Effect::Open(id)),
             Outcome::Members(members) => {
                 self.overlay = Some(overlay::members(&members, &self.snapshot.user));
             }
@@ -266,10 +266,20 @@ impl Model {
 
     /// Whether the user has chosen fewer notifications than for all messages.
     pub fn is_muted(&self, summary: &v1::ConversationSummary) -> bool {
-        let state = summary.state.as_ref();
-        let setting = state.and_then(|state| state.notifications.as_ref());
+        let level_of = |summary: &v1::ConversationSummary| {
+            let state = summary.state.as_ref();
+            let setting = state.and_then(|state| state.notifications.as_ref());
+            crate::format::notification_level(setting, self.now_ms)
+        };
+        // A thread without a level of its own has that of its parent.
+        let root = summary.root.as_ref();
+        let parent = root.and_then(|root| self.snapshot.get(&root.conversation_id));
+        let level = match (level_of(summary), parent) {
+            (v1::NotificationLevel::Unspecified, Some(parent)) => level_of(parent),
+            (level, _) => level,
+        };
         matches!(
-            crate::format::notification_level(setting, self.now_ms),
+            level,
             v1::NotificationLevel::Mentions | v1::NotificationLevel::None
         )
     }
