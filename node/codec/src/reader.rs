@@ -35,6 +35,8 @@ pub struct Reader<'a> {
     shared: Option<&'a Bytes>,
     skips_contents: bool,
     checks_ids: bool,
+    /// See [`Reader::needed_version`].
+    needed_version: u32,
     at: usize,
     depth: u8,
 }
@@ -58,6 +60,7 @@ impl<'a> Reader<'a> {
             shared: None,
             skips_contents: false,
             checks_ids: false,
+            needed_version: 0,
             at: 0,
             depth: 0,
         }
@@ -87,6 +90,17 @@ impl<'a> Reader<'a> {
     #[inline]
     pub fn checks_ids(&self) -> bool {
         self.checks_ids
+    }
+
+    /// Notes that older cluster versions than this one do not know the value that was just read.
+    #[inline]
+    pub fn need_version(&mut self, version: u32) {
+        self.needed_version = self.needed_version.max(version);
+    }
+
+    /// The newest cluster version that a value has needed so far; 0: none.
+    pub fn needed_version(&self) -> u32 {
+        self.needed_version
     }
 
     /// A decode error at the current position.

@@ -61,6 +61,8 @@ mod sending;
 mod shards;
 mod support;
 mod texts;
+mod thread_timers;
+mod threads;
 mod timeline;
 mod timers;
 mod trimming;

@@ -39,8 +39,8 @@ pub use self::groups::{
     ModerateGroup, RejectJoinRequests, RemoveMembers, SetInviteCode,
 };
 pub use self::messages::{
-    AnnotateMessage, ChangeMessage, EraseMessage, EraseTexts, HideMessages, ImportAnnotation,
-    ImportMessage, ImportedEdits, SendMessage, UpdateReceipt,
+    AnnotateMessage, BeginThread, ChangeMessage, EraseMessage, EraseTexts, HideMessages,
+    ImportAnnotation, ImportMessage, ImportedEdits, SendMessage, UpdateReceipt,
 };
 pub use self::moderation::{CreateReport, EraseFromReport, ModerateMessage, ResolveReport};
 pub use self::numbered::Numbered;
@@ -62,6 +62,7 @@ pub use self::users::{
 };
 use crate::conversation_state::ConversationState;
 use crate::devices::{ConcurrentDevices, DeviceEvent};
+use crate::feeds::FollowersChange;
 use crate::ids::{ConversationId, Slot, SlotRange, UserId};
 use crate::numbering::CommandId;
 use crate::records::{ContactRecord, ScheduledRecord, SupportRecord, UserRecord};
@@ -70,6 +71,7 @@ use crate::reply::{
     PushTargetSet, ReadMarked, RelationChanged, Reply, RoleProgress, TokenClaimed,
 };
 use crate::reports::Resolution;
+use crate::settings::GroupChange;
 use crate::user_settings::UserSettings;
 use crate::version::ClusterVersion;
 
@@ -285,9 +287,8 @@ macro_rules! commands {
             }
         }
 
-        /// The oldest cluster version in which an encoded command may be written.
-        pub fn required_version(command: &[u8]) -> ClusterVersion {
-            let (_, command) = Numbered::split(command);
+        /// The cluster version of the row of an encoded command that is not numbered.
+        fn version_of_row(command: &[u8]) -> ClusterVersion {
             match command.first() {
                 $($(Some(&$tag) => $version,)+)+
                 _ => ClusterVersion::MIN,
@@ -374,9 +375,46 @@ commands! {
         68 CompleteNotifications() -> (), IS_BULK;
         69 AdvanceJob(job) -> (), IS_BULK;
     }
+    since ClusterVersion::V2 => {
+        102 BeginThread(conversation) -> (), IS_REPEATABLE;
+    }
     since ClusterVersion::MAX.next() => {
         40 NextVersion() -> ();
     }
+}
+
+/// The oldest cluster version in which an encoded command may be written.
+pub fn required_version(command: &[u8]) -> ClusterVersion {
+    version_with(ClusterVersion::MIN, command)
+}
+
+/// The later of a known version and the [`required_version`] of a command. It decodes the command
+/// only during an upgrade: an older command may then have an id or a field of the newer version.
+pub fn version_with(known: ClusterVersion, command: &[u8]) -> ClusterVersion {
+    let (_, command) = Numbered::split(command);
+    let version = known.max(version_of_row(command));
+    if version >= ClusterVersion::MAX {
+        return version;
+    }
+    let mut reader = Reader::without_contents("command", command);
+    let reply_permission = match reader.read() {
+        Ok(Command::CreateGroup(create)) => create.settings.reply_permission,
+        Ok(Command::ChangeGroup(ChangeGroup {
+            change: GroupChange::Settings(change),
+            ..
+        })) => change.reply_permission,
+        Ok(Command::ChangeFollowers(ChangeFollowers {
+            change: FollowersChange::Rules {
+                reply_permission, ..
+            },
+            ..
+        })) => reply_permission,
+        _ => None,
+    };
+    if reply_permission.is_some() {
+        reader.need_version(ClusterVersion::V2.0);
+    }
+    version.max(ClusterVersion(reader.needed_version()))
 }
 
 /// Whether an encoded command reports a new stream that may end the streams of the user's other

@@ -40,6 +40,10 @@ pub enum CommandError {
     #[error("the members and settings of this conversation are fixed; create a group instead")]
     #[codec(tag = 6)]
     NotAGroup,
+    /// The conversation is a room.
+    #[error("the messages of a room have no threads; quote the message with reply_to_seq instead")]
+    #[codec(tag = 100)]
+    NoThreads,
     /// The position is beyond the last entry.
     #[error("the position is beyond the last entry, {end}; use a position up to it")]
     #[codec(tag = 7)]
@@ -91,7 +95,7 @@ pub enum CommandError {
     #[codec(tag = 12)]
     OwnerRequired,
     /// The message does not exist, the caller may not see it, or it is a system message.
-    #[error("there is no message at this position that the caller can change; check its seq")]
+    #[error("there is no message at this position that the caller can use; check its seq")]
     #[codec(tag = 13)]
     MessageNotFound,
     /// Only the sender can edit a message.
@@ -257,8 +261,8 @@ pub enum CommandError {
     )]
     #[codec(tag = 38)]
     RetryTooOld,
-    /// The message would begin a direct conversation. Nodes read the recipient's setting and send
-    /// it again, so clients never get this error.
+    /// The message would begin a direct conversation, or the thread of an offloaded root. Nodes read
+    /// the recipient's setting or the root, and send it again, so clients never get this error.
     #[error("the first message was sent without the recipient's setting; send it again")]
     #[codec(tag = 50)]
     FirstMessage,

@@ -153,8 +153,7 @@ fn post(view: &impl ReadView, question: &Question) -> Step {
         );
         Step::no(Stage::Recipient, Cause::Blocked, text)
     } else if follower.is_some_and(|follower| follower.is_current()) {
-        let text =
-            format!("The post is in the feed of {user}; posts reach no inbox and never notify.");
+        let text = format!("The post is in the feed of {user}; posts reach no inbox.");
         let cause = Some(Cause::TimelineOnly);
         Step::new(Stage::Recipient, Outcome::Yes, cause, text)
     } else {

@@ -10,9 +10,9 @@
 
 use carillon_codec::{Decode, Encode};
 
-use crate::ids::{MessageId, UserId};
-use crate::records::FollowRecord;
-use crate::settings::JoinRule;
+use crate::ids::{MESSAGE_ID_EPOCH_MS, MessageId, Seq, ShardId, Slot, TimestampMs, UserId};
+use crate::records::{FollowRecord, MessageRecord};
+use crate::settings::{GroupPermission, JoinRule};
 
 /// The maximum number of users whom a user follows or has asked. The application backend can add more.
 pub const FOLLOWS_MAX: u32 = 10_000;
@@ -20,6 +20,22 @@ pub const FOLLOWS_MAX: u32 = 10_000;
 pub const FOLLOWERS_MAX: u32 = 100_000_000;
 /// The number of followers of an erased author that one command removes.
 pub(crate) const ERASED_FOLLOWERS_MAX: usize = 250;
+
+/// The id by which feeds order an imported post from cluster version 2 on: that of its original
+/// time. `slot` and `seq` tell posts of the same time apart. None for a post that was not imported.
+pub(crate) fn imported_feed_id(slot: Slot, seq: Seq, post: &MessageRecord) -> Option<MessageId> {
+    // Message ids begin with 2025. So its first 20 days stand for all time until then, a
+    // millisecond for each second.
+    const COMPRESSED_BEFORE_MS: i64 = MESSAGE_ID_EPOCH_MS + MESSAGE_ID_EPOCH_MS / 999;
+    post.reads?;
+    let at = match post.at.0 {
+        old @ ..COMPRESSED_BEFORE_MS => MESSAGE_ID_EPOCH_MS + (old / 1_000).max(1),
+        at => at,
+    };
+    let counter = (seq.0 % (u64::from(MessageId::COUNTER_MAX) + 1)) as u16;
+    let id = MessageId::new(TimestampMs(at), ShardId(slot.0.into()), counter);
+    Some(id.min(post.message_id))
+}
 
 /// A change of an author's followers, or of the rules for them.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
@@ -46,6 +62,8 @@ pub enum FollowersChange {
         join_rule: Option<JoinRule>,
         /// With more members than this, the author is popular.
         large_group_threshold: Option<u32>,
+        /// Who may comment. Needs cluster version 2.
+        reply_permission: Option<GroupPermission>,
     },
     /// The author's account has changed, which hides or shows all posts. The followers learn of it as
     /// of an edit.

@@ -16,15 +16,19 @@ use bytes::{Bytes, BytesMut};
 use carillon_codec::{Decode, DecodeError, Encode, Reader};
 use thiserror::Error;
 
-use crate::slots::{PAIR_SEPARATOR, POSTS_PREFIX, SUPPORT_PREFIX, split_pair};
+use crate::slots::{PAIR_SEPARATOR, POSTS_PREFIX, SUPPORT_PREFIX, THREAD_PREFIX, split_pair};
 pub use crate::slots::{SLOTS, Slot, SlotRange};
+use crate::version::ClusterVersion;
 
 /// The maximum length of a user id, in bytes.
 pub const USER_ID_BYTES_MAX: usize = 128;
 /// The maximum length of a group, device, message or request id, or of a tag, in bytes.
 pub const ID_BYTES_MAX: usize = 64;
-/// The maximum length of a conversation id, in bytes: that of a direct conversation.
-pub const CONVERSATION_ID_BYTES_MAX: usize = DIRECT_PREFIX.len() + 2 * USER_ID_BYTES_MAX + 1;
+/// The maximum length of a conversation id, in bytes: that of a thread in a direct conversation.
+pub const CONVERSATION_ID_BYTES_MAX: usize =
+    THREAD_PREFIX.len() + ROOT_DIGITS_MAX + 1 + DIRECT_PREFIX.len() + 2 * USER_ID_BYTES_MAX + 1;
+/// The maximum number of digits of the root in a thread's id.
+const ROOT_DIGITS_MAX: usize = 16;
 /// The maximum length of a conversation name, in bytes.
 pub const NAME_BYTES_MAX: usize = 256;
 /// The zero point of message ids, in milliseconds since the Unix epoch: 2025-01-01 00:00:00 UTC.
@@ -56,11 +60,17 @@ pub enum ParseIdError {
         /// The allowed characters.
         allowed: &'static str,
     },
-    /// The id contains a ':' but is not `direct:a,b`, `support:team,a`, `posts:a` or `broadcast:tag`.
+    /// The id contains a ':' but is not `direct:a,b`, `support:team,a`, `posts:a`, `broadcast:tag`
+    /// or a thread.
     #[error(
-        "the conversation id has a ':' but is not of the form direct:<user>,<user>, support:<team>,<user>, posts:<user> or broadcast:<tag>; choose an id without ':'"
+        "the conversation id has a ':' but is not of the form direct:<user>,<user>, support:<team>,<user>, posts:<user>, broadcast:<tag> or thread:<seq>,<conversation>; choose an id without ':'"
     )]
     NotDirect,
+    /// The id of a thread has no valid root, or a parent that has no threads.
+    #[error(
+        "the id of a thread is thread:<seq>,<conversation>, with a seq from 1 on; threads, support conversations and broadcasts have no threads"
+    )]
+    NotThread,
     /// The two users are not in ascending order, as in `direct:b,a`.
     #[error(
         "the direct conversation id has its users in the wrong order; put the smaller id first"
@@ -147,7 +157,7 @@ fn check_user(id: &[u8]) -> Result<(), ParseIdError> {
 }
 
 macro_rules! text_id {
-    ($(#[$doc:meta])* $name:ident, $what:literal, $max:expr, $check:expr) => {
+    ($(#[$doc:meta])* $name:ident, $what:literal, $max:expr, $check:expr $(, $version:ident)?) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode)]
         pub struct $name(Bytes);
@@ -204,6 +214,7 @@ macro_rules! text_id {
                 } else {
                     $name::from_stored(reader.bytes()?)
                 };
+                $(reader.need_version(id.as_ref().map_or(0, |id| id.$version().0));)?
                 id.ok_or_else(|| reader.corrupt(concat!("the ", $what, " is invalid")))
             }
         }
@@ -267,13 +278,34 @@ text_id!(
 );
 text_id!(
     /// A conversation: a name of at most 64 bytes without ':', `direct:a,b` with `a ≤ b`,
-    /// `support:team,a`, `posts:a`, or `broadcast:tag`.
+    /// `support:team,a`, `posts:a`, `broadcast:tag`, or `thread:seq,parent`.
     /// `direct:a,a` has the notes of a user to themselves.
     ConversationId, "conversation id", CONVERSATION_ID_BYTES_MAX,
-    check_conversation
+    check_conversation, required_version
 );
 
-fn check_conversation(id: &[u8]) -> Result<(), ParseIdError> {
+/// The root and the parent in the id of a thread; none for all other ids.
+#[inline]
+fn split_thread(id: &[u8]) -> Option<(Seq, &[u8])> {
+    let (digits, parent) = split_pair(id, THREAD_PREFIX)?;
+    // A thread has only one id, so the number has no sign and no leading zero.
+    let is_canonical = matches!(digits, [b'1'..=b'9', ..]) && digits.len() <= ROOT_DIGITS_MAX;
+    let root = std::str::from_utf8(digits).ok()?.parse().ok()?;
+    let has_threads = [THREAD_PREFIX, SUPPORT_PREFIX, BROADCAST_PREFIX]
+        .iter()
+        .all(|prefix| !parent.starts_with(prefix.as_bytes()));
+    (is_canonical && has_threads).then_some((Seq(root), parent))
+}
+
+/// The parent in the id of a thread; any other id itself.
+pub fn parent_of(id: &str) -> &str {
+    split_thread(id.as_bytes()).map_or(id, |(_, parent)| &id[id.len() - parent.len()..])
+}
+
+fn check_conversation(mut id: &[u8]) -> Result<(), ParseIdError> {
+    if id.starts_with(THREAD_PREFIX.as_bytes()) {
+        (_, id) = split_thread(id).ok_or(ParseIdError::NotThread)?;
+    }
     let check_group = |id| GROUP_CHARACTERS.check("conversation id", id, ID_BYTES_MAX);
     if let Some(user) = id.strip_prefix(b"@") {
         check_user(user)?;
@@ -390,6 +422,44 @@ impl ConversationId {
     pub fn author(&self) -> Option<UserId> {
         let author = self.0.strip_prefix(POSTS_PREFIX.as_bytes())?;
         UserId::from_stored(self.0.slice_ref(author))
+    }
+
+    /// The thread of a message. None if the conversation can have no thread there.
+    pub fn thread(parent: &ConversationId, root: Seq) -> Option<Self> {
+        let separator = char::from(PAIR_SEPARATOR);
+        let id = format!("{THREAD_PREFIX}{root}{separator}{parent}");
+        split_thread(id.as_bytes())?;
+        ConversationId::from_stored(id.into())
+    }
+
+    /// True for `thread:seq,parent`.
+    #[inline]
+    pub fn is_thread(&self) -> bool {
+        split_thread(&self.0).is_some()
+    }
+
+    /// The parent of a thread and the position of its root; none for other conversations.
+    #[inline]
+    pub fn root(&self) -> Option<(ConversationId, Seq)> {
+        let (root, parent) = split_thread(&self.0)?;
+        Some((ConversationId::from_stored(self.0.slice_ref(parent))?, root))
+    }
+
+    /// The parent of a thread; any other conversation itself.
+    #[must_use]
+    pub fn parent_or_self(&self) -> ConversationId {
+        self.root()
+            .map_or_else(|| self.clone(), |(parent, _)| parent)
+    }
+
+    /// The oldest cluster version that knows ids of this kind. Older ones compute another slot.
+    #[inline]
+    pub fn required_version(&self) -> ClusterVersion {
+        if self.is_thread() {
+            ClusterVersion::V2
+        } else {
+            ClusterVersion::V1
+        }
     }
 
     /// A customer's conversation with a support team. None when `team` is not a group id.

@@ -42,6 +42,7 @@
 //! - [`settings`]: a group's profile and rules, and changes to them.
 //! - [`joining`]: limits of join requests.
 //! - [`feeds`]: posts, followers and feeds.
+//! - [`threads`]: the replies to a message.
 //! - [`support`]: support conversations between customers and a team.
 //! - [`reports`]: what users report to moderators.
 //! - [`files`]: uploaded files, and what keeps them.
@@ -107,6 +108,7 @@ pub mod support;
 pub mod system_message;
 pub mod tenants;
 pub mod text;
+pub mod threads;
 pub mod timers;
 pub mod user_settings;
 pub mod users;

@@ -92,6 +92,8 @@ pub enum RequestKind {
     Support = 3,
     /// To approve a join request.
     Join = 4,
+    /// To look at a post that mentions the user. The entry is in the post's thread.
+    Mention = 5,
 }
 
 /// A request that notifies while it is open.

@@ -39,6 +39,7 @@ mod reports;
 mod sent;
 mod slots;
 mod support;
+pub(crate) mod threads;
 mod user_rows;
 mod users;
 mod webhooks;
@@ -81,8 +82,8 @@ pub use self::invitations::{grantors, invitations, invite_code, offer};
 pub use self::jobs::{DueJobs, JobPlan, due_jobs, job_plan};
 pub use self::joining::join_requests;
 pub use self::large::{
-    LargeGroupSummaries, LargeGroupSummary, has_large_rows, large_group_summary, large_rows,
-    recipients,
+    LargeGroupSummaries, LargeGroupSummary, delivery_info, has_large_rows, large_group_summary,
+    large_rows, recipients,
 };
 pub use self::live::LiveAudience;
 pub use self::moderation::{
@@ -109,6 +110,7 @@ pub use self::reports::{has_pending_report_event, report, report_ids, reports_wi
 pub use self::sent::MessagesBySenderPage;
 pub use self::slots::used_slots;
 pub use self::support::{support, support_page};
+pub use self::threads::access_epoch;
 pub(crate) use self::unrestricted::{message, messages_page, reported_messages};
 pub use self::user_rows::UserRows;
 pub use self::users::{each_user, user, user_settings};
@@ -227,10 +229,7 @@ pub fn conversation(
     view: &impl ReadView,
     conversation: &ConversationId,
 ) -> Option<ConversationSummary> {
-    let keys = ConversationKeys::new(conversation);
-    let info = keys.info().get(view)?;
-    let head = keys.head().get(view).unwrap_or_default();
-    Some(ConversationSummary::new(conversation, info, &head))
+    threads::summary(view, conversation, &threads::head(view, conversation)?)
 }
 
 /// The last entry of a conversation; 0 if it does not exist.
@@ -257,10 +256,18 @@ pub fn members_page(
     if head.is_none_or(|head| head.member_count == 0) {
         return Page::EMPTY;
     }
-    keys.members().after(after).page(view, limit, |entry| {
+    let mut page = keys.members().after(after).page(view, limit, |entry| {
         let member = entry.record();
         member.is_current().then(|| (entry.id(), member))
-    })
+    });
+    if let Some((parent, _)) = conversation.root() {
+        for (user, member) in &mut page.items {
+            if let Some(there) = ConversationKeys::new(&parent).members().get(view, &*user) {
+                (member.role, member.muted_until) = (there.role, there.muted_until);
+            }
+        }
+    }
+    page
 }
 
 /// All members of a conversation by user id, including some who have left. Not for large groups.

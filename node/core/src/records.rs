@@ -26,6 +26,7 @@ mod reports;
 mod roles;
 mod schedule;
 mod support;
+mod threads;
 mod users;
 mod webhooks;
 
@@ -63,6 +64,7 @@ pub use self::reports::{ReportRecord, ReportedMessageRecord, ReporterRecord, Sta
 pub use self::roles::{RoleEpoch, RoleRecord, ShardRole, SourcePosition, SourceShard};
 pub use self::schedule::ScheduledRecord;
 pub use self::support::SupportRecord;
+pub use self::threads::{JoinedThread, ThreadRecord, ThreadSummary};
 pub use self::users::{GroupCount, UserRecord};
 pub use self::webhooks::{DeadLetterRecord, WebhookRecord};
 use crate::ids::{MESSAGE_ID_EPOCH_MS, MessageId, ShardId, TimestampMs};
@@ -119,6 +121,7 @@ records! {
     InvitationRecord: "invitation";
     InviteCodeRecord: "invite code";
     JoinRecord: "join request";
+    JoinedThread: "joined thread", plain: true;
     LastCommands: "last commands", plain: true;
     MemberRecord: "member", plain: true;
     MembersMarker: "members marker";
@@ -146,6 +149,7 @@ records! {
     SourceShard: "source shard", plain: true;
     StatementRecord: "statement of a reporter";
     SupportRecord: "support";
+    ThreadRecord: "thread";
     TokenOwners: "token owners";
     UserRecord: "user";
     UserSettings: "user settings";

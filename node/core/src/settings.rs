@@ -133,6 +133,24 @@ pub struct GroupRules {
     /// The members who may see who the members are.
     #[codec(default)]
     pub list_members_permission: GroupPermission,
+    /// The members who may reply in threads; none: those who may send.
+    pub reply_permission: Option<GroupPermission>,
+}
+
+impl GroupRules {
+    /// The rules of the threads of a conversation with these rules.
+    #[must_use]
+    pub fn of_threads(self) -> GroupRules {
+        GroupRules {
+            send_permission: self.reply_permission.unwrap_or(self.send_permission),
+            history_visibility: HistoryVisibility::FromStart,
+            retention: self.retention,
+            slow_mode_s: self.slow_mode_s,
+            mention_all_permission: self.mention_all_permission,
+            list_members_permission: self.list_members_permission,
+            ..GroupRules::default()
+        }
+    }
 }
 
 impl Default for GroupRules {
@@ -147,6 +165,7 @@ impl Default for GroupRules {
             slow_mode_s: 0,
             mention_all_permission: GroupPermission::default(),
             list_members_permission: GroupPermission::default(),
+            reply_permission: None,
         }
     }
 }
@@ -206,6 +225,8 @@ pub struct SettingsChange {
     pub mention_all_permission: Option<GroupPermission>,
     /// The members who may see who the members are.
     pub list_members_permission: Option<GroupPermission>,
+    /// The members who may reply in threads. Needs cluster version 2.
+    pub reply_permission: Option<GroupPermission>,
 }
 
 impl SettingsChange {
@@ -253,6 +274,9 @@ impl SettingsChange {
             list_members_permission: self
                 .list_members_permission
                 .filter(|new| *new != rules.list_members_permission),
+            reply_permission: self
+                .reply_permission
+                .filter(|new| Some(*new) != rules.reply_permission),
         }
     }
 
@@ -316,6 +340,7 @@ impl SettingsChange {
             &mut rules.list_members_permission,
             self.list_members_permission.as_ref(),
         );
+        rules.reply_permission = self.reply_permission.or(rules.reply_permission);
     }
 }
 

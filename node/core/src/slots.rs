@@ -16,6 +16,8 @@ pub const SLOTS: u16 = 4096;
 pub(crate) const SUPPORT_PREFIX: &str = "support:";
 /// The prefix of the conversations with posts. [`Slot::of`] puts them into the slot of their author.
 pub(crate) const POSTS_PREFIX: &str = "posts:";
+/// The prefix of thread ids. [`Slot::of`] puts a thread into the slot of its parent.
+pub(crate) const THREAD_PREFIX: &str = "thread:";
 /// Separates the two ids in a conversation id. No other id contains it.
 pub(crate) const PAIR_SEPARATOR: u8 = b',';
 
@@ -31,10 +33,11 @@ impl Slot {
         self.0
     }
 
-    /// The slot of an id. A support conversation, `support:team,a`, is in the slot of its team, and
-    /// `posts:a` in that of its author.
+    /// The slot of an id. A support conversation, `support:team,a`, is in the slot of its team,
+    /// `posts:a` in that of its author, and `thread:1,a` in that of its parent.
     #[inline]
-    pub fn of(mut id: &[u8]) -> Slot {
+    pub fn of(id: &[u8]) -> Slot {
+        let mut id = split_pair(id, THREAD_PREFIX).map_or(id, |(_, parent)| parent);
         // A user id can have the prefix, too.
         while let Some(author) = id.strip_prefix(POSTS_PREFIX.as_bytes()) {
             id = author;

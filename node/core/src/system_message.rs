@@ -311,6 +311,7 @@ pub fn updated(actor: &UserId, change: &SettingsChange) -> Bytes {
         join_rule: change.join_rule.map_or(0, |new| new as u32),
         mention_all_permission: change.mention_all_permission.map_or(0, |new| new as u32),
         list_members_permission: change.list_members_permission.map_or(0, |new| new as u32),
+        reply_permission: change.reply_permission.map_or(0, |new| new as u32),
     };
     let limits = GroupLimits {
         large_group_threshold: change.large_group_threshold.map(u64::from),

@@ -8,7 +8,7 @@ use std::fmt;
 
 use carillon_codec::{Decode, Encode};
 
-use crate::ids::{ConversationId, UserId};
+use crate::ids::{ConversationId, UserId, parent_of};
 
 /// The maximum length of a tenant's name, in bytes. A UUID fits, and so does a generated group id.
 pub const TENANT_BYTES_MAX: usize = 38;
@@ -106,6 +106,7 @@ impl<'a> Tenant<'a> {
 
 /// The user ids and group ids of which a conversation id consists. A broadcast has none.
 pub fn ids_in(conversation: &str) -> impl Iterator<Item = &str> {
+    let conversation = parent_of(conversation);
     let ids = match (conversation.strip_prefix('@'), conversation.split_once(':')) {
         (Some(user), _) => Some(user),
         (None, Some(("broadcast", _))) => None,

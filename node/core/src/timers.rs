@@ -73,6 +73,16 @@ pub enum Timer {
     /// Deletes the reaction records of a deleted or trimmed message.
     #[codec(tag = Timer::PURGE_REACTIONS)]
     PurgeReactions(ConversationId, Seq),
+    /// Removes a user, or with none all users, from the threads that they have lost. It names one
+    /// thread, or a parent and the root at which it continues.
+    #[codec(tag = Timer::CHECK_THREADS)]
+    CheckThreads(ConversationId, Seq, Option<UserId>),
+    /// Adds the users whom a post mentions to this thread of the post.
+    #[codec(tag = Timer::ADD_MENTIONED)]
+    AddMentioned(ConversationId),
+    /// Hides a user's row of a quiet thread, and later deletes it.
+    #[codec(tag = Timer::EXPIRE_ROW)]
+    ExpireRow(UserId, ConversationId),
     /// Takes a step in the life of an uploaded file.
     #[codec(tag = Timer::FILE)]
     File(FileTimer),
@@ -89,6 +99,9 @@ impl Timer {
     pub(crate) const EXPIRE_INBOX: u8 = 4;
     pub(crate) const PRUNE_DEDUPS: u8 = 8;
     pub(crate) const PURGE_REACTIONS: u8 = 5;
+    pub(crate) const CHECK_THREADS: u8 = 17;
+    pub(crate) const ADD_MENTIONED: u8 = 18;
+    pub(crate) const EXPIRE_ROW: u8 = 19;
     pub(crate) const FILE: u8 = 64;
 
     /// The slot of the timer's conversation, user, file or report.
@@ -100,9 +113,13 @@ impl Timer {
             | Timer::PurgeGroup(conversation)
             | Timer::ExpireJoinRecord(conversation, _)
             | Timer::Trim(conversation)
+            | Timer::CheckThreads(conversation, ..)
+            | Timer::AddMentioned(conversation)
             | Timer::PurgeReactions(conversation, _) => conversation.slot(),
             Timer::DeleteReport(report) => report.slot,
-            Timer::Send(user, _) | Timer::ExpireInbox(user, _) => user.slot(),
+            Timer::Send(user, _) | Timer::ExpireInbox(user, _) | Timer::ExpireRow(user, _) => {
+                user.slot()
+            }
             Timer::File(timer) => timer.slot(),
         }
     }

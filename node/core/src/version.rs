@@ -7,11 +7,11 @@
 //! downgraded to the previous release. Invariants: the version grows by 1 at a time and never
 //! decreases; a node sends nothing that the cluster's version does not include.
 //!
-//! To begin the next version: add the constant `V2`, set [`ClusterVersion::MAX`] to it, and add its
+//! To begin the next version: add the constant `V3`, set [`ClusterVersion::MAX`] to it, and add its
 //! release to [`ClusterVersion::release`]. Then list its new commands under `since
-//! ClusterVersion::V2` in the table of [`crate::command`]. The table of queries in
+//! ClusterVersion::V3` in the table of [`crate::command`]. The table of queries in
 //! `carillon-routing` has the same blocks. An existing command gets new behaviour under
-//! `if cx.cluster_version() >= ClusterVersion::V2`.
+//! `if cx.cluster_version() >= ClusterVersion::V3`.
 
 use std::fmt;
 
@@ -24,10 +24,12 @@ pub struct ClusterVersion(pub u32);
 impl ClusterVersion {
     /// The first version.
     pub const V1: ClusterVersion = ClusterVersion(1);
+    /// Threads, and the social rules of posts.
+    pub const V2: ClusterVersion = ClusterVersion(2);
     /// The oldest version that this release supports.
     pub const MIN: ClusterVersion = ClusterVersion::V1;
     /// The newest version that this release supports.
-    pub const MAX: ClusterVersion = ClusterVersion::V1;
+    pub const MAX: ClusterVersion = ClusterVersion::V2;
 
     /// The next version.
     #[must_use]
@@ -39,6 +41,7 @@ impl ClusterVersion {
     pub const fn release(self) -> Option<&'static str> {
         match self.0 {
             1 => Some("0.4.0"),
+            2 => Some("0.5.0"),
             _ => None,
         }
     }

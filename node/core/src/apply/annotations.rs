@@ -4,14 +4,14 @@
 //! It does not read the message, which may be in the cold tier.
 //!
 //! Invariants: the reaction counts of a message, and the own reactions of its members, equal its
-//! reaction records; a deleted or trimmed message has no annotations, and a timer for the reaction
-//! records that remain; a conversation has at most [`PINS_MAX`] pins.
+//! reaction records; a deleted or trimmed message has no reactions and no pin, and a timer for the
+//! reaction records that remain; a conversation has at most [`PINS_MAX`] pins.
 
 use std::ops::ControlFlow;
 
 use super::contacts::is_change_shadow_blocked;
 use super::revisions::{annotations_of, revise};
-use super::timeline::{current_member, visible_message};
+use super::timeline::{current_member, role_of, visible_message};
 use super::{Apply, ApplyContext, SideEffect};
 use crate::annotations::{
     Annotation, OWN_REACTIONS_MAX, PINS_MAX, REACTIONS_MAX, Reaction, Revision,
@@ -19,12 +19,13 @@ use crate::annotations::{
 use crate::command::{AnnotateMessage, ImportAnnotation};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
-use crate::keys::{ConversationKeys, EntryClass};
+use crate::keys::ConversationKeys;
 use crate::permissions::{Action, allows};
 use crate::read::Reader;
-use crate::records::{AnnotationRecord, MessageAnnotations, SeqBlock};
+use crate::read::threads::{self, check_ordinary};
+use crate::records::{AnnotationRecord, ConversationHead, MessageAnnotations};
 use crate::reply::MessageChanged;
-use crate::settings::Role;
+use crate::version::ClusterVersion;
 use crate::view::View;
 
 /// The maximum number of reaction records that are deleted together with their message.
@@ -39,10 +40,17 @@ impl Apply for AnnotateMessage {
         cx: &mut ApplyContext<'_>,
     ) -> Result<MessageChanged, CommandError> {
         let keys = ConversationKeys::new(&self.conversation);
-        let head = keys.head().get(view);
+        let head = threads::head(view, &self.conversation);
         let mut head = head.ok_or(CommandError::ConversationNotFound)?;
-        let member = current_member(view, &keys, &head, &self.actor)?;
-        Reader::new(view, &self.conversation, &self.actor, cx.at).access()?;
+        if let Some(changed) = take_back(view, cx, &mut head, &self) {
+            return Ok(changed);
+        }
+        let access = Reader::new(view, &self.conversation, &self.actor, cx.at).access()?;
+        let member = if keys.is_posts() && cx.cluster_version() >= ClusterVersion::V2 {
+            access.member
+        } else {
+            current_member(view, &keys, &head, &self.actor)?
+        };
         if head.is_broadcast {
             // Every user could annotate a broadcast, and no admin moderates it.
             return Err(CommandError::InsufficientRole);
@@ -64,9 +72,7 @@ impl Apply for AnnotateMessage {
         }
         let reactor = reactor_of(&self);
         if *reactor != self.actor {
-            // A user who has left the conversation counts as an ordinary member.
-            let role = current_member(view, &keys, &head, reactor);
-            let role = role.map_or(Role::Member, |reactor| reactor.role);
+            let role = role_of(view, &keys, &head, reactor);
             if !allows(member.role, Action::DeleteMessage(role), head.rules) {
                 return Err(CommandError::InsufficientRole);
             }
@@ -83,7 +89,7 @@ impl Apply for AnnotateMessage {
                 react(view, cx, &keys, &mut annotations, (&self, now), reaction)?
             }
             Annotation::Pin => {
-                let of = &self.conversation;
+                let of = self.conversation.parent_or_self();
                 let is_equal = of.is_direct() || of.is_support();
                 if !is_equal && !allows(member.role, Action::Pin, head.rules) {
                     return Err(CommandError::InsufficientRole);
@@ -161,21 +167,40 @@ fn reactor_of(change: &AnnotateMessage) -> &UserId {
     other.unwrap_or(&change.actor)
 }
 
-/// Returns an error for a system message or a deleted message.
-fn check_ordinary(
-    view: &impl View,
-    keys: &ConversationKeys<'_>,
-    seq: Seq,
-) -> Result<(), CommandError> {
-    let class = EntryClass::ALL.into_iter().find(|class| {
-        let block = keys.entry_class(*class).get(view, SeqBlock::of(seq));
-        block.is_some_and(|block| block.contains(seq))
-    });
-    match class {
-        None => Ok(()),
-        Some(EntryClass::Deleted) => Err(CommandError::MessageDeleted),
-        Some(EntryClass::System | EntryClass::Unlisted) => Err(CommandError::MessageNotFound),
+/// Deletes a reaction for the user who has added it, whatever their rights are now. None for all
+/// other changes.
+fn take_back(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    head: &mut ConversationHead,
+    change: &AnnotateMessage,
+) -> Option<MessageChanged> {
+    let Annotation::Reaction(reaction) = &change.annotation else {
+        return None;
+    };
+    let is_own = !change.is_set && *reactor_of(change) == change.actor;
+    if !is_own || cx.cluster_version() < ClusterVersion::V2 || head.member_count == 0 {
+        return None;
     }
+    let keys = ConversationKeys::new(&change.conversation);
+    let mut annotations = annotations_of(view, &keys, change.seq);
+    // The reaction records of a deleted message may remain for a while.
+    let is_there = annotations.reactions.iter().any(|(one, _)| one == reaction);
+    let timed = (change, cx.at);
+    if !is_there || react(view, cx, &keys, &mut annotations, timed, reaction) != Ok(true) {
+        return None;
+    }
+    let revision = revise(view, cx, &keys, head, change.seq, annotations);
+    cx.save(view, &keys.head(), head);
+    cx.side_effect = Some(SideEffect::Revised {
+        conversation: change.conversation.clone(),
+        revision,
+        reactor: Some(change.actor.clone()),
+    });
+    Some(MessageChanged {
+        revision,
+        is_changed: true,
+    })
 }
 
 /// Adds or deletes a reaction; false when nothing had to change.

@@ -12,7 +12,7 @@
 use super::inbox::append_state_entry;
 use super::notifications::{self, Change};
 use super::timeline::{NewEntry, append, create_direct};
-use super::{Apply, ApplyContext, SideEffect, following};
+use super::{Apply, ApplyContext, SideEffect, following, thread_timers};
 use crate::command::{ChangeRelation, UpdateBlocker, UpdateContact};
 use crate::consent::{Who, is_recent};
 use crate::contacts::{
@@ -78,14 +78,19 @@ fn is_shadow_blocked(relation: &Relation, side: Side) -> Result<bool, CommandErr
     }
 }
 
-/// The same for a change of an existing message.
+/// The same for a change of an existing message, and for a reply in its thread.
 pub(super) fn is_change_shadow_blocked(
-    view: &impl View,
+    view: &impl ReadView,
     keys: &ConversationKeys<'_>,
     head: &ConversationHead,
     conversation: &ConversationId,
     actor: &UserId,
 ) -> Result<bool, CommandError> {
+    if let Some((parent, _)) = conversation.root() {
+        let keys = ConversationKeys::new(&parent);
+        let head = keys.head().get(view).unwrap_or_default();
+        return is_change_shadow_blocked(view, &keys, &head, &parent, actor);
+    }
     if !head.is_guarded {
         return Ok(false);
     }
@@ -283,6 +288,9 @@ impl Apply for UpdateContact {
                 None => blocked.remove(&contact),
             }
             cx.save(view, &keys.blocked(), &blocked);
+            if record.block_mode.is_some() {
+                thread_timers::blocked(view, cx, &user, &contact);
+            }
         }
         let has_answered = record.state != before.state || record.block_mode.is_some();
         if before.state == ContactState::RequestReceived && has_answered {
@@ -314,6 +322,9 @@ impl Apply for UpdateBlocker {
         let stored = key.get(view);
         if stored.is_none_or(|stored| stored.version < self.record.version) {
             cx.save(view, &key, &self.record);
+            if self.record.is_blocking {
+                thread_timers::blocked(view, cx, &self.user, &self.blocker);
+            }
             if keys.follows().get(view, &self.blocker).is_some() {
                 following::report(cx, vec![self.user.clone()]);
             }

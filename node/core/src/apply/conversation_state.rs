@@ -7,6 +7,7 @@
 
 use super::inbox::append_state_entry;
 use super::notifications::{self, Change};
+use super::thread_timers::plan_row;
 use super::unread::{check_position, clear_read_timeline_only, discount, read_through};
 use super::{Apply, ApplyContext, SideEffect};
 use crate::command::{MarkRead, NotifyHidden, UpdateConversationState};
@@ -123,6 +124,7 @@ impl Apply for UpdateConversationState {
         let entry = InboxEntry::ConversationState(conversation.clone());
         let inbox_seq = append_state_entry(view, cx, &keys, &entry);
         row.changed = inbox_seq;
+        plan_row(view, cx, &user, &conversation, &mut row);
         cx.save(view, &keys.rows().key(&conversation), &row);
         if row.read_seq > before.read_seq {
             notifications::changed(view, cx, &user, (&conversation, &row), Change::Read);
@@ -199,6 +201,7 @@ impl Apply for NotifyHidden {
             row.changed = inbox_seq;
             entries.push((inbox_seq, seq));
         }
+        plan_row(view, cx, &user, &conversation, &mut row);
         cx.save(view, &keys.rows().key(&conversation), &row);
         let draft = row.preferences.has_draft;
         let draft = draft.then(|| keys.drafts().get(view, &conversation));

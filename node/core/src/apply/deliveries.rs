@@ -9,6 +9,7 @@ use super::group_count::count_group;
 use super::inbox::{append_encoded, append_entry};
 use super::notifications::{self, Delivered};
 use super::rewind::rewind;
+use super::thread_timers::plan_row;
 use super::unread::{add, clear_read_timeline_only, discount, leave, read_through};
 use super::{Apply, ApplyContext, Delivery, SideEffect, contacts, following, names, webhooks};
 use crate::command::{Deliver, DeliverRun};
@@ -34,6 +35,7 @@ impl Apply for Deliver {
             return Ok(());
         }
         let is_channel = self.delivery_info.feed == Some(FeedDelivery::Channel);
+        let is_thread = self.conversation.is_thread();
         let mut changes_feeds = false;
         let capacity = if cx.with_deliveries {
             self.users.len()
@@ -57,7 +59,10 @@ impl Apply for Deliver {
             let is_outside = self.leaving.contains(&user);
             let invitation = self.delivery_info.invitation.filter(|_| is_outside);
             let was_outside = !row.is_member();
+            let joins = is_thread && !self.countable && self.delivery_info.mentions.include(&user);
             let is_unrelated = match invitation {
+                // A member may have no row. A departure leaves one, which rejects late deliveries.
+                _ if is_thread => was_outside && !(self.countable || joins || is_outside),
                 Some(InvitationChange::Begin) => false,
                 Some(InvitationChange::End) => !row.is_invited,
                 // Any user can create a room and ban all others from it.
@@ -72,7 +77,13 @@ impl Apply for Deliver {
             record.sender_is_self = user == self.sender;
             let counts = self.countable && !record.sender_is_self;
             link(&mut record, &mut row, inbox_seq, self.at);
-            if self.countable || was_outside || self.delivery_info.contact_link.is_some() {
+            if is_thread && was_outside {
+                row.read_seq = row.read_seq.max(self.seq.previous());
+            }
+            // Only a post that mentions the user makes them join by another's entry.
+            row.preferences.marked_unread |= joins && !record.sender_is_self;
+            let begins = was_outside || joins || self.delivery_info.contact_link.is_some();
+            if self.countable || begins {
                 row.activate(self.seq, self.at);
             } else if let Some(last) = self.delivery_info.last_message {
                 row.activate(last.seq, last.at);
@@ -140,6 +151,7 @@ impl Apply for Deliver {
                 read_through(view, &keys, &record.conversation, &mut row, through);
                 clear_read_timeline_only(view, &keys, &record.conversation, &mut row);
             }
+            plan_row(view, cx, &user, &record.conversation, &mut row);
             cx.save(view, &row_key, &row);
             if cx.batch.push_delay_ms.is_some() && head.has_push_targets {
                 let delivered = Delivered {
@@ -217,6 +229,7 @@ impl Apply for DeliverRun {
                     });
                 }
             }
+            plan_row(view, cx, user, &self.conversation, &mut row);
             cx.save(view, &row_key, &row);
             if cx.batch.push_delay_ms.is_some() && head.has_push_targets {
                 self.notify(view, cx, user, &row);

@@ -1,12 +1,12 @@
 //! The end of the records of a group without members, which no user can join again.
 //!
 //! Invariant: the records stay while an inbox may refer to a message of the group. The info and the
-//! head stay permanently, so the id stays taken.
+//! head stay permanently, so the id stays taken. Those of a thread go, too: its root is gone.
 
 use super::retention::{self, TRIM_EVERY_MS};
-use super::{ApplyContext, DAY_MS};
+use super::{ApplyContext, DAY_MS, offloading};
 use crate::ids::{ConversationId, TimestampMs};
-use crate::keys::{self, ConversationKeys};
+use crate::keys::{self, ConversationKeys, SlotKeys};
 use crate::timers::Timer;
 use crate::view::View;
 
@@ -63,5 +63,13 @@ pub(super) fn purge(
     }
     if left == 0 {
         cx.set_job(view, &timer(cx.at.later(1)));
+    } else if group.is_thread() {
+        offloading::set_timer(view, &keys, &mut head, None);
+        view.delete(&keys.trimming(head.trim_at));
+        let active = SlotKeys(group.slot()).active();
+        view.delete(&active.key((head.active_week, group.clone())));
+        for kind in KEPT_KINDS {
+            keys.all_of(kind).delete(view, PURGED_MAX);
+        }
     }
 }

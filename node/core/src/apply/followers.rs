@@ -12,20 +12,21 @@ use super::members::{
     delete_join_record, distinct, reject_joins, remove_request, save_join_record, within_limit,
 };
 use super::timeline::{NewEntry, append};
-use super::{Apply, ApplyContext, count, large};
+use super::{Apply, ApplyContext, count, jobs, large, thread_timers};
 use crate::command::ChangeFollowers;
 use crate::contacts::{BlockMode, RequestMessage};
 use crate::error::CommandError;
 use crate::feeds::{ERASED_FOLLOWERS_MAX, FOLLOWERS_MAX, FollowersChange};
-use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
+use crate::ids::{ConversationId, ConversationName, Seq, TimestampMs, UserId};
 use crate::joining::REJOIN_AFTER_MS;
 use crate::keys::ConversationKeys;
 use crate::records::{
     ConversationHead, ConversationInfo, ConversationKind, FollowState, JoinRecord, MemberRecord,
 };
 use crate::reply::{ConversationSummary, GroupChanged};
-use crate::settings::{JoinRule, Role, SettingsChange};
+use crate::settings::{JoinRule, Profile, Role, SettingsChange};
 use crate::users::Account;
+use crate::version::ClusterVersion;
 use crate::view::View;
 use crate::{read, system_message};
 
@@ -49,12 +50,22 @@ impl Apply for ChangeFollowers {
             FollowersChange::Rules {
                 join_rule,
                 large_group_threshold,
+                reply_permission,
             } => {
-                posts.change_rules(view, cx, join_rule, large_group_threshold);
+                let change = SettingsChange {
+                    join_rule,
+                    large_group_threshold,
+                    reply_permission,
+                    ..SettingsChange::default()
+                };
+                posts.change_rules(view, cx, change);
                 Vec::new()
             }
             FollowersChange::Account => {
                 if posts.head.last_message.seq > Seq(0) {
+                    if read::user(view, &author).account.check(cx.at).is_err() {
+                        thread_timers::access_changed(view, cx, &posts.id, &mut posts.head, None);
+                    }
                     let content = system_message::account_changed(&author);
                     posts.announce(view, cx, &author, &content);
                 }
@@ -186,6 +197,9 @@ impl<'a> Posts<'a> {
                 save_join_record(view, cx, &keys, &user, &record);
                 let content = system_message::join_requested(&user, &RequestMessage::default());
                 self.announce(view, cx, &user, &content);
+                if cx.cluster_version() >= ClusterVersion::V2 {
+                    jobs::announce_waiting(view, cx, &self.id, self.head.last_seq);
+                }
                 Ok(Vec::new())
             }
         }
@@ -239,6 +253,10 @@ impl<'a> Posts<'a> {
                 FollowState::Following => {
                     view.delete(&keys.members().key(&user));
                     self.head.member_count -= 1;
+                    if self.head.rules.join_rule != JoinRule::Public {
+                        let head = &mut self.head;
+                        thread_timers::access_changed(view, cx, &self.id, head, Some(&user));
+                    }
                 }
             }
             if actor == self.author {
@@ -257,20 +275,17 @@ impl<'a> Posts<'a> {
         &mut self,
         view: &mut impl View,
         cx: &mut ApplyContext<'_>,
-        join_rule: Option<JoinRule>,
-        threshold: Option<u32>,
+        change: SettingsChange,
     ) {
-        let rules = &mut self.head.rules;
-        let change = SettingsChange {
-            join_rule: join_rule.filter(|new| *new != rules.join_rule),
-            large_group_threshold: threshold.filter(|new| *new != rules.large_group_threshold),
-            ..SettingsChange::default()
-        };
+        let (mut name, mut profile) = (ConversationName::default(), Profile::default());
+        let change = change.differing(&name, &profile, self.head.rules);
         if change == SettingsChange::default() {
             return;
         }
-        rules.join_rule = join_rule.unwrap_or(rules.join_rule);
-        rules.large_group_threshold = threshold.unwrap_or(rules.large_group_threshold);
+        if change.join_rule.is_some() && self.head.rules.join_rule == JoinRule::Public {
+            thread_timers::access_changed(view, cx, &self.id, &mut self.head, None);
+        }
+        change.apply_to(&mut name, &mut profile, &mut self.head.rules);
         let author = self.author;
         self.announce(view, cx, author, &system_message::updated(author, &change));
     }

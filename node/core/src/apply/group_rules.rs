@@ -1,13 +1,14 @@
 //! The rules of a group for its members' messages: slow mode, and mentions of all members.
 //!
-//! Slow mode keeps its time in the reader's record, which stays when a member leaves and returns.
+//! Slow mode keeps its time in the reader's record, which stays when a member leaves and returns. A
+//! group and its threads share one pause.
 
 use super::ApplyContext;
 use super::timeline::current_member;
 use crate::delivery::Mentions;
 use crate::error::CommandError;
 use crate::ids::{TimestampMs, UserId};
-use crate::keys::ConversationKeys;
+use crate::keys::{ConversationKeys, Key};
 use crate::permissions::{Action, allows};
 use crate::records::{ConversationHead, ReaderRecord};
 use crate::settings::{GroupPermission, GroupRules, Role};
@@ -41,9 +42,14 @@ pub(super) fn admit_message(
     }
     if let Some(mut reader) = check_slow_mode(view, keys, rules, (sender, role), cx.at)? {
         reader.last_sent_at = Some(cx.at);
-        cx.save(view, &keys.readers().key(sender), &reader);
+        cx.save(view, &pause_key(keys, sender), &reader);
     }
     Ok(())
+}
+
+fn pause_key(keys: &ConversationKeys<'_>, sender: &UserId) -> Key<ReaderRecord> {
+    let group = keys.conversation().parent_or_self();
+    ConversationKeys::new(&group).readers().key(sender)
 }
 
 /// Rejects a sender whose pause has not ended. Returns the sender's record if slow mode applies.
@@ -57,7 +63,7 @@ pub(super) fn check_slow_mode(
     if rules.slow_mode_s == 0 || allows(role, Action::SkipSlowMode, rules) {
         return Ok(None);
     }
-    let reader = keys.readers().get(view, sender).unwrap_or_default();
+    let reader = pause_key(keys, sender).get(view).unwrap_or_default();
     let pause_ms = i64::from(rules.slow_mode_s) * MS_PER_SECOND;
     let pause_end = |sent_at: TimestampMs| TimestampMs(sent_at.0.saturating_add(pause_ms));
     let until = reader.last_sent_at.map(pause_end);

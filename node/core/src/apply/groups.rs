@@ -9,7 +9,7 @@ use super::open_group::{Author, OpenGroup, changed, save_role};
 use super::timeline::{NewEntry, append, current_member};
 use super::{
     Apply, ApplyContext, MEMBERS_CHANGED_MAX, count, file_uses, grants, large, names, retention,
-    texts,
+    texts, thread_timers,
 };
 use crate::command::{ChangeGroup, CreateGroup};
 use crate::error::CommandError;
@@ -24,7 +24,8 @@ use crate::records::{
 };
 use crate::reply::{ConversationSummary, GroupChanged, GroupCreated};
 use crate::settings::{
-    ATTRIBUTES_BYTES_MAX, AvatarUrl, GroupChange, Profile, Role, SettingsChange, attributes_bytes,
+    ATTRIBUTES_BYTES_MAX, AvatarUrl, GroupChange, HistoryVisibility, Profile, Role, SettingsChange,
+    attributes_bytes,
 };
 use crate::view::View;
 use crate::{read, system_message};
@@ -51,6 +52,7 @@ impl Apply for CreateGroup {
                 | ConversationKind::Support
                 | ConversationKind::Broadcast
                 | ConversationKind::Posts
+                | ConversationKind::Thread
         );
         if !conversation.is_group() || is_fixed {
             return Err(CommandError::NotAGroup);
@@ -202,8 +204,12 @@ pub(super) fn settings(
     let keys = ConversationKeys::new(&conversation);
     cx.save(view, &keys.info(), info);
     texts::record_author(view, cx, (&keys, &*info), &actor, &change);
-    if change.retention_days.is_some() || change.retention_entries.is_some() {
+    let changes_retention = change.retention_days.is_some() || change.retention_entries.is_some();
+    if changes_retention {
         retention::changed(view, cx, &keys, head);
+    }
+    if changes_retention || change.history_visibility == Some(HistoryVisibility::FromJoin) {
+        thread_timers::access_changed(view, cx, &conversation, head, None);
     }
     if could_add && !allows(Role::Member, Action::Add, head.rules) {
         let ended = grants::end_without_right(view, cx, &keys, head);

@@ -1,5 +1,6 @@
 //! Imports of messages that were sent in another system.
 
+use super::threads::Thread;
 use super::timeline::{NewEntry, append, create_direct};
 use super::{Apply, ApplyContext, file_uses, followers, offloading};
 use crate::command::{ImportMessage, ImportedEdits};
@@ -24,7 +25,12 @@ impl Apply for ImportMessage {
         if author.as_ref().is_some_and(|author| *author != self.sender) {
             return Err(CommandError::InsufficientRole);
         }
-        let (mut head, is_new) = match keys.head().get(view) {
+        let thread = Thread::of(&conversation);
+        let stored = match &thread {
+            Some(thread) => Some(thread.head(view)?),
+            None => keys.head().get(view),
+        };
+        let (mut head, is_new) = match stored {
             Some(head) => (head, false),
             None if conversation.is_direct() => (ConversationHead::direct(&conversation), true),
             None if author.is_some() => (ConversationHead::posts(), true),
@@ -59,7 +65,9 @@ impl Apply for ImportMessage {
         }
         // Notes to oneself and posts have no reader who could start their lifetime.
         let expiry = self.expiry.map(|expiry| Expiry {
-            starts_on_read: expiry.starts_on_read && !conversation.is_notes() && author.is_none(),
+            starts_on_read: expiry.starts_on_read
+                && !conversation.parent_or_self().is_notes()
+                && author.is_none(),
             ..expiry
         });
         let awaits_reader = expiry.is_some_and(|expiry| expiry.starts_on_read);
@@ -75,7 +83,13 @@ impl Apply for ImportMessage {
             expiry,
             ..NewEntry::system_message(self.sender, |_| self.content)
         };
-        let mut message = append(view, cx, &keys, &mut head, entry);
+        let mut message = match &thread {
+            Some(thread) => {
+                let record = thread.record(view)?;
+                thread.reply(view, cx, (&mut head, record), entry)
+            }
+            None => append(view, cx, &keys, &mut head, entry),
+        };
         if let Some(edits) = self.edits {
             store_edits(view, cx, &keys, (seq, &mut message), &edits);
         }

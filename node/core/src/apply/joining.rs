@@ -8,6 +8,7 @@ use super::members::{
     add_users, delete_join_record, distinct, reject_joins, remove_request, save_join_record,
 };
 use super::open_group::OpenGroup;
+use super::threads::Thread;
 use super::timeline::{NewEntry, append, current_member};
 use super::{Apply, ApplyContext, followers, invitations, jobs};
 use crate::command::{JoinGroup, RejectJoinRequests};
@@ -35,6 +36,9 @@ impl Apply for JoinGroup {
             message,
             invite_code,
         } = self;
+        if let Some(thread) = Thread::of(&conversation) {
+            return thread.join(view, cx, user).map(Some);
+        }
         if conversation.is_posts() {
             return Err(CommandError::NotAGroup);
         }

@@ -10,8 +10,12 @@
 
 use super::invitations::{self, Invitees};
 use super::open_group::{OpenGroup, changed, save_role};
+use super::threads::Thread;
 use super::timeline::{NewEntry, append, current_member};
-use super::{Apply, ApplyContext, BANS_MAX, EARLIER_PERIODS_MAX, MEMBERS_MAX, count, grants, jobs};
+use super::{
+    Apply, ApplyContext, BANS_MAX, EARLIER_PERIODS_MAX, MEMBERS_MAX, count, grants, jobs,
+    thread_timers,
+};
 use crate::command::{AddMembers, RemoveMembers};
 use crate::contacts::RequestMessage;
 use crate::error::CommandError;
@@ -26,6 +30,7 @@ use crate::records::{
 use crate::reply::{ConversationSummary, GroupChanged};
 use crate::settings::{GroupRules, GroupSize, JoinRule, Role};
 use crate::system_message;
+use crate::version::ClusterVersion;
 use crate::view::View;
 
 /// The users in byte order, without duplicates.
@@ -178,6 +183,9 @@ impl Apply for RemoveMembers {
             banned_until,
         } = self;
         let members = distinct(members);
+        if let Some(thread) = Thread::of(&conversation) {
+            return thread.leave(view, cx, &actor, members);
+        }
         if members == std::slice::from_ref(&actor)
             && read::offer(view, &conversation, &actor).is_some()
         {
@@ -267,6 +275,7 @@ pub(super) fn remove_users(
     let message = append(view, cx, &keys, &mut group.head, entry);
     for (user, member) in removed {
         let is_removed = acting_user != Some(&user);
+        thread_timers::access_changed(view, cx, &conversation, &mut group.head, Some(&user));
         record_departure(view, cx, &keys, (&user, &member), is_removed, banned_until);
         match member.muted_at(cx.at) {
             // Without this record, the user would be a visitor, who may write.
@@ -510,7 +519,7 @@ pub(super) fn remove_request(
     let record = delete_join_record(view, keys, user);
     if record.is_some_and(|record| record.rejected_until.is_none()) {
         head.join_requests -= 1;
-        if !keys.is_posts() {
+        if !keys.is_posts() || cx.cluster_version() >= ClusterVersion::V2 {
             jobs::announce_answer(view, cx, &keys.conversation());
         }
     }

@@ -12,8 +12,10 @@ use bytes::Bytes;
 use super::contacts::is_change_shadow_blocked;
 use super::group_rules::has_forbidden_mention;
 use super::revisions::{annotations_of, next_revision, revise_record};
+use super::threads::Thread;
 use super::timeline::{
-    NewEntry, append, classify, current_member, may_write, remove_from_feeds, visible_message,
+    NewEntry, append, classify, current_member, may_write, remove_from_feeds, role_of,
+    visible_message,
 };
 use super::{Apply, ApplyContext, annotations, file_uses, jobs, large, offloading, support, texts};
 use crate::command::{ChangeMessage, EraseMessage, ModerateMessage};
@@ -21,10 +23,10 @@ use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, EntryClass};
 use crate::permissions::{Action, allows};
-use crate::read::Reader;
+use crate::read::{Reader, threads};
 use crate::records::{
     ChangedMessage, ConversationHead, Deletion, EDITS_MAX, EditRecord, Expires, MemberRecord,
-    MessageRecord,
+    MessageAnnotations, MessageRecord,
 };
 use crate::reply::MessageChanged;
 use crate::settings::{HistoryVisibility, Role};
@@ -47,8 +49,16 @@ impl ChangeTarget {
         change: &ChangeMessage,
     ) -> Result<ChangeTarget, CommandError> {
         let keys = ConversationKeys::new(&change.conversation);
-        let head = keys.head().get(view);
+        let head = threads::head(view, &change.conversation);
         let head = head.ok_or(CommandError::ConversationNotFound)?;
+        if let Some(message) = own_comment(view, &head, change)? {
+            return Ok(ChangeTarget {
+                head,
+                member: MemberRecord::joined(Role::Member, Seq(0)),
+                message,
+                is_within_window: true,
+            });
+        }
         let member = current_member(view, &keys, &head, &change.actor)?;
         Reader::new(view, &change.conversation, &change.actor, now).access()?;
         let reader = (&change.actor, &member);
@@ -62,6 +72,23 @@ impl ChangeTarget {
             is_within_window,
         })
     }
+}
+
+/// The comment on a post that its sender wants to delete. Neither a block nor its age prevents that.
+fn own_comment(
+    view: &impl View,
+    head: &ConversationHead,
+    change: &ChangeMessage,
+) -> Result<Option<MessageRecord>, CommandError> {
+    let root = change.conversation.root();
+    let is_comment = root.is_some_and(|(parent, _)| parent.is_posts());
+    if !is_comment || change.content.is_some() || !head.may_have_writer(&change.actor) {
+        return Ok(None);
+    }
+    let keys = ConversationKeys::new(&change.conversation);
+    offloading::check_not_offloaded(view, &keys, change.seq)?;
+    let message = keys.messages().get(view, change.seq);
+    Ok(message.filter(|message| message.countable && message.sender == change.actor))
 }
 
 impl Apply for ChangeMessage {
@@ -113,6 +140,9 @@ fn append_change_message(
 ) {
     let keys = ConversationKeys::new(&conversation);
     cx.save(view, &keys.messages().key(seq), message);
+    if let Some(thread) = Thread::of(&conversation).filter(|_| is_deleted && !message.is_withheld) {
+        thread.discount(view, cx, &[&message.sender]);
+    }
     support::remove_departed_agent(view, cx, &conversation, head);
     let is_in_inboxes = is_deleted && !large::unindex(view, cx, &keys, seq) && !head.is_open();
     if is_deleted && !is_in_inboxes && !head.is_open() {
@@ -243,12 +273,24 @@ fn clear_content(
     for edit in 0..message.changes().edits {
         view.delete(&keys.edit_records().key((seq, edit)));
     }
+    let is_root = head.has_threads && keys.threads().get(view, seq).is_some();
+    let thread = is_root.then(|| annotations_of(view, keys, seq).thread);
     let before = annotations::clear(view, cx, keys, seq);
     classify(view, cx, keys, EntryClass::Deleted, seq);
     remove_from_feeds(view, keys, head, (seq, &*message));
     message.content = Bytes::new();
     let changes = message.changes_mut();
     changes.revision = next_revision(view, cx, keys, head, seq, before);
+    if let Some(thread) = thread {
+        // A later reply finds the root's revision here, also when the root is offloaded.
+        let kept = MessageAnnotations {
+            revision: changes.revision,
+            record_revision: changes.revision,
+            thread,
+            ..MessageAnnotations::default()
+        };
+        cx.save(view, &keys.annotations().key(seq), &kept);
+    }
     changes.deleted = Some(Deletion {
         by,
         at: cx.at,
@@ -272,9 +314,7 @@ fn delete(
     let role = if is_own {
         Role::Member
     } else {
-        // A sender who has left the conversation counts as an ordinary member.
-        current_member(view, &keys, &target.head, &message.sender)
-            .map_or(Role::Member, |sender| sender.role)
+        role_of(view, &keys, &target.head, &message.sender)
     };
     let is_moderator = allows(
         target.member.role,

@@ -232,6 +232,8 @@ pub(super) fn delivered(
         request(RequestKind::Invitation)
     } else if info.contact_link.is_some_and(|link| !link.is_mutual) {
         request(RequestKind::Contact)
+    } else if !entry.countable && conversation.is_thread() && info.mentions.include(user) {
+        request(RequestKind::Mention)
     } else if entry.countable && recipient.is_unread(seq) {
         let span = MessageSpan {
             first: seq,
@@ -245,7 +247,7 @@ pub(super) fn delivered(
     if recipient.wants(view, NotificationLevel::All, is_personal, cx.at)
         && !is_blocked(view, user, delivered.sender)
     {
-        let priority = if is_personal || !conversation.is_group() {
+        let priority = if is_personal || !(conversation.is_group() || conversation.is_thread()) {
             Priority::Direct
         } else {
             Priority::Group

@@ -30,7 +30,7 @@ fn timer_key(conversation: &ConversationId, kind: ConversationKind, at: Timestam
 }
 
 /// Replaces the offload timer of a conversation. The caller saves `head`.
-fn set_timer(
+pub(super) fn set_timer(
     view: &mut impl View,
     keys: &ConversationKeys<'_>,
     head: &mut ConversationHead,

@@ -63,7 +63,8 @@ impl OpenGroup {
             ConversationKind::Direct
             | ConversationKind::Support
             | ConversationKind::Broadcast
-            | ConversationKind::Posts => Err(CommandError::NotAGroup),
+            | ConversationKind::Posts
+            | ConversationKind::Thread => Err(CommandError::NotAGroup),
             _ => Ok(group),
         }
     }
@@ -154,13 +155,13 @@ pub(super) fn changed(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     conversation: ConversationId,
-    group: OpenGroup,
+    mut group: OpenGroup,
     changed: Vec<UserId>,
     message: MessageRecord,
 ) -> GroupChanged {
     let keys = ConversationKeys::new(&conversation);
-    cx.save(view, &keys.head(), &group.head);
     if group.head.member_count == 0 {
+        super::thread_timers::access_changed(view, cx, &conversation, &mut group.head, None);
         super::ended_groups::plan(view, cx, &conversation);
         super::file_uses::release_all(view, cx, &conversation);
         if group.head.rules.join_rule == JoinRule::Public {
@@ -168,6 +169,7 @@ pub(super) fn changed(
             names::group_changed(view, cx, &conversation, &terms, &Terms::new());
         }
     }
+    cx.save(view, &keys.head(), &group.head);
     let summary = ConversationSummary::new(&conversation, group.info, &group.head);
     cx.report_stored(conversation, group.head.last_seq, message);
     GroupChanged {

@@ -2,14 +2,16 @@
 //!
 //! Invariant: one command writes a message, its dedup record, the head and the outbox marker.
 
-use super::contacts::RecipientPolicy;
+use super::contacts::{RecipientPolicy, is_change_shadow_blocked};
+use super::threads::Thread;
 use super::timeline::{NewEntry, append, create_direct, current_member, may_write};
-use super::{Apply, ApplyContext, contacts, dedup, followers, group_rules, support};
+use super::{Apply, ApplyContext, contacts, dedup, followers, group_rules, support, thread_timers};
 use crate::command::SendMessage;
 use crate::consent::Who;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::ConversationKeys;
+use crate::read::{Access, Reader};
 use crate::records::{ConversationHead, ConversationInfo, ConversationKind, DedupRecord, Side};
 use crate::reply::MessageSent;
 use crate::timers::{AWAITING_READERS_MAX, Expiry};
@@ -45,7 +47,7 @@ impl Apply for SendMessage {
         // starts at once.
         let expiry = expiry.map(|expiry| Expiry {
             starts_on_read: expiry.starts_on_read
-                && !conversation.is_notes()
+                && !conversation.parent_or_self().is_notes()
                 && !conversation.is_posts(),
             ..expiry
         });
@@ -60,6 +62,10 @@ impl Apply for SendMessage {
             let max = AWAITING_READERS_MAX;
             return Err(CommandError::AwaitingReadersLimit { max });
         }
+        let thread = Thread::of(&conversation);
+        // The router reads an offloaded root, so that it stays in the cold tier.
+        let record = thread.as_ref().map(|thread| thread.record(view));
+        let record = record.transpose().map_err(|_| CommandError::FirstMessage)?;
         group_rules::admit_message(view, cx, &keys, &head, &sender, &content)?;
         support::remove_departed_agent(view, cx, &conversation, &mut head);
         let entry = NewEntry {
@@ -73,7 +79,14 @@ impl Apply for SendMessage {
             is_withheld: recipient_policy.is_withheld,
             expiry,
         };
-        let message = append(view, cx, &keys, &mut head, entry);
+        let message = match thread.zip(record) {
+            Some((thread, record)) => thread.reply(view, cx, (&mut head, record), entry),
+            None => append(view, cx, &keys, &mut head, entry),
+        };
+        if conversation.is_posts() {
+            let post = (head.last_seq, &message.content[..]);
+            thread_timers::plan_mentions(view, cx, &conversation, post);
+        }
         if is_new && head.is_broadcast {
             let info = ConversationInfo::new(ConversationKind::Broadcast, message.at);
             cx.save(view, &keys.info(), &info);
@@ -147,6 +160,16 @@ fn writable(
     sender: &UserId,
     can_message: Option<Who>,
 ) -> Result<(ConversationHead, RecipientPolicy), CommandError> {
+    if conversation.is_thread() {
+        let Access { head, member } =
+            Reader::new(view, conversation, sender, now).access_to_root()?;
+        may_write(&member, head.rules, now)?;
+        let recipient_policy = RecipientPolicy {
+            is_withheld: is_change_shadow_blocked(view, keys, &head, conversation, sender)?,
+            relation: None,
+        };
+        return Ok((head, recipient_policy));
+    }
     let head = match keys.head().get(view) {
         // The gateway has checked that the application backend sends it.
         Some(head) if head.is_broadcast => return Ok((head, RecipientPolicy::default())),

@@ -7,9 +7,11 @@ use bytes::Bytes;
 use super::{Apply, ApplyContext, file_uses, large, offloading, retention, webhooks};
 use crate::command::AdvanceOutbox;
 use crate::error::CommandError;
-use crate::ids::{ClientMessageId, ConversationId, Seq, TimestampMs, UserId};
+use crate::feeds::imported_feed_id;
+use crate::ids::{ClientMessageId, ConversationId, MessageId, Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, EntryClass, SlotKeys};
 use crate::permissions::{Action, allows};
+use crate::read::Reader;
 use crate::records::{
     ChangedMessage, ConversationHead, ConversationInfo, ConversationKind, Expires, LastMessage,
     MemberRecord, MessageRecord, OutboxRecord, SeqBlock,
@@ -17,6 +19,7 @@ use crate::records::{
 use crate::settings::{GroupRules, Retention, Role};
 use crate::system_message;
 use crate::timers::Expiry;
+use crate::version::ClusterVersion;
 use crate::view::{ReadView, View};
 
 /// A new timeline entry.
@@ -73,6 +76,7 @@ pub(super) fn append(
     let message = MessageRecord {
         is_unlisted: !countable
             && (keys.is_posts()
+                || keys.is_thread()
                 || (!is_resizing && system_message::is_unlisted(&entry.content, head.size()))),
         changed: entry.changed,
         last_message: (is_resizing && !head.is_large).then_some(head.last_message),
@@ -132,7 +136,10 @@ pub(super) fn append(
     mark_active(view, keys, head, now.max(at));
     offloading::note_entry(view, keys, head, at);
     if countable && is_in_feeds(keys, head) {
-        view.put(&keys.feed_messages().key((message_id, seq)), b"");
+        let imported = imported_post_id(keys, seq, &message);
+        let imported = imported.filter(|_| cx.cluster_version() >= ClusterVersion::V2);
+        let id = imported.unwrap_or(message_id);
+        view.put(&keys.feed_messages().key((id, seq)), b"");
     }
     // Posts never count as unread, and notify no user.
     if head.is_large && !keys.is_posts() {
@@ -168,6 +175,15 @@ fn is_in_feeds(keys: &ConversationKeys<'_>, head: &ConversationHead) -> bool {
     head.is_channel || keys.is_posts()
 }
 
+fn imported_post_id(
+    keys: &ConversationKeys<'_>,
+    seq: Seq,
+    message: &MessageRecord,
+) -> Option<MessageId> {
+    let is_imported = keys.is_posts() && message.reads.is_some();
+    is_imported.then(|| imported_feed_id(keys.conversation().slot(), seq, message))?
+}
+
 /// Removes a deleted or trimmed message from all feeds.
 pub(super) fn remove_from_feeds(
     view: &mut impl View,
@@ -177,6 +193,9 @@ pub(super) fn remove_from_feeds(
 ) {
     if is_in_feeds(keys, head) {
         view.delete(&keys.feed_messages().key((message.message_id, seq)));
+        if let Some(id) = imported_post_id(keys, seq, message) {
+            view.delete(&keys.feed_messages().key((id, seq)));
+        }
     }
 }
 
@@ -192,7 +211,8 @@ pub(super) fn classify(
     large::add(view, cx, &key, seq);
 }
 
-/// Hides an entry of a direct conversation from its recipient, so that pages skip it.
+/// Hides an entry of a direct conversation, or of one of its threads, from its recipient. Pages
+/// then skip it.
 fn withhold(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -200,7 +220,7 @@ fn withhold(
     sender: &UserId,
     seq: Seq,
 ) {
-    let Some((first, second)) = keys.conversation().direct_pair() else {
+    let Some((first, second)) = keys.conversation().parent_or_self().direct_pair() else {
         return;
     };
     let recipient = if first == *sender { second } else { first };
@@ -214,7 +234,7 @@ fn withhold(
     }
 }
 
-/// The record of a user who is a member now.
+/// The record of a user who is a member now. In a thread, that is each reader of the root.
 #[inline]
 pub(super) fn current_member(
     view: &impl ReadView,
@@ -222,8 +242,26 @@ pub(super) fn current_member(
     head: &ConversationHead,
     user: &UserId,
 ) -> Result<MemberRecord, CommandError> {
+    if keys.is_thread() {
+        let thread = keys.conversation();
+        let reader = Reader::new(view, &thread, user, head.last_at);
+        return Ok(reader.access_despite_blocks()?.member);
+    }
     let stored = keys.members().get(view, user);
     head.find_member(stored).ok_or(CommandError::NotAMember)
+}
+
+/// The role of a user, which for a thread is that in its parent. A user who has left counts as an
+/// ordinary member.
+pub(super) fn role_of(
+    view: &impl ReadView,
+    keys: &ConversationKeys<'_>,
+    head: &ConversationHead,
+    user: &UserId,
+) -> Role {
+    let id = keys.conversation().parent_or_self();
+    let member = head.find_member(ConversationKeys::new(&id).members().get(view, user));
+    member.map_or(Role::Member, |member| member.role)
 }
 
 /// A message that the member can see. An error for system messages.

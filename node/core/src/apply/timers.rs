@@ -2,7 +2,7 @@
 
 use super::{
     Apply, ApplyContext, annotations, audit, dedup, ended_groups, expiry, files, joining, messages,
-    reports, schedule, trimming,
+    reports, schedule, thread_timers, trimming,
 };
 use crate::command::RunTimer;
 use crate::error::CommandError;
@@ -31,6 +31,11 @@ impl Apply for RunTimer {
                 annotations::continue_purge(view, cx, &conversation, seq, at)
             }
             Timer::PruneDedups(of, through) => dedup::prune(view, cx, &of, through, at),
+            Timer::CheckThreads(of, first, user) => {
+                thread_timers::check(view, cx, (of, first, user), at)
+            }
+            Timer::AddMentioned(thread) => thread_timers::add_mentioned(view, cx, &thread, at),
+            Timer::ExpireRow(user, of) => thread_timers::expire_row(view, cx, (user, of), at),
             Timer::DeleteReport(report) => reports::delete(view, cx, report, at),
             Timer::File(timer) => files::run_timer(view, cx, at, timer),
             Timer::Send(user, id) => return Ok(schedule::begin(view, cx, &user, &id, at)),

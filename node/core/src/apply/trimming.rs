@@ -9,15 +9,18 @@
 use std::ops::ControlFlow;
 
 use super::retention::TRIM_EVERY_MS;
+use super::threads::{Thread, is_counted};
 use super::timeline::{NewEntry, append, remove_from_feeds};
 use super::{
     ApplyContext, DEDUP_WINDOW_MIN_MS, annotations, file_uses, jobs, large, offloading, retention,
+    thread_timers,
 };
 use crate::annotations::Revision;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs};
 use crate::keys::{ConversationKeys, EntryClass};
 use crate::read::offloading::processed_through;
+use crate::read::threads;
 use crate::records::{ConversationHead, Expires, MessageRecord, SeqBlock};
 use crate::system_message;
 use crate::view::View;
@@ -32,7 +35,7 @@ pub(super) fn trim(
     at: TimestampMs,
 ) -> Result<(), CommandError> {
     let keys = ConversationKeys::new(&conversation);
-    let head = keys.head().get(view);
+    let head = threads::head(view, &conversation);
     let Some(mut head) = head.filter(|head| head.trim_at == at) else {
         view.delete(&keys.trimming(at));
         return Ok(());
@@ -104,6 +107,14 @@ pub(super) fn trim(
         delete(view, cx, &keys, &mut head, *seq, message);
     }
     head.trimmed_through = through;
+    if let Some(thread) = Thread::of(&conversation).filter(|_| head.member_count > 0) {
+        let counted = trimmed.iter().filter(|(_, message)| is_counted(message));
+        let senders = Vec::from_iter(counted.map(|(_, message)| &message.sender));
+        thread.discount(view, cx, &senders);
+        if (first..=through).contains(&head.last_message.seq) {
+            thread_timers::plan_check(view, cx, &conversation, None);
+        }
+    }
     head.dedup_pruned_seq = head.dedup_pruned_seq.max(through);
     head.dedup_pruned_at = head.dedup_pruned_at.max(last_at);
     // Trimmed system messages need no announcement. After a group's deletion, no member is left to
@@ -184,6 +195,12 @@ fn delete(
     if matches!(message.expires, Some(Expires::AfterRead(_))) {
         view.delete(&keys.awaiting_readers().key(seq));
         head.awaiting_readers -= 1;
+    }
+    if head.has_threads
+        && keys.threads().get(view, seq).is_some()
+        && let Some(thread) = ConversationId::thread(&keys.conversation(), seq)
+    {
+        thread_timers::plan_check(view, cx, &thread, None);
     }
     if message.countable {
         large::trim(view, cx, keys, seq, message);

@@ -30,6 +30,16 @@ pub struct SendMessage {
     pub first_attempt: Option<TimestampMs>,
 }
 
+/// Names the sender of an offloaded root, after the first reply to it was rejected with
+/// [`crate::CommandError::FirstMessage`]. The root stays in the cold tier.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct BeginThread {
+    /// The thread.
+    pub conversation: ConversationId,
+    /// The sender of its root.
+    pub root_sender: UserId,
+}
+
 /// Imports a message that was sent in another system.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct ImportMessage {

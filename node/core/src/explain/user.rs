@@ -217,7 +217,8 @@ impl Delivery<'_> {
             (Cause::Blocked, format!("who blocks {}", message.sender))
         } else if !recipient.wants(view, default, message.is_mention, now) {
             let settings = read::user_settings(view, user);
-            let why = match row.notification_level(&settings, default, now) {
+            let parent = read::threads::inherited_setting(view, user, conversation);
+            let why = match row.notification_level(parent, &settings, default, now) {
                 NotificationLevel::None => format!("whose level for {conversation} is NONE"),
                 NotificationLevel::Mentions => {
                     format!("whose level for {conversation} is MENTIONS")

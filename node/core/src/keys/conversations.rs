@@ -7,13 +7,13 @@ use crate::annotations::{Reaction, Revision};
 use crate::ids::{ClientMessageId, ConversationId, MessageId, Seq, TimestampMs, UserId};
 use crate::records::{
     AnnotationRecord, AuthorRecord, ConversationHead, ConversationInfo, DedupRecord,
-    DepartureRecord, EditRecord, InvitationRecord, InviteCodeRecord, JoinRecord, MemberRecord,
-    MembersMarker, MessageAnnotations, MessageRecord, OffloadedRangeRecord, OutboxRecord,
-    OwnReactions, OwnerRecord, ReaderRecord, Relation, RevisionRecord, SeqBlock, SupportRecord,
-    WebhookRecord,
+    DepartureRecord, EditRecord, InvitationRecord, InviteCodeRecord, JoinRecord, JoinedThread,
+    MemberRecord, MembersMarker, MessageAnnotations, MessageRecord, OffloadedRangeRecord,
+    OutboxRecord, OwnReactions, OwnerRecord, ReaderRecord, Relation, RevisionRecord, SeqBlock,
+    SupportRecord, ThreadRecord, WebhookRecord,
 };
 use crate::settings::GroupText;
-use crate::slots::POSTS_PREFIX;
+use crate::slots::{POSTS_PREFIX, THREAD_PREFIX};
 use crate::support::SupportState;
 use crate::text::Text;
 use crate::timers::Timer;
@@ -89,6 +89,11 @@ crate::kinds! {
     OWNER = 82: owner() -> Key<OwnerRecord>, erase: Keep;
     /// The marker that exists while members must be told of news that reach no inbox.
     MEMBERS_MARKER = 54: members_marker() -> Key<MembersMarker>, erase: Keep;
+    /// The threads of the messages, by their root.
+    THREAD = 130: threads() -> Table<Seq, ThreadRecord>, cached: true, erase: Keep;
+    /// The threads of which a user is a member, by their root.
+    JOINED_THREAD = 131: joined_threads(user: &UserId) -> Table<Seq, JoinedThread>,
+        cached: true, erase: Keep;
 }
 
 impl<'a> ConversationKeys<'a> {
@@ -108,6 +113,12 @@ impl<'a> ConversationKeys<'a> {
     #[inline]
     pub fn is_posts(&self) -> bool {
         self.id.starts_with(POSTS_PREFIX.as_bytes())
+    }
+
+    /// Whether the conversation is a thread.
+    #[inline]
+    pub fn is_thread(&self) -> bool {
+        self.id.starts_with(THREAD_PREFIX.as_bytes())
     }
 
     /// All reactions of each member to a message. They are [`REACTION`] keys with an empty reaction.

@@ -181,6 +181,11 @@ impl Part for Timer {
             Timer::ExpireInbox(user, before) => (Timer::EXPIRE_INBOX, (user, before)).write(key),
             Timer::PruneDedups(of, seq) => (Timer::PRUNE_DEDUPS, (of, seq)).write(key),
             Timer::PurgeReactions(of, seq) => (Timer::PURGE_REACTIONS, (of, seq)).write(key),
+            Timer::CheckThreads(of, first, user) => {
+                (Timer::CHECK_THREADS, (of, (first, user.as_ref()))).write(key)
+            }
+            Timer::AddMentioned(thread) => (Timer::ADD_MENTIONED, thread).write(key),
+            Timer::ExpireRow(user, thread) => (Timer::EXPIRE_ROW, (user, thread)).write(key),
             Timer::File(timer) => (Timer::FILE, timer).write(key),
         }
     }
@@ -211,6 +216,15 @@ impl ParsePart for Timer {
             }
             Timer::PURGE_REACTIONS => {
                 ParsePart::parse(rest).map(|(of, seq)| Timer::PurgeReactions(of, seq))
+            }
+            Timer::CHECK_THREADS => match ParsePart::parse(rest) {
+                Some((of, (first, user))) => Some(Timer::CheckThreads(of, first, Some(user))),
+                None => ParsePart::parse(rest)
+                    .map(|(of, (first, ()))| Timer::CheckThreads(of, first, None)),
+            },
+            Timer::ADD_MENTIONED => ParsePart::parse(rest).map(Timer::AddMentioned),
+            Timer::EXPIRE_ROW => {
+                ParsePart::parse(rest).map(|(user, of)| Timer::ExpireRow(user, of))
             }
             Timer::FILE => ParsePart::parse(rest).map(Timer::File),
             _ => None,

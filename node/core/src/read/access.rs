@@ -8,7 +8,7 @@ use carillon_codec::{Decode, Encode};
 use super::entries::{edit_records, message};
 use super::pages::VisibleTimeline;
 use super::readers::HiddenMessages;
-use super::{contact, is_blocked_by, offer, user};
+use super::{contact, is_blocked_by, offer, threads, user};
 use crate::error::CommandError;
 use crate::files::{FileUse, Holder, MediaId};
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
@@ -36,8 +36,9 @@ pub struct Reader<'a, V> {
 /// A user's right to read a conversation.
 #[derive(Clone, Debug)]
 pub struct Access {
-    head: ConversationHead,
-    /// Visitors, agents and readers of public posts have a record that is not stored.
+    pub(crate) head: ConversationHead,
+    /// Visitors, agents and readers of public posts have a record that is not stored. In a thread it
+    /// has the role and the mute in the parent.
     pub member: MemberRecord,
 }
 
@@ -86,6 +87,8 @@ pub struct ReadCheck {
     pub delivered_through: Seq,
     /// Whether the expiry of a message through `last_seq` waits for a reader.
     pub awaits_readers: bool,
+    /// The user reads a thread without having joined it.
+    pub has_no_row: bool,
 }
 
 impl<'a, V: ReadView> Reader<'a, V> {
@@ -103,6 +106,11 @@ impl<'a, V: ReadView> Reader<'a, V> {
             now,
             hidden: None,
         }
+    }
+
+    /// The same user's reader of another conversation.
+    pub fn beside<'b>(&'b self, conversation: &'b ConversationId) -> Reader<'b, V> {
+        Reader::new(self.view, conversation, self.user, self.now)
     }
 
     /// The state that it reads.
@@ -133,6 +141,10 @@ impl<'a, V: ReadView> Reader<'a, V> {
 
     /// The same for a report, which an author must not prevent with a block.
     pub(crate) fn access_despite_blocks(&self) -> Result<Access, CommandError> {
+        if let Some((parent, root)) = self.conversation.root() {
+            let access = self.access_through(&parent, root);
+            return access.map_err(|_| CommandError::NotAMember);
+        }
         let keys = ConversationKeys::new(self.conversation);
         let read_member = || keys.members().get(self.view, self.user);
         let stored = read_member();
@@ -158,13 +170,48 @@ impl<'a, V: ReadView> Reader<'a, V> {
         Ok(Access { head, member })
     }
 
-    /// Whether these are posts that even a follower may not see now: one of the two users blocks the
-    /// other, or the author is banned or deleted.
+    /// [`Self::access`] for a change of a thread. It tells a reader of the parent what is wrong with
+    /// the root.
+    pub(crate) fn access_to_root(&self) -> Result<Access, CommandError> {
+        match self.conversation.root() {
+            Some((parent, root)) if !self.is_barred_from_posts() => {
+                self.access_through(&parent, root)
+            }
+            _ => Err(CommandError::NotAMember),
+        }
+    }
+
+    /// The access to a thread, which is that to its root. Does not read the root, which may be cold.
+    fn access_through(&self, parent: &ConversationId, root: Seq) -> Result<Access, CommandError> {
+        let mut reader = self.beside(parent);
+        let there = reader.access_despite_blocks()?;
+        if root < there.history_start() || reader.has_hidden(root) {
+            return Err(CommandError::MessageNotFound);
+        }
+        let head = threads::thread_head(self.view, self.conversation, (parent, &there.head), root)?;
+        let joined = ConversationKeys::new(parent).joined_threads(self.user);
+        let present = threads::parent_joined_seq(parent, Some(&there.member));
+        let members = ConversationKeys::new(self.conversation).members();
+        let joined_seq = joined
+            .get(self.view, root)
+            .filter(|joined| joined.parent_joined_seq == present)
+            .and_then(|_| members.get(self.view, self.user))
+            .map_or(Seq(0), |member| member.joined_seq);
+        let member = MemberRecord {
+            muted_until: there.member.muted_until,
+            ..MemberRecord::joined(there.member.role, joined_seq)
+        };
+        Ok(Access { head, member })
+    }
+
+    /// Whether these are posts, or comments on one, that even a follower may not see now: one of the
+    /// two users blocks the other, or the author is banned or deleted.
     pub(crate) fn is_barred_from_posts(&self) -> bool {
-        let author = self
-            .conversation
-            .author()
-            .filter(|author| author != self.user);
+        let author = match self.conversation.root() {
+            Some((parent, _)) => parent.author(),
+            None => self.conversation.author(),
+        };
+        let author = author.filter(|author| author != self.user);
         author.is_some_and(|author| {
             contact(self.view, &author, self.user).block_mode.is_some()
                 || is_blocked_by(self.view, &author, self.user)
@@ -306,7 +353,7 @@ impl<'a, V: ReadView> Reader<'a, V> {
     /// # Errors
     /// Those of [`Self::access`].
     pub fn read_check(&self) -> Result<ReadCheck, CommandError> {
-        let head = self.access()?.head;
+        let Access { head, member } = self.access()?;
         let marker = ConversationKeys::new(self.conversation)
             .outbox()
             .get(self.view);
@@ -314,6 +361,7 @@ impl<'a, V: ReadView> Reader<'a, V> {
             last_seq: head.last_seq,
             delivered_through: marker.map_or(head.last_seq, |marker| marker.delivered_through),
             awaits_readers: head.awaiting_readers > 0,
+            has_no_row: self.conversation.is_thread() && member.is_visitor(),
         })
     }
 }
@@ -333,6 +381,6 @@ fn names_members(entry: &MessageRecord) -> bool {
 }
 
 fn hides_members(view: &impl ReadView, conversation: &ConversationId) -> bool {
-    let head = ConversationKeys::new(conversation).head().get(view);
+    let head = threads::head(view, conversation);
     head.is_some_and(|head| !allows(Role::Member, Action::ListMembers, head.rules))
 }

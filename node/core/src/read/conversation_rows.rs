@@ -6,6 +6,7 @@ use std::collections::BinaryHeap;
 
 use carillon_codec::{Decode, Encode};
 
+use super::threads::inherited_setting;
 use super::{LargeGroupSummaries, UserRows, devices_have, row, user_settings};
 use crate::conversation_state::ConversationState;
 use crate::ids::{ConversationId, InboxSeq, Seq, TimestampMs, UserId};
@@ -148,7 +149,8 @@ pub fn badge_rows(
     for (conversation, row) in rows.iter() {
         let (row, default_level, _) = completed(conversation, row, summaries);
         if row.is_listed() && (row.unread > 0 || row.preferences.marked_unread) {
-            let level = row.notification_level(&settings, default_level, now);
+            let parent = inherited_setting(view, user, conversation);
+            let level = row.notification_level(parent, &settings, default_level, now);
             unread.push(BadgeRow {
                 conversation: conversation.clone(),
                 badge: badge_of(&row, level),
@@ -211,8 +213,9 @@ pub fn page_of(
     for (conversation, row) in rows.iter() {
         let (row, default_level, has_news) =
             completed(conversation, row, query.large_group_summaries);
-        if row.is_listed() {
-            let level = row.notification_level(&settings, default_level, query.now);
+        if row.is_listed() && (row.unread > 0 || row.preferences.marked_unread) {
+            let parent = inherited_setting(view, user, conversation);
+            let level = row.notification_level(parent, &settings, default_level, query.now);
             page.unread_total += u64::from(row.unread);
             page.badge += u64::from(badge_of(&row, level));
         }

@@ -24,6 +24,7 @@ pub fn file_audience(view: &impl ReadView, holder: &Holder, file: MediaId) -> Op
                 Audience::Everyone
             } else if matches!(used, FileUse::Avatar)
                 || id.is_posts()
+                || id.is_thread()
                 || id.support_pair().is_some()
             {
                 Audience::Outsiders

@@ -1,6 +1,6 @@
 //! Queries on followers and followed users, and what the entries of an author deliver to them.
 
-use crate::feeds::FeedDelivery;
+use crate::feeds::{FeedDelivery, imported_feed_id};
 use crate::ids::{ConversationId, MessageId, Seq, UserId};
 use crate::keys::{ConversationKeys, UserKeys};
 use crate::page::Page;
@@ -132,7 +132,14 @@ pub fn feed_delivery(
         return (!entry.countable && head()?.is_channel).then_some(FeedDelivery::Channel);
     }
     Some(if entry.countable {
-        FeedDelivery::Post(entry.message_id)
+        // The entry of an imported post reads through itself. Cluster version 1 has indexed it
+        // under its own id.
+        let seq = entry.reads.unwrap_or_default();
+        let own = ConversationKeys::new(conversation).feed_messages();
+        let own = own.key((entry.message_id, seq));
+        let imported = imported_feed_id(conversation.slot(), seq, entry);
+        let imported = imported.filter(|_| view.get(&own).is_none());
+        FeedDelivery::Post(imported.unwrap_or(entry.message_id))
     } else if changes_posts(entry) {
         FeedDelivery::PostChanged
     } else {

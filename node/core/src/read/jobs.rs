@@ -4,7 +4,7 @@ use std::collections::BinaryHeap;
 use std::ops::ControlFlow;
 
 use super::notification_sources::is_told_of_join_requests;
-use super::{members_page, message, outbox_marker};
+use super::{message, outbox_marker};
 use crate::command::{AdvanceJob, NotifyMembers, ReleasePushToken};
 use crate::delivery::Mentions;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
@@ -132,11 +132,9 @@ fn next_members(
     is_join_request: bool,
 ) -> (Vec<UserId>, Option<UserId>) {
     let keys = ConversationKeys::new(group);
-    if group.is_posts() {
-        // An author may have too many followers to scan, so they are in the order of their ids.
-        let page = members_page(view, group, after, MEMBERS_PAGE);
-        let users = page.items.into_iter().map(|(user, _)| user);
-        return (users.collect(), page.next);
+    if let Some(author) = group.author() {
+        // The only news of posts are requests to follow.
+        return (vec![author], None);
     }
     let Some(head) = keys.head().get(view).filter(|head| head.member_count > 0) else {
         return (Vec::new(), None);

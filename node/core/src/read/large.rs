@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use carillon_codec::{Decode, Encode};
 
-use super::{followers, message, offer, row};
+use super::{followers, message, offer, row, threads};
 use crate::consent::InvitationChange;
+use crate::delivery::{DeliveryInfo, Mentions};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::{ConversationKeys, Table, UserKeys};
@@ -38,6 +39,10 @@ pub fn recipients(
         let of = |entry: MessageRecord| followers::recipients(view, conversation, seq, &entry);
         return entry.map(of).unwrap_or_default();
     }
+    if conversation.is_thread() {
+        let of = |entry: MessageRecord| threads::recipients(view, conversation, seq, &entry);
+        return entry.map(of).unwrap_or_default();
+    }
     let system_message = entry.as_ref().filter(|entry| !entry.countable);
     let invitations = system_message.and_then(|entry| system_message::invitations(&entry.content));
     let mut recipients = receiving_members(view, conversation, seq, entry);
@@ -51,6 +56,25 @@ pub fn recipients(
         recipients.extend(users.into_iter().map(|user| (user, true)));
     }
     recipients
+}
+
+/// All properties of an entry that matter for its delivery. It reads the state only for posts and
+/// system messages.
+pub fn delivery_info(
+    view: &impl ReadView,
+    conversation: &ConversationId,
+    entry: &MessageRecord,
+) -> DeliveryInfo {
+    let mut info = DeliveryInfo::of(entry);
+    info.feed = followers::feed_delivery(view, conversation, entry);
+    // Of all system messages of a thread, only a join gives its users a row.
+    if !entry.countable
+        && conversation.is_thread()
+        && let AffectedUsers::Users(users) = system_message::affected_users(&entry.content)
+    {
+        info.mentions = Mentions::Users(users);
+    }
+    info
 }
 
 fn receiving_members(

@@ -1,5 +1,6 @@
 //! The users who may get a new message before it is in their inboxes.
 
+use super::threads;
 use crate::annotations::Revision;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::ConversationKeys;
@@ -12,7 +13,7 @@ pub struct LiveAudience<'a> {
     /// The conversation's revision when the message was stored. Each change of the message has a
     /// later one.
     pub revision: Revision,
-    keys: ConversationKeys<'a>,
+    conversation: &'a ConversationId,
     seq: Seq,
     message: &'a MessageRecord,
 }
@@ -33,7 +34,7 @@ impl<'a> LiveAudience<'a> {
         let is_live = is_live && !conversation.is_posts();
         is_live.then_some(LiveAudience {
             revision: head.revision,
-            keys,
+            conversation,
             seq,
             message,
         })
@@ -41,7 +42,11 @@ impl<'a> LiveAudience<'a> {
 
     /// Whether the message goes to this user's inbox.
     pub fn includes(&self, view: &impl ReadView, user: &UserId) -> bool {
-        let member = self.keys.members().get(view, user);
+        if self.conversation.is_thread() {
+            return threads::receives(view, self.conversation, user, (self.seq, self.message));
+        }
+        let members = ConversationKeys::new(self.conversation).members();
+        let member = members.get(view, user);
         self.message.is_seen_by(user) && member.is_some_and(|member| member.receives(self.seq))
     }
 }

@@ -1,8 +1,9 @@
 //! What moderators read: pages of any timeline, and what a user has written since some time.
 //!
 //! No index by sender exists. A user can have written only in conversations of which they have a
-//! row, in their own posts and those that they have followed, in rooms and broadcasts, in groups that
-//! have their join request, and in conversations with undelivered entries.
+//! row, in their own posts and those that they have followed, in rooms and broadcasts, in threads
+//! and public posts that name them as a writer, in groups that have their join request, and in
+//! conversations with undelivered entries.
 //!
 //! Read the rows last: a conversation whose entries were delivered meanwhile has its row by then.
 
@@ -76,6 +77,8 @@ pub fn conversations_without_row(
             && is_active
             && (head.is_open()
                 || conversation.author().as_ref() == Some(user)
+                || ((conversation.is_thread() || conversation.is_posts())
+                    && head.may_have_writer(user))
                 || outbox_marker(view, &conversation).is_some()
                 || may_have_asked())
         {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use super::{Reader, Visibility, offer, support};
+use super::{Reader, Visibility, offer, support, threads};
 use crate::ids::{Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, Table};
 use crate::notifications::{Candidate, NotificationKind, RequestKind, SourceQuery};
@@ -45,9 +45,7 @@ pub fn notification_source(
     ];
     let found = both.into_iter().flatten();
     let (candidate, message) = found.max_by_key(|(candidate, _)| candidate.seq)?;
-    let info = ConversationKeys::new(&query.conversation)
-        .info()
-        .get(view)?;
+    let info = threads::info(view, &query.conversation)?;
     Some(NotificationSource {
         candidate,
         message,
@@ -125,6 +123,12 @@ fn open_request(reader: &mut Reader<'_, impl ReadView>, query: &SourceQuery) -> 
             }
             let message = reader.message(seq).ok();
             (NotificationKind::Support, customer, message)
+        }
+        RequestKind::Mention => {
+            let (posts, root) = conversation.root()?;
+            let post = reader.beside(&posts).message(root).ok();
+            let post = post.filter(|post| post.changes().deleted.is_none())?;
+            (NotificationKind::Mention, post.sender.clone(), Some(post))
         }
         RequestKind::Join => {
             let keys = ConversationKeys::new(conversation);

@@ -2,6 +2,7 @@
 
 use super::conversation_rows::{badge_of, completed};
 use super::notification_sources::newest_in_blocks;
+use super::threads::inherited_setting;
 use super::{
     ContactFilter, LargeGroupSummaries, UserRows, contact, contacts_page, devices, user_settings,
 };
@@ -14,7 +15,7 @@ use crate::notifications::{
     SummaryQuery,
 };
 use crate::records::{ConversationRow, NotificationRecord, PushTargetRecord, SeqBlock};
-use crate::user_settings::{NotificationLevel, UserSettings};
+use crate::user_settings::{NotificationLevel, NotificationSetting, UserSettings};
 use crate::view::ReadView;
 
 /// The maximum number of blocked users in a [`SourceQuery`]. The check before an attempt finds the
@@ -44,7 +45,8 @@ impl Recipient<'_> {
         now: TimestampMs,
     ) -> bool {
         let settings = user_settings(view, self.user);
-        match self.row.notification_level(&settings, default, now) {
+        let parent = inherited_setting(view, self.user, self.conversation);
+        match self.row.notification_level(parent, &settings, default, now) {
             NotificationLevel::None => false,
             NotificationLevel::Mentions => is_personal,
             NotificationLevel::All => is_personal || !self.row.preferences.archived,
@@ -62,7 +64,7 @@ impl Recipient<'_> {
             (RequestKind::Contact, None) => false,
             (RequestKind::Invitation, _) => self.row.is_invited,
             (RequestKind::Support, _) => true,
-            (RequestKind::Join, _) => self.is_unread(request.seq),
+            (RequestKind::Join | RequestKind::Mention, _) => self.is_unread(request.seq),
         }
     }
 
@@ -151,7 +153,11 @@ pub(crate) fn holds(
         conversation,
         row: &keys.rows().get(view, conversation).unwrap_or_default(),
     };
+    let is_of_post = |request: Request| request.kind == RequestKind::Mention && request.seq == seq;
     let notifies = match candidate.kind {
+        NotificationKind::Mention if record.request.is_some_and(is_of_post) => {
+            recipient.request(view, record, now).is_some()
+        }
         NotificationKind::Message | NotificationKind::Mention => {
             let is_mention = candidate.kind == NotificationKind::Mention;
             let discounted = keys.discounted(conversation).get(view, SeqBlock::of(seq));
@@ -224,8 +230,11 @@ pub fn pending_notification(
 #[derive(Clone, Debug)]
 pub struct UnreadRows {
     settings: UserSettings,
-    rows: Vec<(ConversationId, ConversationRow)>,
+    rows: Vec<UnreadRow>,
 }
+
+/// A row, with the choice of notifications that it inherits.
+type UnreadRow = (ConversationId, ConversationRow, Option<NotificationSetting>);
 
 impl UnreadRows {
     /// Reads them; none if the user has more than `rows_max` rows.
@@ -249,17 +258,20 @@ impl UnreadRows {
             // A new message of a large group lists a hidden row again. Only the summary shows that.
             (row.is_listed() && has_news) || (!row.left && row.timeline_only_through != Seq(0))
         };
+        let rows = all.filter(|(_, row)| may_count(row));
+        let rows =
+            rows.map(|(id, row)| (id.clone(), row.clone(), inherited_setting(view, user, id)));
         Self {
             settings: user_settings(view, user),
-            rows: all.filter(|(_, row)| may_count(row)).cloned().collect(),
+            rows: rows.collect(),
         }
     }
 
     /// The queries whose answers [`Self::badge`] needs: one for each large group.
     pub fn summary_queries(&self, user: &UserId) -> impl Iterator<Item = SummaryQuery> {
         let rows = self.rows.iter();
-        let large = rows.filter(|(_, row)| row.timeline_only_through != Seq(0));
-        large.map(|(conversation, row)| SummaryQuery {
+        let large = rows.filter(|(_, row, _)| row.timeline_only_through != Seq(0));
+        large.map(|(conversation, row, _)| SummaryQuery {
             user: user.clone(),
             conversation: conversation.clone(),
             read_seq: row.read_seq,
@@ -268,9 +280,9 @@ impl UnreadRows {
 
     /// The badge of the user's conversation list.
     pub fn badge(&self, summaries: &LargeGroupSummaries, now: TimestampMs) -> u64 {
-        let of_row = |(conversation, row): &(ConversationId, ConversationRow)| {
+        let of_row = |(conversation, row, parent): &UnreadRow| {
             let (row, default_level, _) = completed(conversation, row, summaries);
-            let level = row.notification_level(&self.settings, default_level, now);
+            let level = row.notification_level(*parent, &self.settings, default_level, now);
             row.is_listed().then(|| u64::from(badge_of(&row, level)))
         };
         self.rows.iter().filter_map(of_row).sum()

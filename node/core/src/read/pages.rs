@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use carillon_codec::{Decode, Encode};
 
 use super::readers::HiddenMessages;
-use super::{Direction, MESSAGE_OVERHEAD_BYTES, message};
+use super::{Direction, MESSAGE_OVERHEAD_BYTES, message, threads};
 use crate::annotations::Revision;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::{ConversationKeys, EntryClass};
@@ -120,13 +120,7 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
 
     /// The summary of the conversation, as of [`Self::last_seq`].
     pub fn summary(&self) -> Option<ConversationSummary> {
-        let keys = ConversationKeys::new(self.conversation);
-        let info = keys.info().get(self.view)?;
-        Some(ConversationSummary::new(
-            self.conversation,
-            info,
-            &self.head,
-        ))
+        threads::summary(self.view, self.conversation, &self.head)
     }
 
     /// The individually hidden entries, in order, from the newest `blocks_max` blocks that have some.

@@ -153,7 +153,8 @@ pub fn missed(
         } else {
             NotificationLevel::All
         };
-        if row.notification_level(&missed.settings, NotificationLevel::All, now) < needed {
+        let parent = super::threads::inherited_setting(view, user, &conversation);
+        if row.notification_level(parent, &missed.settings, NotificationLevel::All, now) < needed {
             continue;
         }
         missed.messages.push(MissedMessage {

@@ -3,10 +3,12 @@
 
 use carillon_codec::{Decode, Encode};
 
+use super::ThreadSummary;
 use crate::annotations::{Reaction, Revision};
 use crate::ids::{Seq, TimestampMs, UserId};
 
-/// The annotations of a message. The record exists from the first change until the deletion.
+/// The annotations of a message. The record exists from the first change until the deletion. A
+/// deleted root keeps it, for its thread.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct MessageAnnotations {
     /// The last change of the message, which may be an edit.
@@ -19,6 +21,8 @@ pub struct MessageAnnotations {
     pub pinned: bool,
     /// The reactions in the order of their first use, each with its number of members.
     pub reactions: Vec<(Reaction, u32)>,
+    /// The replies to the message; none before the first one.
+    pub thread: Option<ThreadSummary>,
 }
 
 /// The reactions of one member to a message. A page reads it once for each message, whatever the

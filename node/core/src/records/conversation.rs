@@ -37,6 +37,8 @@ pub enum ConversationKind {
     Broadcast = 7,
     /// The posts of a user, whose followers are the other members ([`crate::feeds`]).
     Posts = 8,
+    /// The replies to a message of another conversation ([`crate::threads`]).
+    Thread = 9,
 }
 
 /// The description of a conversation.
@@ -148,6 +150,11 @@ pub struct ConversationHead {
     pub writers: u128,
     /// The time of the conversation's offload timer, if it has one.
     pub offload_at: Option<TimestampMs>,
+    /// Some message has had a thread.
+    pub has_threads: bool,
+    /// See [`crate::read::access_epoch`].
+    #[codec(default)]
+    pub access_epoch: u32,
 }
 
 /// The newest message of a user in a conversation; all 0: there is none.
@@ -349,8 +356,8 @@ impl MemberRecord {
         })
     }
 
-    /// The user is a visitor: no member has added them.
-    pub(crate) fn is_visitor(&self) -> bool {
+    /// The user is a visitor: no member has added them, or they have not joined the thread.
+    pub fn is_visitor(&self) -> bool {
         self.joined_seq == Seq(0)
     }
 

@@ -146,6 +146,9 @@ pub struct ConversationRow {
     pub preferences: ConversationPreferences,
     /// The user has a pending invitation. `left` is then true, because the user is no member.
     pub is_invited: bool,
+    /// When the timer of a thread's row runs; 0: none is set.
+    #[codec(default)]
+    pub expires_at: TimestampMs,
 }
 
 /// The value of [`ConversationRow::timeline_only_through`] while the group is large.
@@ -198,16 +201,19 @@ impl ConversationRow {
         }
     }
 
-    /// Which messages notify the user now. `default` is the level of this kind of conversation.
+    /// Which messages notify the user now. `parent` is the user's choice for the parent of a thread,
+    /// and `default` the level of this kind of conversation.
     pub fn notification_level(
         &self,
+        parent: Option<NotificationSetting>,
         settings: &UserSettings,
         default: NotificationLevel,
         now: TimestampMs,
     ) -> NotificationLevel {
         let limit = settings.notifications.and_then(|setting| setting.at(now));
         let inherited = limit.map_or(default, |limit| limit.min(default));
-        self.preferences.level(now).unwrap_or(inherited)
+        let chosen = self.preferences.level(now).or_else(|| parent?.at(now));
+        chosen.unwrap_or(inherited)
     }
 
     /// The level of this kind of conversation. In a channel, all messages notify at any size.

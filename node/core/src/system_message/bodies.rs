@@ -122,6 +122,8 @@ pub struct GroupSettings {
     pub mention_all_permission: u32,
     #[prost(uint32)]
     pub list_members_permission: u32,
+    #[prost(uint32)]
+    pub reply_permission: u32,
 }
 
 #[derive(Message)]
