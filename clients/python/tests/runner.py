@@ -45,6 +45,7 @@ def item_screen(item: carillon.TimelineItem) -> Json:
         "edited": item.edited,
         "attachments": [attachment.kind.name.lower() for attachment in item.attachments],
         "reactions": [vars(reaction) for reaction in item.reactions],
+        "reply_count": item.thread.reply_count if item.thread else 0,
         "delivery": item.delivery.state.name.lower(),
         "reason": reason(item.delivery.error),
     }

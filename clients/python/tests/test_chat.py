@@ -311,6 +311,47 @@ class ChatTest(unittest.IsolatedAsyncioTestCase):
             await incoming.ack()
             await bot.close()
 
+    async def test_mentioned_bot_answers_in_the_thread(self) -> None:
+        ann, bot = await self.open(self.ann), await self.open(self.ben)
+        feed = await ann.feed()
+        await feed.post("a photo")
+        (post,) = (await until(feed, lambda snapshot: snapshot.items)).items
+        assert post.seq is not None
+        self.assertFalse((await self.may(bot, post)).reply_in_thread)
+        update = {"reply_permission": "GROUP_PERMISSION_EVERYONE"}
+        await ann.call("UpdateConversation", conversation_id=post.conversation_id, update=update)
+        self.assertTrue((await self.may(bot, post)).reply_in_thread)
+
+        thread = await ann.timeline(carillon.thread_id(post.conversation_id, post.seq))
+        await thread.send("not for the bot")
+        await thread.send(NewMessage(text="where?", mentioned_user_ids=[self.ben]))
+        async with asyncio.timeout(WAIT_SECONDS_MAX):
+            incoming = await anext(bot.incoming())
+        self.assertEqual(incoming.message.text, "where?")
+        await (await bot.timeline(incoming.conversation_id)).send("the ridge")
+        await until(thread, lambda snapshot: "the ridge" in sent(snapshot))
+        await until(thread, lambda now: now.state.root and now.state.root.text == "a photo")
+        (row,) = (await until(await bot.conversations(), lambda snapshot: snapshot.rows)).rows
+        self.assertEqual(row.root and row.root.text, "a photo")
+
+    async def may(self, chat: Chat, item: carillon.TimelineItem) -> carillon.MessagePermissions:
+        return (await chat.messenger.permissions(item.conversation_id)).message(item)
+
+    async def test_repost_shows_its_original_which_a_search_finds(self) -> None:
+        ann, ben = await self.open(self.ann), await self.open(self.ben)
+        tag = f"#t{uuid.uuid4().hex}"
+        await (await ann.feed()).post(tag)
+        async with asyncio.timeout(WAIT_SECONDS_MAX):
+            while True:
+                if hits := (await ben.search_posts(tag)).hits:
+                    break
+                await asyncio.sleep(SEARCH_INTERVAL_SECONDS)
+        feed = await ben.feed()
+        await feed.repost(hits[0].conversation_id, hits[0].seq)
+        (item,) = (await until(feed, lambda snapshot: snapshot.items)).items
+        assert item.repost is not None
+        self.assertEqual((item.repost.sender_id, item.repost.text), (self.ann, tag))
+
     async def test_notification_of_a_node_decrypts_until_the_user_signs_out(self) -> None:
         payloads: asyncio.Queue[bytes] = asyncio.Queue()
 

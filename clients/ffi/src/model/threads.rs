@@ -3,8 +3,6 @@
 use carillon_sdk::{ConversationId, json, proto};
 
 use super::{int, long};
-use crate::error::Result;
-use crate::input::unsigned;
 
 /// The replies in the thread of a message.
 #[derive(uniffi::Record)]
@@ -43,8 +41,9 @@ pub struct MessagePreview {
 
 /// Returns the id of the thread of the message `seq`, such as `thread:42,team`.
 #[uniffi::export]
-pub fn thread_id(conversation_id: String, seq: i64) -> Result<String> {
-    Ok(ConversationId::thread(&conversation_id, unsigned("seq", seq)?).into())
+pub fn thread_id(conversation_id: String, seq: i64) -> String {
+    // No message has the position 0, so a timeline rejects the id of a negative one.
+    ConversationId::thread(&conversation_id, u64::try_from(seq).unwrap_or(0)).into()
 }
 
 /// Returns where the root is, if the id is that of a thread.

@@ -36,6 +36,7 @@ from .carillon_ffi import (
     MemberPermissions,
     MemberRole,
     MessagePermissions,
+    MessagePreview,
     Messenger,
     NewFile,
     NewMessage,
@@ -61,6 +62,8 @@ from .carillon_ffi import (
     SearchPage,
     SendDenied,
     Status,
+    ThreadRoot,
+    ThreadSummary,
     TimelineItem,
     TimelineState,
     Unsent,
@@ -69,6 +72,8 @@ from .carillon_ffi import (
     UserPage,
     invite_link,
     parse_invite_link,
+    thread_id,
+    thread_root,
 )
 
 __all__ = [
@@ -108,6 +113,7 @@ __all__ = [
     "MemberPermissions",
     "MemberRole",
     "MessagePermissions",
+    "MessagePreview",
     "Messenger",
     "NewFile",
     "NewMessage",
@@ -134,6 +140,8 @@ __all__ = [
     "SearchPage",
     "SendDenied",
     "Status",
+    "ThreadRoot",
+    "ThreadSummary",
     "Timeline",
     "TimelineItem",
     "TimelineSnapshot",
@@ -145,4 +153,6 @@ __all__ = [
     "decrypt_notification",
     "invite_link",
     "parse_invite_link",
+    "thread_id",
+    "thread_root",
 ]

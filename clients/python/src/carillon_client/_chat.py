@@ -175,7 +175,7 @@ class Chat:
     async def timeline(self, conversation: str, *, around: int | None = None) -> Timeline:
         """Opens a conversation at its newest messages, or at those around a `seq`.
 
-        `@bob` is the direct conversation with bob.
+        `@bob` is the direct conversation with bob. `thread_id` returns the id of a thread.
         """
         return self._own(Timeline(await checked(self._handle.timeline(conversation, around))))
 
@@ -191,6 +191,10 @@ class Chat:
     async def search(self, query: str, page_token: str = "") -> ffi.SearchPage:
         """Searches the messages of all conversations in the cluster."""
         return await checked(self._handle.search(query, page_token))
+
+    async def search_posts(self, query: str, page_token: str = "") -> ffi.SearchPage:
+        """Searches the posts that the user may read, for example for `#tag`."""
+        return await checked(self._handle.search_posts(query, page_token))
 
     async def download(self, url: str) -> Path:
         """Returns the file with an address `media:…`, from the file cache or the cluster.

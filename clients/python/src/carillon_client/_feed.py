@@ -61,6 +61,10 @@ class Feed(View[FeedSnapshot]):
         """Posts a message, and returns the id of its item."""
         return await checked(self._handle.post(_message(message)))
 
+    async def repost(self, conversation: str, seq: int, text: str = "") -> str:
+        """Reposts the post `seq` of a conversation such as `posts:bob`. Returns the item's id."""
+        return await checked(self._handle.repost(conversation, seq, text))
+
     async def follow(self, user: str) -> bool:
         """Follows a user. Returns False if the user must approve the request first."""
         return await checked(self._handle.follow(user))

@@ -112,6 +112,11 @@ public final class Chat {
         try await checked { try await handle.search(query: query, pageToken: pageToken) }
     }
 
+    /// Searches the posts that the user may read, for example for `#tag`.
+    public func searchPosts(_ query: String, pageToken: String = "") async throws -> SearchPage {
+        try await checked { try await handle.searchPosts(query: query, pageToken: pageToken) }
+    }
+
     /// Returns the file with an address `media:…`, from the file cache or the cluster. The cache
     /// may delete the file later, so open or copy it at once.
     public func download(_ url: String) async throws -> URL {

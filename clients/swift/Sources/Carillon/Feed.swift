@@ -53,6 +53,15 @@ public final class Feed {
         try await call { try await handle.post(message: message) }
     }
 
+    /// Reposts the post `seq` of a conversation such as `posts:bob`. Returns the item's id.
+    @discardableResult
+    public func repost(_ conversation: String, seq: Int64, text: String = "") async throws -> String
+    {
+        try await call {
+            try await handle.repost(conversationId: conversation, seq: seq, text: text)
+        }
+    }
+
     /// Follows a user. Returns false if the user must approve the request first.
     @discardableResult
     public func follow(_ user: String) async throws -> Bool {

@@ -75,6 +75,7 @@ private func screen(_ item: TimelineItem) -> Json {
     ]
     if let seq = item.seq { line["seq"] = seq }
     line["attachments"] = item.attachments.map { "\($0.kind)" }
+    line["reply_count"] = Int(item.thread?.replyCount ?? 0)
     line["delivery"] = "\(item.delivery.state)"
     line["reason"] = item.delivery.error?.reason ?? ""
     return line

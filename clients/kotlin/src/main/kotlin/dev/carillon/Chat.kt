@@ -78,6 +78,11 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
         handle.search(query, pageToken)
     }
 
+    /** Searches the posts that the user may read, for example for `#tag`. */
+    suspend fun searchPosts(query: String, pageToken: String = ""): SearchPage = checked {
+        handle.searchPosts(query, pageToken)
+    }
+
     /**
      * Returns the file with an address `media:…`, from the file cache or the cluster. The cache may
      * delete the file later, so open or copy it at once.

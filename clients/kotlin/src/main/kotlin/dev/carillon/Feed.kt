@@ -60,6 +60,11 @@ class Feed internal constructor(scope: CoroutineScope, open: suspend () -> FeedH
     /** Posts a message, and returns the id of its item. */
     suspend fun post(message: NewMessage): String = view.call { post(message) }
 
+    /** Reposts the post [seq] of a conversation such as `posts:bob`. Returns the item's id. */
+    suspend fun repost(conversation: String, seq: Long, text: String = ""): String = view.call {
+        repost(conversation, seq, text)
+    }
+
     /** Follows a user. Returns false if the user must approve the request first. */
     suspend fun follow(user: String): Boolean = view.call { follow(user) }
 

@@ -71,6 +71,7 @@ private fun toJson(item: TimelineItem) = buildJsonObject {
             }
         }
     }
+    put("reply_count", item.thread?.replyCount ?: 0)
     put("delivery", item.delivery.state.name.lowercase())
     put("reason", item.delivery.error?.reason.orEmpty())
 }
