@@ -5,7 +5,7 @@ import itertools
 import json
 
 from . import Failure
-from .scenario import ITEM_FIELDS, ROW_FIELDS
+from .scenario import ITEM_FIELDS, NEWER_ITEM_FIELDS, ROW_FIELDS
 
 FIELDS = {
     "status": {"view", "state", "reason"},
@@ -46,10 +46,15 @@ def check_list(screen: dict) -> None:
     require(pinned == sorted(pinned, reverse=True), "a pinned row is not first", screen)
 
 
+def check_item_fields(item: dict, screen: dict) -> None:
+    fields = set(item) - NEWER_ITEM_FIELDS
+    require(fields == {"id", "seq", *ITEM_FIELDS}, "an item has wrong fields", screen)
+
+
 def check_feed(screen: dict) -> None:
     items = screen["items"]
     for item in items:
-        require(set(item) == {"id", "seq", *ITEM_FIELDS}, "an item has wrong fields", screen)
+        check_item_fields(item, screen)
         is_post = (item["kind"], item["delivery"]) == ("content", "sent")
         require(is_post, "an item of a feed is no sent content", screen)
     require(not repeated([item["id"] for item in items]), "an id is doubled", screen)
@@ -103,7 +108,7 @@ class TimelineChecker:
         items = screen["items"]
         require(self._openings, "a timeline appeared without `open`", screen)
         for item in items:
-            require(set(item) == {"id", "seq", *ITEM_FIELDS}, "an item has wrong fields", screen)
+            check_item_fields(item, screen)
             require(item["delivery"] in DELIVERIES, "an item has an unknown delivery", screen)
             sent = item["delivery"] == "sent"
             require(sent == (item["seq"] is not None), "only sent items have a seq", screen)

@@ -98,6 +98,10 @@ class Play:
 
     def _conversation(self, name: str | None) -> str:
         name = name or self._scenario.conversation
+        parent, _, root = name.partition("/")
+        if root:
+            require(root in self._seqs, f"the root {root!r} is unknown; send it with `say`")
+            return f"thread:{self._seqs[root]},{self._conversation(parent)}"
         if name in USERS:
             return "direct:" + ",".join(sorted([self._id("alice"), self._id(name)]))
         # This also holds for `posts:bob`.

@@ -36,6 +36,8 @@ FAULTS = (
     "break_uploads",
 )
 ITEM_FIELDS = set("sender kind text edited attachments reactions delivery reason".split())
+# The runners of older SDKs do not print these.
+NEWER_ITEM_FIELDS = {"reply_count"}
 ROW_FIELDS = set("id title preview unread mentions pinned draft".split())
 RANGE = re.compile(r"([a-z]+)(\d+)\.\.\1(\d+)")
 # The length of a text with the tag `!long`: almost the limit of a content.
@@ -112,7 +114,7 @@ STEPS = {
 LIMITS = {"sync_entries_max", "outbox_entries_max", "window_items_max"}
 # The fields of the patterns in an argument.
 PATTERN_FIELDS = {
-    **dict.fromkeys(["items", "ends_with", "includes"], ITEM_FIELDS),
+    **dict.fromkeys(["items", "ends_with", "includes"], ITEM_FIELDS | NEWER_ITEM_FIELDS),
     **dict.fromkeys(["rows", "starts_with"], ROW_FIELDS),
 }
 

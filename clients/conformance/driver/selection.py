@@ -12,7 +12,7 @@ SELECTED = {
         basics.send_and_receive basics.own_changes basics.two_devices basics.typing basics.files
         disconnects.suspend disconnects.token_expires disconnects.key_rotation
         feeds.stays_current feeds.pages
-        outbox.rejected_survives_a_kill outbox.full
+        outbox.rejected_survives_a_kill outbox.full threads.watcher_and_member
         windows.jump windows.window_limit windows.long_list
         """.split(),
     # What Android adds to `kotlin`: content URIs, the store's place, and the token and the CA.
@@ -24,7 +24,7 @@ SELECTED = {
         basics.send_and_receive basics.changes_of_others basics.two_devices basics.typing
         basics.files disconnects.device_removed disconnects.token_expires gaps.reconnect
         gaps.resync_after_gap groups.added_and_renamed groups.large_group
-        outbox.lost_acknowledgement
+        outbox.lost_acknowledgement threads.unread_until_read
         """.split(),
 }
 # Only the runner of the same name plays these files.

@@ -91,4 +91,6 @@ def item(message: dict) -> dict:
     }
     if content:
         shown |= {"sender": message["sender_id"], "edited": "edited_at_ms" in message}
+    if (thread := message.get("annotations", {}).get("thread")) is not None:
+        shown["reply_count"] = thread.get("reply_count", 0)
     return shown
