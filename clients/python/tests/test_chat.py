@@ -342,9 +342,7 @@ class ChatTest(unittest.IsolatedAsyncioTestCase):
         tag = f"#t{uuid.uuid4().hex}"
         await (await ann.feed()).post(tag)
         async with asyncio.timeout(WAIT_SECONDS_MAX):
-            while True:
-                if hits := (await ben.search_posts(tag)).hits:
-                    break
+            while not (hits := (await ben.search_posts(tag)).hits):  # noqa: ASYNC110
                 await asyncio.sleep(SEARCH_INTERVAL_SECONDS)
         feed = await ben.feed()
         await feed.repost(hits[0].conversation_id, hits[0].seq)
