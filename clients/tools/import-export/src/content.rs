@@ -47,6 +47,14 @@ pub(crate) fn is_empty(content: &v1::Content) -> bool {
     content.text.is_empty() && content.attachments.is_empty()
 }
 
+/// Removes the reference of a repost. Returns whether the content had one.
+pub(crate) fn remove_repost(content: &mut v1::Content) -> bool {
+    let before = content.attachments.len();
+    let is_repost = |part: &v1::Attachment| matches!(part.kind, Some(Kind::Repost(_)));
+    content.attachments.retain(|part| !is_repost(part));
+    content.attachments.len() < before
+}
+
 /// Shortens a text to whole characters as readers see them. Returns whether it was too long.
 pub(crate) fn cut(text: &mut String, bytes_max: usize) -> bool {
     if text.len() <= bytes_max {
@@ -164,6 +172,7 @@ fn media_of(kind: &mut Kind) -> Option<&mut v1::Media> {
         Kind::Link(link) => link.image.as_mut()?.media.as_mut(),
         Kind::Sticker(_)
         | Kind::Forwarded(_)
+        | Kind::Repost(_)
         | Kind::Encrypted(_)
         | Kind::Custom(_)
         | Kind::Location(_)

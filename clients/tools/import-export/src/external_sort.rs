@@ -97,6 +97,24 @@ impl<const WORDS: usize> Records<WORDS> {
         }
         Ok(None)
     }
+
+    /// Returns the positions of the records that start with `word`. The records must be sorted.
+    pub fn range(&self, word: u64) -> io::Result<Range<u64>> {
+        Ok(self.count_below(word)?..self.count_below(word + 1)?)
+    }
+
+    fn count_below(&self, word: u64) -> io::Result<u64> {
+        let (mut low, mut high) = (0, self.count);
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.get(middle)?[0] < word {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        Ok(low)
+    }
 }
 
 /// Sorts any number of records: it writes sorted runs, and then merges them.

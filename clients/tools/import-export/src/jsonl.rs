@@ -66,6 +66,8 @@ enum Line {
         sent_at_ms: i64,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         reply_to: Option<String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        root: Option<String>,
         content: Value,
         #[serde(default, skip_serializing_if = "Not::not")]
         pinned: bool,
@@ -181,6 +183,7 @@ fn item(line: Value) -> serde_json::Result<Item> {
             sender_id,
             sent_at_ms,
             reply_to,
+            root,
             content,
             pinned,
             reactions,
@@ -211,6 +214,9 @@ fn item(line: Value) -> serde_json::Result<Item> {
             expires_at_ms,
             expires_after_read_s,
             is_withheld: withheld,
+            root,
+            root_at_us: None,
+            is_placeholder: false,
         })),
         Line::File {
             url,
@@ -270,6 +276,7 @@ pub fn write(out: &mut dyn Write, item: &Item) -> io::Result<()> {
             sender_id: message.sender.clone(),
             sent_at_ms: message.sent_at_ms,
             reply_to: message.reply_to.clone(),
+            root: message.root.clone(),
             content: json::to_value(&message.content),
             pinned: message.is_pinned,
             reactions: message.reactions.clone(),

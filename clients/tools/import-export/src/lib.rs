@@ -25,6 +25,7 @@ mod sorted_export;
 mod sorter;
 mod table;
 mod telegram;
+mod threads;
 mod times;
 mod user_map;
 
@@ -40,7 +41,7 @@ pub use self::content::{FileReference, fit, visit_files};
 pub use self::ids::{is_upload, posts_id};
 pub use self::jsonl::write;
 pub use self::omissions::{Omission, Omissions, Tally};
-pub use self::sorted_export::{ExportedConversation, FileRange, SortedExport};
+pub use self::sorted_export::{ExportedConversation, FileRange, SortedExport, Timeline};
 pub use self::sorter::ExportSorter;
 pub use self::table::Table;
 pub use self::user_map::UserMap;
@@ -213,6 +214,15 @@ pub struct Message {
     /// Whether the other user of a direct conversation must not see it.
     #[prost(bool, tag = "16")]
     pub is_withheld: bool,
+    /// The id of the message in whose thread this one is.
+    #[prost(string, optional, tag = "17")]
+    pub root: Option<String>,
+    /// The time of that root in microseconds since 1970, for the case that the file lacks the root.
+    #[prost(uint64, optional, tag = "18")]
+    pub root_at_us: Option<u64>,
+    /// Whether it is not from the file, but replaces the missing root of a thread.
+    #[prost(bool, tag = "19")]
+    pub is_placeholder: bool,
 }
 
 impl Message {

@@ -321,12 +321,14 @@ fn thread(
     users: &HashSet<String>,
     entry: &mut Entry<'_>,
 ) -> io::Result<()> {
-    let id = message_id(post);
+    let at_ms = milliseconds(&post["create_at"]).filter(|at_ms| *at_ms >= 0);
+    let at_us = at_ms.map(|at_ms| at_ms.unsigned_abs().saturating_mul(1_000));
+    let root = (message_id(post), at_us);
     message(post, conversation, None, users, entry)?;
     let line = entry.location.clone();
     for (number, reply) in (1_u64..).zip(entry.list(post, "replies")) {
         entry.location = format!("{line}, reply {number}");
-        message(reply, conversation, Some(&id), users, entry)?;
+        message(reply, conversation, Some(&root), users, entry)?;
     }
     Ok(())
 }
@@ -339,10 +341,11 @@ fn message_id(post: &Value) -> String {
     format!("{at_ms}-{:08x}", hash as u32)
 }
 
+/// Converts a post or a reply. A reply has the id and the time of its `root`, in microseconds.
 fn message(
     post: &Value,
     conversation: Option<&str>,
-    reply_to: Option<&str>,
+    root: Option<&(String, Option<u64>)>,
     users: &HashSet<String>,
     entry: &mut Entry<'_>,
 ) -> io::Result<()> {
@@ -402,7 +405,8 @@ fn message(
         id: message_id(post),
         sender,
         sent_at_ms,
-        reply_to: reply_to.map(str::to_owned),
+        root: root.map(|root| root.0.clone()),
+        root_at_us: root.and_then(|root| root.1),
         content,
         is_pinned: post["is_pinned"] == true,
         edited_at_ms: milliseconds(&post["edit_at"]).unwrap_or_default().max(0),

@@ -15,13 +15,17 @@ use prost::Message as _;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::external_sort::Records;
+use crate::threads::{Threads, placeholder};
 use crate::{Conversation, Kind, Message, Pin, User};
 
 #[derive(Debug)]
 pub struct ExportedConversation {
     /// The description. It lists all members, each of them once, and at least one.
     pub conversation: Conversation,
+    /// The number of its messages, including the replies in threads.
     pub messages: u64,
+    /// The numbers of its threads, for [`SortedExport::thread`].
+    pub threads: Range<u64>,
     /// Whether a message has reactions or a pin.
     pub has_annotations: bool,
     /// Further pins, newest first.
@@ -32,6 +36,70 @@ pub struct ExportedConversation {
     pub(crate) number: u64,
     /// The position of its first message in [`SortedExport::by_time`].
     pub(crate) first: u64,
+    /// The positions of its messages in [`Threads::parents`].
+    pub(crate) in_parents: Range<u64>,
+}
+
+impl ExportedConversation {
+    /// Returns the number of its threads.
+    pub fn thread_count(&self) -> u64 {
+        self.threads.end - self.threads.start
+    }
+}
+
+/// The messages for one timeline in the cluster. Indexes count them by time, from 0. Messages with the
+/// same time have the order of the file.
+#[derive(Clone, Copy)]
+pub struct Timeline<'a> {
+    /// The number of messages.
+    pub messages: u64,
+    export: &'a SortedExport,
+    conversation: u64,
+    /// Its records start with the word `group`, and follow each other from the position `first`.
+    records: &'a Records<4>,
+    group: u64,
+    first: u64,
+    /// Whether it is the parent of threads, where a record that points to a reply is a placeholder.
+    is_parent: bool,
+}
+
+impl Timeline<'_> {
+    /// Returns a message.
+    ///
+    /// # Errors
+    /// The errors of the disk.
+    ///
+    /// # Panics
+    /// If the timeline has no such message.
+    pub fn message(&self, index: u64) -> io::Result<Message> {
+        assert!(index < self.messages, "there is no message {index}");
+        let [_, time, start, end] = self.records.get(self.first + index)?;
+        let message = stored_message(&self.export.spool, start..end)?;
+        if self.is_parent && message.root.is_some() {
+            return Ok(placeholder(message, time));
+        }
+        Ok(message)
+    }
+
+    /// Returns the index of the message with this id.
+    ///
+    /// # Errors
+    /// The errors of the disk.
+    pub fn index_of(&self, id: &str) -> io::Result<Option<u64>> {
+        let [high, low] = key(id);
+        let id = [self.conversation, high, low];
+        let (start, time) = if self.is_parent
+            && let Some((_, [.., start, time])) = self.export.threads.roots.find(&id)?
+        {
+            (start, time)
+        } else if let Some((_, [.., start, time, _])) = self.export.by_id.find(&id)? {
+            (start, time)
+        } else {
+            return Ok(None);
+        };
+        let found = self.records.find(&[self.group, time, start])?;
+        Ok(found.map(|(position, _)| position - self.first))
+    }
 }
 
 /// A part of an open file.
@@ -48,10 +116,12 @@ pub struct SortedExport {
     pub(crate) conversations: Vec<ExportedConversation>,
     /// The encoded messages.
     pub(crate) spool: File,
-    /// For each message: its conversation, the key of its id, its start in the spool, and its time.
-    pub(crate) by_id: Records<5>,
+    /// For each message: its conversation, the key of its id, its start in the spool, its time, and 1
+    /// if it is in a thread.
+    pub(crate) by_id: Records<6>,
     /// For each message: its conversation, its time, and its start and end in the spool.
     pub(crate) by_time: Records<4>,
+    pub(crate) threads: Threads,
     /// The bytes of files.
     pub(crate) file_spool: Arc<File>,
     /// For each file: the key of its address, and its start and end in `file_spool`.
@@ -95,8 +165,57 @@ impl SortedExport {
         &self.conversations
     }
 
-    /// Returns a message of a conversation. `index` counts its messages by time, from 0. Messages
-    /// with the same time have the order of the file.
+    /// Returns all messages of a conversation as one timeline, including the replies in threads.
+    pub fn flat(&self, of: &ExportedConversation) -> Timeline<'_> {
+        Timeline {
+            messages: of.messages,
+            export: self,
+            conversation: of.number,
+            records: &self.by_time,
+            group: of.number,
+            first: of.first,
+            is_parent: false,
+        }
+    }
+
+    /// Returns the messages of a conversation that are in no thread, with a root for each thread.
+    pub fn parent(&self, of: &ExportedConversation) -> Timeline<'_> {
+        if of.threads.is_empty() {
+            return self.flat(of);
+        }
+        Timeline {
+            messages: of.in_parents.end - of.in_parents.start,
+            records: &self.threads.parents,
+            first: of.in_parents.start,
+            is_parent: true,
+            ..self.flat(of)
+        }
+    }
+
+    /// Returns the index of a thread's root in [`Self::parent`], and its replies.
+    ///
+    /// # Errors
+    /// The errors of the disk, or if the conversation has no thread with this number.
+    pub fn thread(
+        &self,
+        of: &ExportedConversation,
+        number: u64,
+    ) -> io::Result<(u64, Timeline<'_>)> {
+        let [.., start, time] = self.threads.roots.get(number)?;
+        let root = self.threads.parents.find(&[of.number, time, start])?;
+        let (root, _) = root.ok_or_else(|| io::Error::other("the thread has no root"))?;
+        let positions = self.threads.replies.range(number)?;
+        let replies = Timeline {
+            messages: positions.end - positions.start,
+            records: &self.threads.replies,
+            group: number,
+            first: positions.start,
+            ..self.flat(of)
+        };
+        Ok((root - of.in_parents.start, replies))
+    }
+
+    /// Returns a message of [`Self::flat`].
     ///
     /// # Errors
     /// The errors of the disk.
@@ -104,22 +223,7 @@ impl SortedExport {
     /// # Panics
     /// If the conversation has no such message.
     pub fn message(&self, conversation: &ExportedConversation, index: u64) -> io::Result<Message> {
-        assert!(index < conversation.messages, "there is no message {index}");
-        let [_, _, start, end] = self.by_time.get(conversation.first + index)?;
-        stored_message(&self.spool, start..end)
-    }
-
-    /// Returns the index of the message with this id.
-    ///
-    /// # Errors
-    /// The errors of the disk.
-    pub fn index_of(&self, of: &ExportedConversation, id: &str) -> io::Result<Option<u64>> {
-        let [high, low] = key(id);
-        let Some((_, [.., start, time])) = self.by_id.find(&[of.number, high, low])? else {
-            return Ok(None);
-        };
-        let found = self.by_time.find(&[of.number, time, start])?;
-        Ok(found.map(|(position, _)| position - of.first))
+        self.flat(conversation).message(index)
     }
 
     /// Returns the bytes of an uploaded file, if the export has all of them.

@@ -23,6 +23,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::content::{self, cut};
 use crate::external_sort::{RecordWriter, Sorter, Spool};
 use crate::sorted_export::{key, stored_message};
+use crate::threads::ThreadSorter;
 use crate::{
     Conversation, ExportedConversation, FilePiece, Item, ItemSink, Kind, Message, Omission,
     Omissions, Pin, SortedExport, User, UserMap, ids,
@@ -40,10 +41,10 @@ pub struct ExportSorter<'a> {
     users: BTreeMap<String, User>,
     conversations: BTreeMap<String, Collected>,
     spool: Spool,
-    /// For each message: its conversation, the key of its id, its start and end in the spool, and
-    /// its time.
-    messages: Sorter<6>,
-    /// The same for each reply, with the key of the id to which it refers.
+    /// For each message: its conversation, the key of its id, its start and end in the spool, its
+    /// time, and the key of its root's id or zeros.
+    messages: Sorter<8>,
+    /// The first six of these for each message with `reply_to`, with the key of that id.
     replies: Sorter<6>,
     file_spool: Spool,
     files: Sorter<4>,
@@ -64,6 +65,7 @@ struct Collected {
     /// The sender of withheld messages, who alone reads the whole conversation.
     withheld_sender: Option<String>,
     has_annotations: bool,
+    has_threads: bool,
     /// The last [`PINS_MAX`] pins apart from messages, the last one first.
     pins: VecDeque<Pin>,
     states: BTreeMap<String, v1::UpdateConversationStateRequest>,
@@ -103,38 +105,44 @@ impl<'a> ExportSorter<'a> {
         self.user_map.count_unused(omissions);
         let spool = self.spool.finish()?;
         let (mut by_id, mut by_time) = (RecordWriter::new()?, Sorter::new()?);
-        let mut counts = vec![0_u64; self.conversations.len()];
+        let mut threads = ThreadSorter::new()?;
+        let threaded = self.conversations.values().filter(|one| one.has_threads);
+        let threaded: HashSet<u64> = threaded.map(|one| one.number).collect();
         let mut previous = None;
-        self.messages
-            .merge(|[number, high, low, start, end, time]| {
+        self.messages.merge(
+            |[number, high, low, start, end, time, root_high, root_low]| {
                 if previous.replace([number, high, low]) == Some([number, high, low]) {
                     let location = stored_message(&spool, start..end)?.location();
                     omissions.add(Omission::Duplicate, &location);
                     return Ok(());
                 }
-                counts[number as usize] += 1;
-                by_id.push([number, high, low, start, time])?;
+                let is_reply = [root_high, root_low] != [0, 0];
+                if is_reply {
+                    let reply = [number, root_high, root_low, time, start, end];
+                    threads.replies.push(reply)?;
+                } else if threaded.contains(&number) {
+                    threads.parents.push([number, time, start, end])?;
+                }
+                by_id.push([number, high, low, start, time, u64::from(is_reply)])?;
                 by_time.push([number, time, start, end])
-            })?;
-        let by_id = by_id.finish()?;
+            },
+        )?;
+        let (by_id, by_time) = (by_id.finish()?, by_time.finish()?);
+        let threads = threads.finish(&spool, &by_id, omissions)?;
         self.replies
             .merge(|[number, high, low, start, end, time]| {
                 let target = by_id.find(&[number, high, low])?;
-                if target.is_none_or(|(_, [.., at, at_time])| (at_time, at) >= (time, start)) {
+                if target.is_none_or(|(_, [.., at, at_time, _])| (at_time, at) >= (time, start)) {
                     let location = stored_message(&spool, start..end)?.location();
                     omissions.add(Omission::ReplyTarget, &location);
                 }
                 Ok(())
             })?;
-        let firsts = counts.iter().scan(0, |sum, count| {
-            *sum += count;
-            Some(*sum - count)
-        });
-        let firsts: Vec<u64> = firsts.collect();
         let mut conversations = Vec::new();
         for (id, mut collected) in self.conversations {
             let (number, has_annotations) = (collected.number, collected.has_annotations);
-            let (messages, first) = (counts[number as usize], firsts[number as usize]);
+            let positions = by_time.range(number)?;
+            let messages = positions.end - positions.start;
             let mut pins = Vec::new();
             for pin in std::mem::take(&mut collected.pins) {
                 let [high, low] = key(&pin.message);
@@ -171,8 +179,10 @@ impl<'a> ExportSorter<'a> {
                 has_annotations,
                 pins,
                 states,
+                threads: threads.roots.range(number)?,
                 number,
-                first,
+                first: positions.start,
+                in_parents: threads.parents.range(number)?,
             });
         }
         Ok(SortedExport {
@@ -180,7 +190,8 @@ impl<'a> ExportSorter<'a> {
             conversations,
             spool,
             by_id,
-            by_time: by_time.finish()?,
+            by_time,
+            threads,
             file_spool: Arc::new(self.file_spool.finish()?),
             files: self.files.finish()?,
         })
@@ -331,7 +342,8 @@ impl<'a> ExportSorter<'a> {
             }
         };
         let original = std::mem::replace(&mut message.conversation, conversation.clone());
-        for id in std::iter::once(&mut message.id).chain(&mut message.reply_to) {
+        let references = message.reply_to.iter_mut().chain(&mut message.root);
+        for id in references.chain([&mut message.id]) {
             *id = message_id(id, &original, &conversation);
         }
         // A position in another cluster would refer to the wrong message.
@@ -352,6 +364,7 @@ impl<'a> ExportSorter<'a> {
             .for_each(map);
         let collected = self.collected(conversation);
         collected.has_annotations |= message.is_pinned || !message.reactions.is_empty();
+        collected.has_threads |= message.root.is_some();
         let (number, position) = (collected.number, collected.senders.len());
         let sender = collected.senders.entry(message.sender.clone());
         sender.or_insert(position);
@@ -368,7 +381,9 @@ impl<'a> ExportSorter<'a> {
             self.replies.push([number, high, low, start, end, time])?;
         }
         let [high, low] = key(&message.id);
-        self.messages.push([number, high, low, start, end, time])
+        let [root_high, root_low] = message.root.as_deref().map_or([0, 0], key);
+        self.messages
+            .push([number, high, low, start, end, time, root_high, root_low])
     }
 
     /// Stores a piece. A file with a missing piece is not stored; the import counts the messages
@@ -526,6 +541,7 @@ fn described_posts(author: &str, listed: Conversation, further: Vec<String>) -> 
         settings: listed.settings.map(|settings| {
             Box::new(v1::ConversationUpdate {
                 join_rule: settings.join_rule,
+                reply_permission: settings.reply_permission,
                 large_group_threshold: settings.large_group_threshold,
                 ..Default::default()
             })
@@ -552,6 +568,10 @@ fn has_expired(message: &Message) -> bool {
 fn fit_message(message: &mut Message, omissions: &Omissions) {
     let location = message.location();
     for content in message.contents_mut() {
+        // Its position is that in another cluster, and would show the wrong post here.
+        if content::remove_repost(content) {
+            omissions.add(Omission::Repost, &location);
+        }
         if content::fit(content) {
             omissions.add(Omission::LongContent, &location);
         }

@@ -119,10 +119,11 @@ impl Call {
         let count = request.messages.len();
         Failure::check_list("messages", count, "imported_max", IMPORTED_MAX)?;
         let conversation = ConversationId::parse(request.conversation_id)?;
+        let parent = conversation.parent_or_self();
         let mut senders = Vec::with_capacity(count);
         for message in &mut request.messages {
             senders.push(self.imported_user(std::mem::take(&mut message.sender_id))?);
-            if message.withheld && (!conversation.is_direct() || conversation.is_notes()) {
+            if message.withheld && (!parent.is_direct() || parent.is_notes()) {
                 let why = "only a direct message to another user can be withheld; leave it out";
                 return Err(Failure::new(Reason::InvalidContent, why));
             }

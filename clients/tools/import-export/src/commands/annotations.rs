@@ -22,30 +22,30 @@ struct Batch<'a> {
 pub(super) async fn import<'a>(
     import: &'a Import<'a>,
     exported: &'a ExportedConversation,
-    progress: &Progress<'_>,
+    progress: &'a Progress<'_>,
 ) -> anyhow::Result<()> {
-    let (export, owner) = (import.export, &exported.conversation.members[0]);
+    let (timeline, owner) = (progress.timeline, &exported.conversation.members[0]);
     let mut batch = Batch {
         import,
-        conversation: &exported.conversation.id,
+        conversation: progress.id,
         annotations: Vec::new(),
         locations: Vec::new(),
     };
     let or_owner = |user: &String| if user.is_empty() { owner } else { user }.clone();
     for pin in &exported.pins {
-        if let Some(index) = export.index_of(exported, &pin.message)?
+        if let Some(index) = timeline.index_of(&pin.message)?
             && let Some(seq) = progress.seq_of(index)
         {
-            let message = export.message(exported, index)?;
+            let message = timeline.message(index)?;
             let by = (or_owner(&pin.user), pin.at_ms);
             batch.push((seq, &message), by, None).await?;
         }
     }
-    for index in (0..exported.messages).take_while(|_| exported.has_annotations) {
+    for index in (0..timeline.messages).take_while(|_| exported.has_annotations) {
         let Some(seq) = progress.seq_of(index) else {
             continue;
         };
-        let message = export.message(exported, index)?;
+        let message = timeline.message(index)?;
         if message.is_pinned {
             let by = (or_owner(&message.pinned_by), message.pinned_at_ms);
             batch.push((seq, &message), by, None).await?;

@@ -5,6 +5,8 @@
 //! Members come before messages, because they may not see earlier ones. A member who joined later
 //! comes after the last message that they must not read.
 
+mod threads;
+
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -134,13 +136,20 @@ async fn import_as<'a>(
     owner: &str,
 ) -> anyhow::Result<u64> {
     let conversation = &exported.conversation;
+    let api = import.chat.as_user(owner)?;
+    let is_flat = threads::is_flat(import, exported, &api).await?;
+    let timeline = if is_flat {
+        import.export.flat(exported)
+    } else {
+        import.export.parent(exported)
+    };
     let mut this = ConversationImport {
         import,
         exported,
         conversation,
         id: &conversation.id,
-        owner: import.chat.as_user(owner)?,
-        progress: Progress::new(import, exported),
+        owner: api,
+        progress: Progress::new(import, &conversation.id, timeline),
         new_messages: 0,
     };
     let existing = this.catch_up().await?;
@@ -177,6 +186,12 @@ async fn import_as<'a>(
         added.context("cannot add the members who joined later")?;
     }
     this.import_through(i64::MAX).await?;
+    // As the creator, who reads all roots. A failed thread must not prevent the mutes below.
+    let new_replies = if is_flat {
+        Ok(0)
+    } else {
+        this.import_threads().await
+    };
     if !conversation.joined_after_ms.is_empty() {
         let restored = this.restore_late_roles(is_ours).await;
         restored.context("cannot set the roles of its members")?;
@@ -192,7 +207,7 @@ async fn import_as<'a>(
     states.context("cannot set the choices of its members")?;
     let muted = this.mute(is_ours).await;
     muted.context("cannot mute its members")?;
-    Ok(this.new_messages)
+    Ok(this.new_messages + new_replies?)
 }
 
 /// The seconds until a time in milliseconds since 1970, rounded up; 0 for a past time.
@@ -448,18 +463,28 @@ impl ConversationImport<'_> {
     }
 
     async fn import_messages(&mut self, through_ms: i64) -> anyhow::Result<()> {
-        let Import { export, files, .. } = self.import;
+        let (files, timeline) = (&self.import.files, self.progress.timeline);
+        let flat = self.import.export.flat(self.exported);
         let (mut batch, mut bytes, mut uploads) = (Vec::new(), 0, 0);
-        for index in self.progress.next_index..self.exported.messages {
-            let mut message = export.message(self.exported, index)?;
+        for index in self.progress.next_index..timeline.messages {
+            let mut message = timeline.message(index)?;
             if message.sent_at_ms > through_ms {
                 break;
             }
             uploads += files.upload_all(&self.owner, &mut message).await?;
-            let reply_to = match &message.reply_to {
-                Some(id) => export.index_of(self.exported, id)?,
-                None => None,
-            };
+            let mut reply_to = None;
+            // In a flat conversation, a reply refers to its root.
+            if let Some(id) = message.reply_to.as_ref().or(message.root.as_ref()) {
+                reply_to = timeline.index_of(id)?;
+                // A reference cannot lead into or out of a thread.
+                if reply_to.is_none()
+                    && message.root.as_ref() != Some(id)
+                    && flat.index_of(id)?.is_some()
+                {
+                    let location = message.location();
+                    self.import.omissions.add(Omission::ReplyTarget, &location);
+                }
+            }
             bytes += message.encoded_len();
             batch.push(Prepared {
                 index,
@@ -498,7 +523,8 @@ impl ConversationImport<'_> {
                 part,
             ) {
                 (Ok(_), _) => {
-                    self.new_messages += part.len() as u64;
+                    let new = part.iter().filter(|one| !one.message.is_placeholder);
+                    self.new_messages += new.count() as u64;
                     part.iter()
                         .for_each(|message| self.progress.record(message.index));
                     for (what, location) in omitted {

@@ -1,5 +1,8 @@
 //! `carillon export`: writes conversations as a user sees them, with their files.
 
+mod source;
+mod threads;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -12,7 +15,7 @@ use carillon_cli::commands::group::all_members;
 use carillon_cli::output;
 use carillon_client::proto::message::Body;
 use carillon_client::proto::{self as v1, list_conversations_request::Which};
-use carillon_client::{Api, BackendClient, ClientError, Range};
+use carillon_client::{Api, BackendClient, ClientError};
 use carillon_import_export::{
     Conversation, FilePiece, Item, Kind, Message, Omission, Omissions, Reaction, Table, User,
     is_upload, posts_id, visit_files, write,
@@ -25,11 +28,12 @@ use futures_util::TryStreamExt as _;
 use indicatif::ProgressBar;
 use serde_json::json;
 
+use self::threads::{Selection, root_of, select};
 use super::files::NO_SUCH_FILE;
 use super::import::INCOMPLETE;
 use super::report::{self, ReportArguments};
-use super::restrictions::{add_bans, close, late_members, seen_by};
-use super::{connect, has_reason};
+use super::restrictions::{add_bans, close, late_members};
+use super::{connect, has_reason, has_replies};
 
 /// Size from which the bytes of a file are written as a line.
 const PIECE_BYTES: usize = 192 << 10;
@@ -134,7 +138,7 @@ pub async fn export(
     };
     // Posts are in no conversation list.
     let own_posts = posts_id(&arguments.actor.user);
-    let ids: Vec<String> = if are_all {
+    let mut ids: Vec<String> = if are_all {
         let listed = rows.iter().map(|row| row.0.clone());
         listed.chain([own_posts.clone()]).collect()
     } else {
@@ -168,22 +172,43 @@ pub async fn export(
         messages: 0,
         files: 0,
     };
+    if are_all {
+        ids.extend(export.own_threads().await?);
+        // An imported thread has no rows.
+        for (id, state) in states.iter().filter(|(id, _)| root_of(id).is_some()) {
+            if state.pinned || state.draft.is_some() || state.notifications.is_some() {
+                omissions.add(Omission::State, id);
+            }
+        }
+    }
+    let selected = select(&ids);
     let bar = if arguments.to.is_some() {
         let template = "{bar:32} {pos}/{len} conversations  {eta}";
-        output::progress_bar(output, ids.len() as u64, template)
+        output::progress_bar(output, selected.len() as u64, template)
     } else {
         ProgressBar::hidden()
     };
-    let has_own_posts = ids.contains(&own_posts);
-    for id in ids {
+    let has_own_posts = selected.contains_key(&own_posts);
+    for (id, selection) in selected {
         let written = match export.user.get_conversation(id.as_str()).await {
+            // The user has left or hidden the parent of these threads.
+            Ok(parent)
+                if are_all
+                    && !selection.is_whole
+                    && parent.kind() != v1::ConversationKind::Posts =>
+            {
+                omissions.add(Omission::HiddenConversation, &id);
+                Ok(())
+            }
             Ok(conversation) => {
                 export.state(
                     &id,
                     &arguments.actor.user,
                     states.remove(&id).unwrap_or_default(),
                 )?;
-                export.conversation(conversation, id == own_posts).await
+                export
+                    .conversation(conversation, selection, id == own_posts)
+                    .await
             }
             Err(ClientError::ConversationNotFound(_)) if id == own_posts => Ok(()),
             Err(ClientError::ConversationNotFound(_)) if are_all => {
@@ -331,6 +356,7 @@ impl Export<'_> {
     async fn conversation(
         &mut self,
         conversation: v1::Conversation,
+        mut selection: Selection,
         are_own_posts: bool,
     ) -> anyhow::Result<()> {
         let id = conversation.conversation_id.clone();
@@ -356,33 +382,28 @@ impl Export<'_> {
         }
         let last_seq = conversation.last_seq;
         let mut described = described(conversation, members, joined_after_ms);
-        let received = self.received(&described).await?;
+        let mut source = self.source(&described, id.clone(), last_seq).await?;
         let knows_bans = is_group && self.read_bans(&mut described).await?;
         if may_have_bans && !knows_bans && !self.ignores_bans {
             close(&mut described);
             self.omissions.add(Omission::Bans, &id);
         }
         self.users.extend(described.members.iter().cloned());
-        self.out.write(&Item::Conversation(described))?;
-        let mut pins: Option<HashMap<u64, (String, i64)>> = None;
-        let mut next = Some(Range::after(0).limit(PAGE_ENTRIES_MAX));
-        while let Some(range) = next {
-            let page = self.user.list_messages(id.as_str(), range.clone()).await?;
-            next = range.next(&page);
-            // A listed member may have left before a later message.
-            for entry in page.messages.into_iter().filter(|one| one.seq <= last_seq) {
-                let is_pinned = entry.annotations.as_ref().is_some_and(|all| all.pinned);
-                if is_pinned && pins.is_none() {
-                    pins = Some(self.pins(&id).await?);
+        self.out.write(&Item::Conversation(described.clone()))?;
+        while selection.is_whole
+            && let Some(page) = source.next_page(&self.user).await?
+        {
+            for entry in page {
+                let seq = entry.seq;
+                let is_root = selection.roots.remove(&seq) || has_replies(&entry);
+                self.entry(&mut source, entry).await?;
+                if is_root {
+                    self.thread(&described, seq, None).await?;
                 }
-                let pin = pins.as_mut().and_then(|pins| pins.remove(&entry.seq));
-                let is_withheld = entry.sender_id == self.user_id
-                    && received
-                        .as_ref()
-                        .is_some_and(|seqs| !seqs.contains(&entry.seq));
-                self.message(entry, pin.unwrap_or_default(), is_withheld)
-                    .await?;
             }
+        }
+        for seq in selection.roots {
+            self.thread(&described, seq, Some(&mut source)).await?;
         }
         Ok(())
     }
@@ -396,27 +417,6 @@ impl Export<'_> {
         };
         let read = add_bans(&self.user.as_user(admin)?, group).await;
         Ok(if_permitted(read, self.omissions)?.is_some())
-    }
-
-    /// Returns the messages that the other user of a direct conversation is known to see. Returns
-    /// `None` if the export withholds no message.
-    async fn received(&self, direct: &Conversation) -> Result<Option<HashSet<u64>>, ClientError> {
-        let may_withhold =
-            direct.kind == Kind::Direct && matches!(self.out, ExportWriter::Lines(_));
-        let other = direct.members.iter().find(|user| *user != self.user_id);
-        let Some(other) = other.filter(|_| may_withhold) else {
-            return Ok(None);
-        };
-        let mut seen = None;
-        if self.reads_as_others {
-            let read = seen_by(&self.user.as_user(other)?, &direct.id).await;
-            seen = if_permitted(read, self.omissions)?;
-        }
-        if seen.is_none() && !self.ignores_bans {
-            self.omissions.add(Omission::RecipientView, &direct.id);
-            seen = Some(HashSet::new());
-        }
-        Ok(seen)
     }
 
     /// Returns the user's followers.
@@ -436,27 +436,6 @@ impl Export<'_> {
             page_token = page.next_page_token;
             if page_token.is_empty() {
                 return Ok(followers);
-            }
-        }
-    }
-
-    /// Returns the user and the time of each pin, by seq.
-    async fn pins(&self, id: &str) -> anyhow::Result<HashMap<u64, (String, i64)>> {
-        let (mut pins, mut page_token) = (HashMap::new(), String::new());
-        loop {
-            let request = v1::ListPinsRequest {
-                conversation_id: id.to_owned(),
-                page_size: 0,
-                page_token,
-            };
-            let page = self.user.call(request).await?;
-            for pin in page.pins {
-                let seq = pin.message.map_or(0, |message| message.seq);
-                pins.insert(seq, (pin.pinned_by_id, pin.pinned_at_ms));
-            }
-            page_token = page.next_page_token;
-            if page_token.is_empty() {
-                return Ok(pins);
             }
         }
     }
@@ -520,13 +499,28 @@ impl Export<'_> {
         let answered = std::mem::take(&mut content.reply_to_seq);
         self.users.insert(entry.sender_id.clone());
         self.messages += 1;
+        // It is another user's message, which may be deleted later.
+        for attachment in &mut content.attachments {
+            if let Some(v1::attachment::Kind::Repost(repost)) = &mut attachment.kind {
+                repost.original = None;
+            }
+        }
+        // In lines, a reply names its parent and its root's id, because an import changes the seqs.
+        let thread = root_of(&id).filter(|_| matches!(self.out, ExportWriter::Lines(_)));
+        let id_of = |seq: u64| match thread {
+            Some((_, root)) => format!("{root}.{seq}"),
+            None => seq.to_string(),
+        };
         let mut message = Message {
-            conversation: id,
-            id: seq.to_string(),
+            conversation: thread.map_or(id.as_str(), |(parent, _)| parent).to_owned(),
+            id: id_of(seq),
             sender: entry.sender_id,
             sent_at_ms: entry.sent_at_ms,
             fraction_us: 0,
-            reply_to: (answered > 0).then(|| answered.to_string()),
+            reply_to: (answered > 0).then(|| id_of(answered)),
+            root: thread.map(|(_, root)| root.to_string()),
+            root_at_us: None,
+            is_placeholder: false,
             content,
             is_pinned: annotations.pinned,
             reactions,
@@ -676,7 +670,7 @@ fn described(
 ) -> Conversation {
     let kind = twin!(conversation.kind(), v1::ConversationKind => Kind {
         Direct, Group, Channel, Posts, Room, SupportTeam, Support, Broadcast;
-        Unspecified => Kind::Group
+        Unspecified | Thread => Kind::Group
     });
     let settings = v1::ConversationUpdate {
         name: None,
@@ -693,6 +687,12 @@ fn described(
         slow_mode_s: Some(conversation.slow_mode_s).filter(|seconds| *seconds > 0),
         mention_all_permission: conversation.mention_all_permission,
         list_members_permission: conversation.list_members_permission,
+        // Unless it is set, it follows `send_permission`, also after the import.
+        reply_permission: if conversation.reply_permission == conversation.send_permission {
+            v1::GroupPermission::Unspecified.into()
+        } else {
+            conversation.reply_permission
+        },
     };
     // An import may need another member in the owner's place, and takes the first one.
     members.sort_by_key(|member| member.role() != v1::MemberRole::Admin);

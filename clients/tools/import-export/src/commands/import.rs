@@ -27,7 +27,7 @@ use serde_json::json;
 use super::context::{Accounts, Import};
 use super::files::Files;
 use super::report::{self, ReportArguments};
-use super::{connect, conversation};
+use super::{connect, conversation, has_threads};
 
 /// Number of conversations that are imported concurrently.
 const CONVERSATIONS_MAX: usize = 8;
@@ -111,6 +111,7 @@ pub async fn import(
         chat: connect(cluster, any_user).await?,
         bar: output::progress_bar(output, total, "{bar:32} {pos}/{len} messages  {eta}"),
     };
+    import.check_threads().await?;
     import.accounts = import.profiles().await?;
     let outcomes = import.conversations().await;
     import.bar.finish_and_clear();
@@ -150,6 +151,28 @@ fn sorted(
 }
 
 impl<'a> Import<'a> {
+    /// Fails if the file needs the feature `threads`, and the cluster lacks it.
+    async fn check_threads(&self) -> anyhow::Result<()> {
+        let threaded = self.export.conversations().iter().find(|exported| {
+            let settings = exported.conversation.settings.as_deref();
+            !exported.threads.is_empty() || settings.is_some_and(|all| all.reply_permission != 0)
+        });
+        let Some(threaded) = threaded else {
+            return Ok(());
+        };
+        if has_threads(&self.chat).await? {
+            return Ok(());
+        }
+        let id = &threaded.conversation.id;
+        Err(advised(
+            format!(
+                "cannot import the file: {id} needs the feature `threads`, which the cluster lacks"
+            ),
+            "upgrade the cluster, finalize the upgrade, and run the same command again; the import \
+             has changed nothing",
+        ))
+    }
+
     /// Imports all conversations. The failure of one does not prevent the import of the others.
     async fn conversations(&self) -> Outcomes<'a> {
         let unavailable = &Cell::new(0);
@@ -183,13 +206,25 @@ fn report(
         let outcome = outcomes.get(exported.conversation.id.as_str());
         let outcome = outcome.map(|done| done.as_ref().copied());
         let outcome = outcome.map(|done| done.map_err(|error| format!("{error:#}")));
-        (&exported.conversation, exported.messages, outcome)
+        (
+            &exported.conversation,
+            exported.messages,
+            exported.thread_count(),
+            outcome,
+        )
     });
     match output {
         Output::Table => {
-            let mut table =
-                output::table(&["conversation", "name", "public", "members", "messages", ""]);
-            for (conversation, messages, outcome) in rows {
+            let mut table = output::table(&[
+                "conversation",
+                "name",
+                "public",
+                "members",
+                "messages",
+                "threads",
+                "",
+            ]);
+            for (conversation, messages, threads, outcome) in rows {
                 table.add_row([
                     printable(&conversation.id),
                     printable(&conversation.name),
@@ -201,6 +236,7 @@ fn report(
                     .to_owned(),
                     conversation.members.len().to_string(),
                     messages.to_string(),
+                    threads.to_string(),
                     match outcome {
                         None => String::new(),
                         Some(Ok(new)) if new == messages => "imported".to_owned(),
@@ -215,12 +251,13 @@ fn report(
             lines.iter().try_for_each(|line| output::line(line))?;
         }
         Output::Json => {
-            let conversations = rows.map(|(conversation, messages, outcome)| {
+            let conversations = rows.map(|(conversation, messages, threads, outcome)| {
                 json!({
                     "conversation_id": conversation.id,
                     "public": conversation.is_public(),
                     "members": conversation.members.len(),
                     "messages": messages,
+                    "threads": threads,
                     "new_messages": outcome.clone().and_then(Result::ok),
                     "imported": outcome.as_ref().is_some_and(Result::is_ok),
                     "problem": outcome.and_then(Result::err),

@@ -35,6 +35,24 @@ async fn connect(cluster: &Cluster, user: &str) -> anyhow::Result<Api> {
     Ok(builder.user(user).api()?)
 }
 
+/// Whether the cluster has the feature `threads`.
+async fn has_threads(api: &Api) -> anyhow::Result<bool> {
+    let info = api.call(v1::GetServerInfoRequest {}).await;
+    let features = info.context("cannot read the cluster's features")?.features;
+    Ok(features.iter().any(|feature| feature == "threads"))
+}
+
+fn thread_id(parent: &str, root_seq: u64) -> String {
+    format!("thread:{root_seq},{parent}")
+}
+
+/// Whether a message is the root of replies that are not deleted.
+fn has_replies(entry: &v1::Message) -> bool {
+    let annotations = entry.annotations.as_ref();
+    let thread = annotations.and_then(|all| all.thread.as_ref());
+    thread.is_some_and(|thread| thread.reply_count > 0)
+}
+
 /// Whether the cluster rejected a call for one of these reasons.
 fn has_reason(error: &ClientError, reasons: &[Reason]) -> bool {
     let is_it = |reason: &Reason| error.reason() == Some(reason.name());

@@ -11,7 +11,7 @@ use carillon_client::proto as v1;
 use carillon_client::proto::message::Body;
 use carillon_client::proto::system_message::Change;
 use carillon_client::{Api, Range};
-use carillon_import_export::{ExportedConversation, Format, Omission};
+use carillon_import_export::{Format, Omission, Timeline};
 use carillon_proto::limits::PAGE_ENTRIES_MAX;
 
 use super::context::Import;
@@ -19,7 +19,10 @@ use super::context::Import;
 /// What the cluster has of a conversation.
 pub(super) struct Progress<'a> {
     import: &'a Import<'a>,
-    exported: &'a ExportedConversation,
+    /// The id of the conversation or the thread.
+    pub id: &'a str,
+    /// The messages that the file has for it.
+    pub timeline: Timeline<'a>,
     /// The last entry of the timeline that is accounted for.
     pub last_seq: u64,
     /// The index of the next message of the file.
@@ -47,10 +50,11 @@ struct Run {
 }
 
 impl<'a> Progress<'a> {
-    pub fn new(import: &'a Import<'a>, exported: &'a ExportedConversation) -> Self {
+    pub fn new(import: &'a Import<'a>, id: &'a str, timeline: Timeline<'a>) -> Self {
         Self {
             import,
-            exported,
+            id,
+            timeline,
             last_seq: 0,
             next_index: 0,
             runs: Vec::new(),
@@ -94,7 +98,7 @@ impl<'a> Progress<'a> {
             let end = through.min(self.last_seq + u64::from(PAGE_ENTRIES_MAX));
             // Other pages leave out that users leave a large group.
             let range = Range::seqs(self.last_seq + 1..=end);
-            let page = owner.list_messages(self.exported.conversation.id.as_str(), range);
+            let page = owner.list_messages(self.id, range);
             let entries = page.await?.messages;
             if entries.is_empty() {
                 self.skip_unreadable(end);
@@ -136,7 +140,7 @@ impl<'a> Progress<'a> {
         };
         // Each unreadable entry may be one of the messages in between.
         for missing in self.next_index + self.unreadable_at_end..index {
-            let missing = self.import.export.message(self.exported, missing)?;
+            let missing = self.timeline.message(missing)?;
             self.import
                 .omissions
                 .add(Omission::Gap, &missing.location());
@@ -144,7 +148,7 @@ impl<'a> Progress<'a> {
         self.record(index);
         if let Some(Body::Content(content)) = entry.body {
             let id = entry.client_message_id;
-            let location = || format!("{}, message {id}", self.exported.conversation.id);
+            let location = || format!("{}, message {id}", self.id);
             self.import.files.count_missing(content, location);
         }
         Ok(())
@@ -152,18 +156,19 @@ impl<'a> Progress<'a> {
 
     /// Returns which of the remaining messages of the file an entry is.
     fn index_of(&self, entry: &v1::Message) -> io::Result<Option<u64>> {
-        let export = self.import.export;
         let is_at = |index: u64| -> io::Result<bool> {
-            if !(self.next_index..self.exported.messages).contains(&index) {
+            if !(self.next_index..self.timeline.messages).contains(&index) {
                 return Ok(false);
             }
-            let message = export.message(self.exported, index)?;
-            Ok(message.id == entry.client_message_id && message.sender == entry.sender_id)
+            let message = self.timeline.message(index)?;
+            // The file may have lost a root that an earlier import has stored.
+            let is_sender = message.is_placeholder || message.sender == entry.sender_id;
+            Ok(message.id == entry.client_message_id && is_sender)
         };
         if is_at(self.next_index)? {
             return Ok(Some(self.next_index));
         }
-        match export.index_of(self.exported, &entry.client_message_id)? {
+        match self.timeline.index_of(&entry.client_message_id)? {
             Some(index) if is_at(index)? => Ok(Some(index)),
             None if self.is_next_edited(entry)? => Ok(Some(self.next_index)),
             _ => Ok(None),
@@ -173,19 +178,19 @@ impl<'a> Progress<'a> {
     /// Whether the next message of the file is an entry after an edit. The ids of Mattermost's
     /// messages are derived from their texts, so an edit changes them.
     fn is_next_edited(&self, entry: &v1::Message) -> io::Result<bool> {
-        if self.import.format != Format::Mattermost || self.next_index == self.exported.messages {
+        if self.import.format != Format::Mattermost || self.next_index == self.timeline.messages {
             return Ok(false);
         }
-        let next = self.import.export.message(self.exported, self.next_index)?;
+        let next = self.timeline.message(self.next_index)?;
         Ok(next.sent_at_ms == entry.sent_at_ms && next.sender == entry.sender_id)
     }
 
     /// Fails if the remaining messages would be out of order, or might be imported twice.
     pub fn check_continuable(&self) -> anyhow::Result<()> {
-        if self.next_index == self.exported.messages {
+        if self.next_index == self.timeline.messages {
             return Ok(());
         }
-        let next = self.import.export.message(self.exported, self.next_index)?;
+        let next = self.timeline.message(self.next_index)?;
         if self.foreign_at_ms >= Some(next.sent_at_ms) {
             bail!(
                 "it already has other, newer messages; import it before users send messages to \

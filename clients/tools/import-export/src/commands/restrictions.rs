@@ -7,6 +7,13 @@ use carillon_client::{Api, ClientError, Range, proto as v1};
 use carillon_import_export::{Conversation, Kind};
 use carillon_proto::limits::PAGE_ENTRIES_MAX;
 
+use super::has_replies;
+
+/// Whether an export has a line for an entry. It has one for a deleted root, too.
+fn is_exported(entry: &v1::Message) -> bool {
+    entry.content().is_some() || has_replies(entry)
+}
+
 /// Reads [`Conversation::joined_after_ms`] from the timeline of a group.
 pub(super) async fn late_members(
     api: &Api,
@@ -23,7 +30,7 @@ pub(super) async fn late_members(
         let entries = page.await?.messages;
         next = entries.last().map_or(end, |entry| entry.seq) + 1;
         for entry in entries {
-            if entry.content().is_some()
+            if is_exported(&entry)
                 && let Some((_, at_ms)) = joins.range_mut(entry.seq..).next()
             {
                 *at_ms = Some(entry.sent_at_ms).max(*at_ms);
@@ -71,7 +78,7 @@ pub(super) async fn seen_by(user: &Api, id: &str) -> Result<HashSet<u64>, Client
     while let Some(range) = next {
         let page = user.list_messages(id, range.clone()).await?;
         next = range.next(&page);
-        let messages = page.messages.iter().filter(|one| one.content().is_some());
+        let messages = page.messages.iter().filter(|one| is_exported(one));
         seen.extend(messages.map(|one| one.seq));
     }
     Ok(seen)

@@ -101,7 +101,8 @@ pub(super) fn message(
     if content::is_empty(&content) {
         return entry.skip(Omission::NoText);
     }
-    let thread = microseconds(&post["thread_ts"]).filter(|thread| *thread != at_us);
+    // A root names itself. A `thread_broadcast` is one message, so it is only in its thread.
+    let root = microseconds(&post["thread_ts"]).filter(|root| ![0, at_us].contains(root));
     let is_pinned = !entry.list(post, "pinned_to").is_empty();
     let mut message = Message {
         conversation: conversation.to_owned(),
@@ -109,7 +110,8 @@ pub(super) fn message(
         sender,
         sent_at_ms: at_us / 1_000,
         fraction_us: (at_us % 1_000) as u32,
-        reply_to: thread.map(message_id),
+        root: root.map(message_id),
+        root_at_us: root.map(i64::unsigned_abs),
         content,
         is_pinned,
         pinned_by: text(&post["pinned_info"]["pinned_by"]).unwrap_or_default(),

@@ -4,6 +4,7 @@
 mod pages;
 mod posts;
 mod restrictions;
+mod threads;
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
@@ -172,6 +173,9 @@ async fn imports_complete_and_exports_come_back_whole() -> Result<()> {
     export_comes_back_whole(&first, &second).await?;
     posts::posts_come_back_with_their_followers(&first, &second).await?;
     restrictions::export_widens_no_access(&first, &second).await?;
+    threads::slack_threads_are_imported_once(&first).await?;
+    threads::flat_conversation_stays_flat(&first).await?;
+    threads::threads_come_back(&first, &second).await?;
     memory_is_flat(&second)
 }
 

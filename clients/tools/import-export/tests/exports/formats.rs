@@ -157,12 +157,69 @@ fn slack_threads_files_and_private_conversations_are_read() {
             None,
             "two [image https://a] [file https://b]",
         ),
-        line("U2", 1_600_000_100_000, Some("is @bob here?"), "yes"),
     ];
+    assert_eq!(export.threads("C1"), [["is @bob here?", "yes"]]);
     assert_eq!(export.contents("C1"), expected);
     assert_eq!(export.members("C1"), ["U2", "U1"], "the owner first");
     assert_eq!(export.contents("direct:U1,U2").len(), 1);
     assert_eq!(export.count(Omission::UnnamedReactors), 1);
+}
+
+#[test]
+fn slack_broadcast_is_one_reply_and_a_deleted_root_gets_a_placeholder() {
+    let broadcast = json!({"type": "message", "subtype": "thread_broadcast", "user": "U2",
+        "text": "to all", "ts": "3.000100", "thread_ts": "1.000100"});
+    let day = json!([
+        {"type": "message", "subtype": "tombstone", "user": "USLACKBOT", "ts": "1.000100",
+         "thread_ts": "1.000100", "text": "This message was deleted."},
+        {"type": "message", "user": "U1", "text": "other", "ts": "2.000100"},
+        broadcast,
+        broadcast,
+        {"type": "message", "user": "U1", "text": "last", "ts": "4.000100", "thread_ts": "1.000100"},
+    ]);
+    let channels = json!([{"id": "C1", "name": "c", "members": ["U1"]}]);
+    let files = [
+        ("channels.json", channels.to_string()),
+        ("c/1970-01-01.json", day.to_string()),
+    ];
+    let export = Parsed::new(zipped(&files), Format::Slack);
+    let expected = [
+        line("U2", 1_000, None, "[missing message]"),
+        line("U1", 2_000, None, "other"),
+    ];
+    assert_eq!(export.contents("C1"), expected);
+    assert_eq!(
+        export.threads("C1"),
+        [["[missing message]", "to all", "last"]]
+    );
+    assert_eq!(export.count(Omission::MissingRoot), 1);
+}
+
+#[test]
+fn jsonl_reply_has_a_root_when_the_file_names_none_that_can_be_one() {
+    let said = |id: &str, at_ms: u32, root: Option<&str>| {
+        json!({"message": {"conversation_id": "posts:ann", "id": id, "sent_at_ms": at_ms, "root": root,
+            "sender_id": root.map_or("ann", |_| "bob"), "content": {"text": id}}})
+    };
+    let file = [
+        said("nested", 4, Some("comment")),
+        said("comment", 2, Some("post")),
+        said("post", 1, None),
+        said("orphan", 6, Some("gone")),
+    ];
+    let export = Parsed::new(lines(&file), Format::Jsonl);
+    let expected = [
+        ["post", "comment"],
+        ["[missing message]", "nested"],
+        ["[missing message]", "orphan"],
+    ];
+    assert_eq!(export.threads("posts:ann"), expected);
+    assert!(
+        export
+            .contents("posts:ann")
+            .iter()
+            .all(|post| post.0 == "ann")
+    );
 }
 
 #[test]
@@ -187,8 +244,8 @@ fn mattermost_teams_and_direct_channels_are_read() {
     let expected = [
         line("al", 1_000, None, "who?"),
         line("al", 2_000, None, "anybody"),
-        line("bob", 3_000, Some("who?"), "me"),
     ];
+    assert_eq!(export.threads("acme.town"), [["who?", "me"]]);
     assert_eq!(export.contents("acme.town"), expected);
     assert_eq!(export.members("acme.town"), ["al"]);
     assert_eq!(export.contents("direct:al,bob").len(), 1);
@@ -215,8 +272,9 @@ fn jsonl_export_round_trips() {
 {"message":{"conversation_id":"team","id":"7","sender_id":"al","sent_at_ms":5,"content":{"text":"hi","styles":[{"length":2,"emphasis":"EMPHASIS_BOLD"}],"attributes":{"a":"b"}}}}
 {"message":{"conversation_id":"team","id":"8","sender_id":"bob","sent_at_ms":6,"reply_to":"7","content":{"attachments":[{"fallback":"here","location":{"latitude":1.5,"longitude":2.0}}]}}}
 {"user":{"user_id":"bob","name":"Bob","profile":{"attributes":{"plan":"pro"}}}}
-{"conversation":{"conversation_id":"news","kind":"channel","name":"","member_ids":["al","bob"],"admin_ids":["bob"],"muted_until_ms":{"bob":9},"settings":{"retention_days":0}}}
+{"conversation":{"conversation_id":"news","kind":"channel","name":"","member_ids":["al","bob"],"admin_ids":["bob"],"muted_until_ms":{"bob":9},"settings":{"retention_days":0,"reply_permission":"GROUP_PERMISSION_EVERYONE"}}}
 {"message":{"conversation_id":"news","id":"2","sender_id":"al","sent_at_ms":7,"content":{"text":"!"},"pinned":true,"reactions":[{"reaction":"👍","user_ids":["bob"]}]}}
+{"message":{"conversation_id":"news","id":"2.1","sender_id":"bob","sent_at_ms":8,"root":"2","content":{"text":"?"}}}
 {"user":{"user_id":"cy","name":"","deactivated":true}}
 {"state":{"conversation_id":"news","user_id":"bob","state":{"pinned":true}}}
 {"message":{"conversation_id":"news","id":"3","sender_id":"al","sent_at_ms":8,"content":{"text":"b"},"pinned":true,"pinned_by_id":"bob","pinned_at_ms":9,"reactions":[{"reaction":"👍","user_ids":["bob"],"reacted_at_ms":[9]}],"edited_at_ms":9,"edits":[{"content":{"text":"a"}}],"expires_at_ms":10}}

@@ -443,6 +443,7 @@ fn mattermost_replies_are_imported_when_their_post_is_not() {
         export.texts("t.c"),
         ["yes", " [image a/1.png]", " [image a/2.png]"]
     );
+    assert_eq!(export.threads("t.c"), [["[missing message]", "yes"]]);
     assert_eq!(export.members("t.c"), ["ida", "jon"]);
     assert_eq!(export.members(export.ids()[0]), ["ida", "jon", "kim"]);
     assert!(export.names().contains(&("jon", "J")));

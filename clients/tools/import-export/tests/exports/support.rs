@@ -94,13 +94,24 @@ impl Parsed {
         self.messages(id).iter().map(words).collect()
     }
 
+    /// Returns the words of each thread, its root first, in the order of the roots.
+    pub fn threads(&self, id: &str) -> Vec<Vec<String>> {
+        let (of, mut threads) = (self.get(id), BTreeMap::new());
+        for number in of.threads.clone() {
+            let (root, replies) = self.sorted.thread(of, number).expect("a thread");
+            let mut all = vec![self.sorted.parent(of).message(root).expect("a root")];
+            all.extend((0..replies.messages).map(|index| replies.message(index).expect("a reply")));
+            threads.insert(root, all.iter().map(words).collect::<Vec<_>>());
+        }
+        threads.into_values().collect()
+    }
+
+    /// Returns the messages that are in no thread.
     pub fn contents(&self, id: &str) -> Vec<Line> {
-        let messages = self.messages(id);
-        let index_of = |answered| {
-            self.sorted
-                .index_of(self.get(id), answered)
-                .expect("an index")
-        };
+        let parent = self.sorted.parent(self.get(id));
+        let message = |index| parent.message(index).expect("a message");
+        let messages: Vec<Message> = (0..parent.messages).map(message).collect();
+        let index_of = |answered| parent.index_of(answered).expect("an index");
         let lines = messages.iter().map(|message| {
             let answered = message.reply_to.as_deref().and_then(index_of);
             let answered = answered.map(|index| words(&messages[index as usize]));
