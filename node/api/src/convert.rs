@@ -8,7 +8,7 @@ use carillon_core::ids::MessageId;
 use carillon_core::push::{Address, Outcome, PushResult};
 use carillon_core::records::{
     ContactRecord, ConversationKind, Deletion, EditRecord, Expires, MemberRecord, MessageRecord,
-    PushTargetRecord, ScheduledRecord, SupportRecord, UserRecord,
+    PushTargetRecord, ScheduledRecord, SupportRecord, ThreadSummary, UserRecord,
 };
 use carillon_core::reply::ConversationSummary;
 use carillon_core::settings::{GroupPermission, HistoryVisibility, JoinRule, Role};
@@ -326,10 +326,12 @@ pub fn annotated_message(
     seq: Seq,
     record: MessageRecord,
 ) -> v1::Message {
-    let may_have = record.countable && record.changes().deleted.is_none();
+    let may_have = record.countable && !record.is_unavailable();
+    let is_deleted = record.changes().deleted.is_some();
     let stored = may_have
         .then(|| read::annotations(view, conversation, seq))
-        .flatten();
+        .flatten()
+        .filter(|stored| !is_deleted || stored.thread.is_some());
     let record_revision = record.changes().revision;
     let mut message = message(conversation, seq, record);
     if let Some(stored) = stored {
@@ -350,9 +352,18 @@ pub fn annotated_message(
             },
             pinned: stored.pinned,
             reactions: reactions.collect(),
+            thread: stored.thread.as_ref().map(thread_summary),
         }));
     }
     message
+}
+
+fn thread_summary(summary: &ThreadSummary) -> v1::ThreadSummary {
+    v1::ThreadSummary {
+        reply_count: summary.reply_count,
+        last_reply_at_ms: summary.last_reply_at.0,
+        replier_ids: summary.repliers.iter().map(UserId::to_string).collect(),
+    }
 }
 
 /// Puts the changed message into the system message about its edit or deletion.
@@ -408,7 +419,7 @@ pub fn edit(conversation: &ConversationId, seq: Seq, former: EditRecord) -> v1::
 /// Converts the kind of a conversation.
 pub fn conversation_kind(kind: ConversationKind) -> v1::ConversationKind {
     twin!(kind, ConversationKind => v1::ConversationKind {
-        Direct, Group, Channel, Room, SupportTeam, Support, Broadcast, Posts,
+        Direct, Group, Channel, Room, SupportTeam, Support, Broadcast, Posts, Thread,
     })
 }
 
@@ -419,6 +430,13 @@ pub fn conversation(summary: &ConversationSummary) -> v1::Conversation {
     let history_visibility = twin!(history, HistoryVisibility => v1::HistoryVisibility {
         FromJoin, FromStart,
     });
+    let reply_permission = match summary.kind {
+        ConversationKind::Room
+        | ConversationKind::Support
+        | ConversationKind::Broadcast
+        | ConversationKind::Thread => v1::GroupPermission::Unspecified,
+        _ => group_permission(summary.rules.of_threads().send_permission),
+    };
     v1::Conversation {
         conversation_id: summary.conversation.as_str().to_owned(),
         kind: kind.into(),
@@ -453,6 +471,9 @@ pub fn conversation(summary: &ConversationSummary) -> v1::Conversation {
         slow_mode_s: summary.rules.slow_mode_s,
         mention_all_permission: group_permission(summary.rules.mention_all_permission).into(),
         list_members_permission: group_permission(summary.rules.list_members_permission).into(),
+        reply_permission: reply_permission.into(),
+        // It depends on the reader.
+        root: None,
         first_seq: summary.trimmed_through.next().0,
         join_requests: summary.join_requests,
         // Only the leader knows this number.

@@ -280,7 +280,10 @@ impl From<ParseIdError> for Failure {
             ParseIdError::Empty { what, .. } | ParseIdError::Character { what, .. } => {
                 Self::new(Reason::InvalidId, message).with("field", what)
             }
-            ParseIdError::NotDirect | ParseIdError::DirectOrder | ParseIdError::NoCaller => {
+            ParseIdError::NotDirect
+            | ParseIdError::NotThread
+            | ParseIdError::DirectOrder
+            | ParseIdError::NoCaller => {
                 Self::new(Reason::InvalidId, message).with("field", "conversation id")
             }
         }
@@ -304,7 +307,7 @@ impl From<CommandError> for Failure {
             CommandError::MembersLimit { max, actual } => {
                 full("members_max", max).with("actual", actual)
             }
-            CommandError::NotAGroup => of(Reason::NotAGroup),
+            CommandError::NotAGroup | CommandError::NoThreads => of(Reason::NotAGroup),
             CommandError::SeqBeyondEnd { end } => of(Reason::SeqBeyondEnd).with("end", end),
             CommandError::NotDeliveredYet => of(Reason::NotDeliveredYet),
             CommandError::AttributesLimit { max, actual } => {

@@ -298,11 +298,15 @@ impl ApiKey {
         }
     }
 
-    /// Checks that the key's list `conversations` has this conversation.
+    /// Checks that the key's list `conversations` has this conversation, or the parent of this thread.
     ///
     /// # Errors
     /// [`AuthorizationError::Bound`], also if the key has no such list.
     pub fn names_conversation(&self, id: &str) -> Result<(), AuthorizationError> {
+        let thread = id
+            .strip_prefix("thread:")
+            .and_then(|rest| rest.split_once(','));
+        let id = thread.map_or(id, |(_, parent)| parent);
         match &self.restrictions.conversations {
             Some(conversations) if conversations.contains(id) => Ok(()),
             _ if id.is_empty() => Err(self.bound("this call is not limited to one conversation")),

@@ -119,7 +119,7 @@ impl Kind {
     fn of(kind: ConversationKind) -> Option<Self> {
         match kind {
             ConversationKind::Direct => Some(Kind::Direct),
-            ConversationKind::Group => Some(Kind::Group),
+            ConversationKind::Group | ConversationKind::Thread => Some(Kind::Group),
             ConversationKind::Channel | ConversationKind::Posts => Some(Kind::Channel),
             ConversationKind::SupportTeam => Some(Kind::Team),
             ConversationKind::Support => Some(Kind::Support),

@@ -50,6 +50,7 @@ static FEATURES: &[Feature] = &[
     ("tenants", ClusterVersion::V1, |config| {
         config.cluster.tenant_separator.is_some()
     }),
+    ("threads", ClusterVersion::V2, |_| true),
     ("unencrypted_push", ClusterVersion::V1, |config| {
         config.push.is_some()
     }),

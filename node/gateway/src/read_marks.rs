@@ -70,7 +70,10 @@ impl ReadMarks {
         mark: &ReadMark,
         deadline: Instant,
     ) -> Result<(v1::MarkReadResponse, Option<PendingReceipt>), Failure> {
-        let (marked, may_start_expiry) = self.move_position(mark, deadline).await?;
+        let Some((marked, may_start_expiry)) = self.move_position(mark, deadline).await? else {
+            let (read_seq, unread) = (mark.seq.0, 0);
+            return Ok((v1::MarkReadResponse { read_seq, unread }, None));
+        };
         let is_private = mark.is_private || marked.hides_receipts;
         // Direct conversations have no events during a block. In groups, a user who blocks too many
         // users to name them gives no live receipts.
@@ -131,11 +134,12 @@ impl ReadMarks {
     }
 
     /// Moves the read position. Also returns whether its receipt may start the expiry of a message.
+    /// `None` for a reader of a thread who has no row of it, and so nothing unread.
     async fn move_position(
         &self,
         mark: &ReadMark,
         deadline: Instant,
-    ) -> Result<(ReadMarked, bool), Failure> {
+    ) -> Result<Option<(ReadMarked, bool)>, Failure> {
         let (router, seq) = (&self.shards.router, mark.seq);
         let query = query::ReadCheck {
             user: mark.user.clone(),
@@ -164,7 +168,12 @@ impl ReadMarks {
             router.command(&command, deadline).await?
         };
         match result {
-            Ok(marked) => Ok((marked, may_start_expiry)),
+            Ok(marked) => Ok(Some((marked, may_start_expiry))),
+            Err(CommandError::ConversationNotFound)
+                if found.is_some() && mark.conversation.is_thread() =>
+            {
+                Ok(None)
+            }
             Err(CommandError::SeqBeyondEnd { .. }) => {
                 let end = check?.last_seq;
                 Err(CommandError::SeqBeyondEnd { end }.into())

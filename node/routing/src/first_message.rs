@@ -2,12 +2,14 @@
 //! budget, which are in the shards of the two users.
 //!
 //! Only the conversation's shard knows that a message is the first, and it rejects such a message
-//! with [`CommandError::FirstMessage`]. So all later messages cost one command.
+//! with [`CommandError::FirstMessage`]. So all later messages cost one command. The first reply to
+//! an offloaded root takes the same way, because only the cold tier knows the root's sender.
 
 use carillon_core::budget::Expense;
-use carillon_core::command::{SendMessage, SendMessageRef, SpendBudget};
+use carillon_core::command::{BeginThread, SendMessage, SendMessageRef, SpendBudget};
 use carillon_core::consent::Who;
 use carillon_core::{CommandError, ConversationId, Seq, UserId};
+use carillon_proto::v1;
 use tokio::time::Instant;
 
 use crate::operation::{CommandResult, OperationError};
@@ -69,6 +71,9 @@ impl Router {
         rules: FirstMessageRules,
         deadline: Instant,
     ) -> Result<CommandResult<SendMessage>, OperationError> {
+        if let Some(root) = message.conversation.root() {
+            return self.send_first_reply(message, root, deadline).await;
+        }
         let recipient = match message.conversation.direct_pair() {
             Some((first, second)) if first == *message.sender => second,
             Some((first, _)) => first,
@@ -103,5 +108,39 @@ impl Router {
             ..message
         };
         self.command(&checked, deadline).await
+    }
+
+    async fn send_first_reply(
+        &self,
+        reply: SendMessageRef<'_>,
+        (parent, root): (ConversationId, Seq),
+        deadline: Instant,
+    ) -> Result<CommandResult<SendMessage>, OperationError> {
+        let seqs = v1::Seqs { seqs: vec![root.0] };
+        let query = query::Messages {
+            user: reply.sender.clone(),
+            conversation: parent,
+            request: v1::ListMessagesRequest {
+                start: Some(v1::list_messages_request::Start::Seqs(seqs)),
+                page_size: 1,
+                ..Default::default()
+            },
+        };
+        let root = match self.query(query, deadline).await? {
+            Ok((mut page, _)) => page.messages.pop(),
+            Err(error) => return Ok(Err(error)),
+        };
+        // The placeholder of a lost root has no sender.
+        let Some(root_sender) = root.and_then(|root| UserId::parse(root.sender_id).ok()) else {
+            return Ok(Err(CommandError::MessageNotFound));
+        };
+        let begin = BeginThread {
+            conversation: reply.conversation.clone(),
+            root_sender,
+        };
+        match self.command(&begin, deadline).await? {
+            Ok(()) => self.command(&reply, deadline).await,
+            Err(error) => Ok(Err(error)),
+        }
     }
 }

@@ -158,7 +158,7 @@ impl<'a> Iterator for Targets<'a> {
 /// An entry of a timeline, for the members or participants on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimelineUpdate {
-    /// The large group or the room.
+    /// The large group, the room or the thread.
     pub group: ConversationId,
     /// The entry's position in the timeline.
     pub seq: Seq,
@@ -171,6 +171,8 @@ pub struct TimelineUpdate {
     pub with_changed: Option<(Seq, Bytes)>,
     /// The entry names members whom the group hides, so the node must conceal them.
     pub conceals_members: bool,
+    /// The [`carillon_core::read::access_epoch`] of a thread. Other conversations have none.
+    pub access_epoch: u32,
 }
 
 /// A new revision of a conversation, for a node with watchers.
@@ -264,6 +266,9 @@ impl Push<'_> {
                 });
                 put_id(buffer, update.group.as_bytes());
                 buffer.put_u64_le(update.seq.0);
+                if update.group.is_thread() {
+                    buffer.put_u32_le(update.access_epoch);
+                }
                 match &update.remaining {
                     RemainingMembers::All => buffer.put_u16_le(ALL_REMAIN),
                     RemainingMembers::Nobody => buffer.put_u16_le(NONE_REMAIN),
@@ -432,6 +437,11 @@ fn read_live_message(mut body: Bytes) -> Option<LiveMessage> {
 fn read_timeline_update(mut body: Bytes, conceals_members: bool) -> Option<TimelineUpdate> {
     let group = ConversationId::parse(take_id(&mut body)?).ok()?;
     let seq = Seq(body.try_get_u64_le().ok()?);
+    let access_epoch = if group.is_thread() {
+        body.try_get_u32_le().ok()?
+    } else {
+        0
+    };
     let remaining = match body.try_get_u16_le().ok()? {
         ALL_REMAIN => RemainingMembers::All,
         NONE_REMAIN => RemainingMembers::Nobody,
@@ -454,6 +464,7 @@ fn read_timeline_update(mut body: Bytes, conceals_members: bool) -> Option<Timel
         message: body,
         with_changed,
         conceals_members,
+        access_epoch,
     })
 }
 
@@ -519,8 +530,11 @@ mod tests {
             RemainingMembers::Nobody,
             RemainingMembers::AllBut(users.to_vec()),
         ] {
+            let is_thread = remaining == RemainingMembers::All;
+            let id = if is_thread { "thread:1,team" } else { "team" };
             let update = TimelineUpdate {
-                group: ConversationId::copied("team").expect("an id"),
+                group: ConversationId::copied(id).expect("an id"),
+                access_epoch: is_thread.into(),
                 seq: Seq(7),
                 with_changed: (remaining == RemainingMembers::All)
                     .then(|| (Seq(3), Bytes::from_static(b"edit"))),

@@ -74,9 +74,10 @@ impl Resolver<'_> {
                 }
             }
             for ((message, id), (conversation, _)) in messages.into_iter().zip(chunk) {
-                // Only attributes make a conversation large.
+                // Only attributes and a root make a conversation large.
                 let about = resolved.conversations.get(conversation.as_str());
-                let about = about.filter(|about| !about.attributes.is_empty());
+                let about =
+                    about.filter(|about| !about.attributes.is_empty() || about.root.is_some());
                 bytes += about.map_or(0, Message::encoded_len);
                 bytes += message.as_ref().map_or(0, Message::encoded_len);
                 if bytes > PAGE_BYTES_MAX as usize && !resolved.messages.is_empty() {

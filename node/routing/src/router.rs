@@ -298,11 +298,18 @@ impl Router {
 
     /// Rejects an operation that the cluster version does not support: other nodes may not know it.
     fn check_version(&self, outgoing: VersionedRequest<'_>) -> Result<(), OperationError> {
-        let needs = outgoing.required_version();
-        if needs == ClusterVersion::MIN {
-            // The usual case: skip reading the meta group's state.
-            return Ok(());
+        let known = self.cluster.meta().cluster_version;
+        match outgoing.version_with(known) {
+            needs if needs > known => self.require(needs),
+            _ => Ok(()),
         }
+    }
+
+    /// Checks that the cluster has at least this version.
+    ///
+    /// # Errors
+    /// [`OperationError::UpgradeNotFinalized`].
+    pub fn require(&self, needs: ClusterVersion) -> Result<(), OperationError> {
         let version = self.cluster.meta().cluster_version;
         if needs > version {
             return Err(OperationError::UpgradeNotFinalized { needs, version });
@@ -353,6 +360,7 @@ impl Router {
         query: Bytes,
         deadline: Instant,
     ) -> Result<Bytes, OperationError> {
+        self.require(subject.required_version())?;
         let slot = subject.span().first;
         let shard = self.shard_of(slot);
         let scope = if subject.is_several() {

@@ -39,7 +39,7 @@ fn failed(error: impl std::fmt::Display) -> AttemptError {
 fn is_small(query: &Query) -> bool {
     match query {
         Query::ReadCheck(_) | Query::Cursor(_) => true,
-        Query::Conversation(query) => !query.with_invitations,
+        Query::Conversation(query) => !query.with_invitations && !query.conversation.is_thread(),
         Query::Users(query) => query.users.len() == 1,
         Query::Subscribe(query) => match query.topics.needed.as_slice() {
             [] => true,
@@ -64,6 +64,11 @@ async fn tiered_answer(replica: &Replica, query: &Arc<Query>) -> Result<Answer, 
         Query::ListEditsRequest(_)
             | Query::ExplainInConversation(_)
             | Query::DeadLetters(query::DeadLetters { only: Some(_), .. })
+    );
+    // A list and an open thread must not fail for an old root.
+    let accepts_placeholders = matches!(
+        **query,
+        Query::Conversation(_) | Query::MessagesByRef(query::MessagesByRef { previews: true, .. })
     );
     let (mut rehydrated, mut ranges_lost) = (RehydratedRanges::default(), 0);
     let is_small = is_small(query);
@@ -113,7 +118,7 @@ async fn tiered_answer(replica: &Replica, query: &Arc<Query>) -> Result<Answer, 
         for (range, values) in cold.read(missing).await {
             match values {
                 Ok(values) => rehydrated.add(range, values),
-                Err(error) if error.is_loss() && !needs_message => {
+                Err(error) if accepts_placeholders || (error.is_loss() && !needs_message) => {
                     ranges_lost += 1;
                     rehydrated.add(range, Vec::new());
                 }

@@ -25,8 +25,9 @@ impl Replica {
         }
         let (view, now) = (self.reader(), now());
         let access = |user: &UserId| Reader::new(view, conversation, user, now).access();
-        let is_unwanted = Side::of(conversation, sender).is_some_and(|side| {
-            let relation = read::relation(view, conversation);
+        let direct = conversation.parent_or_self();
+        let is_unwanted = Side::of(&direct, sender).is_some_and(|side| {
+            let relation = read::relation(view, &direct);
             relation.is_some_and(|relation| !relation.passes_events_of(side))
         });
         let is_allowed = access(sender).is_ok_and(|access| {

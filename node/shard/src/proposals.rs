@@ -15,7 +15,7 @@ use carillon_core::apply::{Effects, SideEffect};
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{
     BATCH_HEADER_BYTES_MAX, allowed_during_merge, encode_batch_header, push_command, pushed_bytes,
-    required_version,
+    version_with,
 };
 use carillon_core::reply::{MessageSent, Reply};
 use carillon_core::{Seq, TimestampMs};
@@ -445,8 +445,8 @@ fn encode_entry(
     at: TimestampMs,
 ) -> (Bytes, Vec<Origin>) {
     // A router may learn of an upgrade before this leader does. Its command proves the version.
-    let versions = proposals.iter().map(|one| required_version(&one.command));
-    batch_context.cluster_version = versions.fold(batch_context.cluster_version, Ord::max);
+    let commands = proposals.iter().map(|one| &one.command[..]);
+    batch_context.cluster_version = commands.fold(batch_context.cluster_version, version_with);
     let size: usize = proposals
         .iter()
         .map(|proposal| pushed_bytes(proposal.command.len()))
@@ -459,4 +459,36 @@ fn encode_entry(
         origins.push(proposal.origin);
     }
     (payload.freeze(), origins)
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_core::command::{Checksum, NextVersion, TypedCommand as _, cluster_version_of};
+    use carillon_core::version::ClusterVersion;
+
+    use super::*;
+
+    /// The version of the batch that a leader proposes, which knows the version `known`.
+    fn batch_version(known: ClusterVersion, commands: &[&Bytes]) -> Option<ClusterVersion> {
+        let proposals = commands.iter().map(|command| Proposal {
+            command: Bytes::clone(command),
+            origin: Origin::Nobody,
+            epoch: LeaderEpoch::ANY,
+        });
+        let context = BatchContext {
+            cluster_version: known,
+            ..BatchContext::default()
+        };
+        cluster_version_of(&encode_entry(proposals.collect(), context, TimestampMs(1)).0)
+    }
+
+    #[test]
+    fn newer_command_raises_the_version_of_its_batch() {
+        let (old, new) = (Checksum { nonce: 7 }.encoded(), NextVersion.encoded());
+        let next = ClusterVersion::MAX.next();
+        for known in [ClusterVersion::MIN, ClusterVersion::MAX] {
+            assert_eq!(batch_version(known, &[&old]), Some(known));
+            assert_eq!(batch_version(known, &[&old, &new, &old]), Some(next));
+        }
+    }
 }

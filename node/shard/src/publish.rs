@@ -271,6 +271,13 @@ impl Replica {
             if let Some(changed) = record.changed {
                 self.notify_watchers(conversation, changed.revision, None);
             }
+            // The entry may have changed the summary under its root.
+            if let Some((parent, _)) = conversation.root()
+                && self.subscribers.watcher_count(parent.as_bytes()) > 0
+                && let Some(revision) = unless_bad_block(|| read::revision(self.reader(), &parent))
+            {
+                self.notify_watchers(&parent, revision, None);
+            }
         }
         self.notify_feed_sources(entries);
         // Most shards have no such subscribers.
@@ -282,7 +289,7 @@ impl Replica {
                 let timelines = self.subscribers.timelines.lock();
                 timelines.nodes(group.as_bytes()).collect()
             };
-            if nodes.is_empty() {
+            if nodes.is_empty() || record.is_withheld {
                 continue;
             }
             let mut message = Vec::new();
@@ -297,6 +304,7 @@ impl Replica {
                 with_changed: with_changed
                     .map(|(changed, entry)| (changed.seq, entry.encode_to_vec().into())),
                 conceals_members: read::conceals_members(self.reader(), group, record),
+                access_epoch: read::access_epoch(self.reader(), group),
             };
             for node in nodes {
                 self.push(node, Push::Timeline(&update));

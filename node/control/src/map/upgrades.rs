@@ -1,6 +1,6 @@
 //! What a cluster version includes, and what prevents an upgrade to the next one.
 
-use carillon_core::command::required_version;
+use carillon_core::command::version_with;
 use carillon_core::ids::NodeId;
 
 use super::command::MetaCommand;
@@ -23,10 +23,15 @@ impl VersionedRequest<'_> {
     /// The oldest cluster version that includes the request. All version checks use this function.
     /// A node's router rejects requests that the cluster's version does not include yet.
     pub fn required_version(self) -> ClusterVersion {
+        self.version_with(ClusterVersion::MIN)
+    }
+
+    /// The later of that version and a known one. This is cheap if the known one is the newest.
+    pub fn version_with(self, known: ClusterVersion) -> ClusterVersion {
         match self {
-            VersionedRequest::Command(command) => required_version(command),
-            VersionedRequest::Query(version) => version,
-            VersionedRequest::Meta(_) => ClusterVersion::V1,
+            VersionedRequest::Command(command) => version_with(known, command),
+            VersionedRequest::Query(version) => version.max(known),
+            VersionedRequest::Meta(_) => known,
         }
     }
 }

@@ -84,7 +84,8 @@ impl Reader {
             },
         };
         let router = &streams.shards.router;
-        if !message.conversation.is_direct() || message.can_message.is_some() {
+        let needs_consent = message.conversation.is_direct() && message.can_message.is_none();
+        if !needs_consent && !message.conversation.is_thread() {
             return send.submit(router);
         }
         let direct_sends = self.direct_sends.get_or_insert_with(|| {

@@ -42,7 +42,7 @@ impl Reader {
         let rooms = ids
             .iter()
             .zip(&conversations)
-            .filter(|(_, one)| one.kind() == v1::ConversationKind::Room);
+            .filter(|(id, one)| one.kind() == v1::ConversationKind::Room || id.is_thread());
         let rooms: Vec<ConversationId> = rooms.map(|(id, _)| id.clone()).collect();
         let user = &identity.user;
         // No frame of an old conversation follows the answer, and none of a new one precedes it.
@@ -161,6 +161,8 @@ impl Reader {
                 Err(failure) if failure.reason == Reason::ConversationNotFound => {
                     Ok(unwritten(id, user))
                 }
+                // An error would keep the client from watching its other conversations.
+                Err(failure) if failure.reason == Reason::UpgradeNotFinalized => Ok(None),
                 found => found.map(Some),
             }
         }));

@@ -9,8 +9,18 @@ use carillon_core::{ConversationId, UserId};
 
 use crate::session::frames::{ClientFrame, Frame};
 
-/// The conversation that an id of the form `@bob` names; `None` for all other ids.
+/// The conversation that an id of the form `@bob` or `thread:42,@bob` names; `None` for all other
+/// ids.
 fn named(caller: &UserId, id: &[u8]) -> Option<ConversationId> {
+    let Some(rest) = id.strip_prefix(b"thread:") else {
+        return with_user(caller, id);
+    };
+    let parent = &rest[rest.iter().position(|byte| *byte == b',')? + 1..];
+    let start = &id[..id.len() - parent.len()];
+    ConversationId::parse([start, with_user(caller, parent)?.as_bytes()].concat()).ok()
+}
+
+fn with_user(caller: &UserId, id: &[u8]) -> Option<ConversationId> {
     let other = id.strip_prefix(b"@")?;
     let other = UserId::parse(Bytes::copy_from_slice(other)).ok()?;
     Some(ConversationId::direct(caller, &other))
@@ -65,6 +75,8 @@ mod tests {
             ("@ann", "direct:ann,ann"),
             ("@@bob", "direct:@bob,ann"),
             ("@f:1f3:bob", "direct:ann,f:1f3:bob"),
+            ("thread:42,@bob", "thread:42,direct:ann,bob"),
+            ("thread:0,@bob", "thread:0,@bob"),
             ("@", "@"),
             ("@a,b", "@a,b"),
             ("team", "team"),

@@ -1,4 +1,4 @@
-//! The sends of one stream to direct conversations.
+//! The sends of one stream to direct conversations and threads.
 //!
 //! The shard rejects a first message until the node has checked it
 //! ([`carillon_routing::first_message`]). Later sends must not overtake it meanwhile. So a stream
@@ -61,7 +61,7 @@ struct State {
     waiting: HashMap<Fingerprint, VecDeque<PendingSend>>,
 }
 
-/// Submits the sends of one stream to direct conversations.
+/// Submits the sends of one stream to direct conversations and threads.
 pub(crate) struct DirectSends {
     router: Arc<Router>,
     rules: FirstMessageRules,

@@ -81,7 +81,7 @@ impl Live {
         }
     }
 
-    /// Whether all entries of the conversation are in the inboxes.
+    /// Whether all entries of the conversation that are for the user are in the inbox.
     async fn is_delivered(
         &self,
         user: &UserId,
@@ -95,7 +95,7 @@ impl Live {
             read_seq: Seq(u64::MAX),
         };
         let check = self.shards.query(query, deadline).await?;
-        Ok(check.delivered_through >= check.last_seq)
+        Ok(check.has_no_row || check.delivered_through >= check.last_seq)
     }
 
     /// Whether deliveries give the user a row of the conversation. Followers, visitors of a room, and

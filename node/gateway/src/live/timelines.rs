@@ -11,6 +11,9 @@
 //! gets messages from before joining. Removed members get nothing from the removal on, because the
 //! removal is an entry of the same timeline.
 //!
+//! A watched thread is a room for those who have not joined it. They lose their access by changes of
+//! its parent. So each entry names the parent's epoch, and after a change the leader is asked again.
+//!
 //! Owner of the state: the mutex. It is held while entries are queued to streams, which keeps them
 //! in order. Invariant: a stream that got a `TimelineHead` gets every later entry in order, or
 //! another `TimelineHead`.
@@ -43,6 +46,8 @@ struct Subscriber {
     is_member: bool,
     /// The number of the user's streams that have entered the room.
     streams: u32,
+    /// The user has joined the thread, and so gets its entries only in the inbox.
+    has_joined: bool,
 }
 
 /// A group with subscribers on this node, as far as this node knows it.
@@ -61,6 +66,8 @@ struct Group {
     last_seq: Seq,
     /// The users who were removed since the last request, with the `seq` of the removal.
     removed: HashMap<UserId, Seq>,
+    /// For a thread: the epoch in which the leader has admitted the users.
+    access_epoch: u32,
 }
 
 impl Group {
@@ -120,7 +127,7 @@ impl Group {
 
     /// The users who get the entry `seq`, and whether they are members.
     fn receivers(&self, seq: Seq) -> Vec<(UserId, bool)> {
-        let users = self.users.iter();
+        let users = self.users.iter().filter(|(_, one)| !one.has_joined);
         let users = users.filter(|(_, subscriber)| subscriber.from.is_some_and(|from| from < seq));
         users
             .map(|(user, subscriber)| (user.clone(), subscriber.is_member))
@@ -152,6 +159,23 @@ impl Group {
         Some(self.receivers(seq))
     }
 
+    /// The same for an entry of a thread. A user who leaves it may go on reading.
+    fn accept_in_thread(&mut self, update: &TimelineUpdate) -> Option<Vec<(UserId, bool)>> {
+        if self.is_subscribed && update.access_epoch != self.access_epoch {
+            self.reset();
+        }
+        if let RemainingMembers::AllBut(users) = &update.remaining {
+            for user in users {
+                if self.users.contains_key(user) {
+                    self.expect(user);
+                    // A query in flight may still find the user among the members.
+                    self.removed.insert(user.clone(), update.seq);
+                }
+            }
+        }
+        self.accept(update.seq, &RemainingMembers::All)
+    }
+
     /// Applies the leader's answer: `members` are those of the requested users who are members at
     /// the entry `end`. Returns for each where its entries start, and whether the user's own shard
     /// lists it as a member.
@@ -168,7 +192,9 @@ impl Group {
             {
                 subscriber.from = Some(from);
                 self.unknown.remove(&user);
-                admitted.push((user, from, subscriber.is_member));
+                if !subscriber.has_joined {
+                    admitted.push((user, from, subscriber.is_member));
+                }
             }
         }
         admitted
@@ -290,7 +316,10 @@ impl Timelines {
             Some(frame_of(&own.encode_to_vec().into()))
         };
         let mut state = self.state.lock();
-        if let RemainingMembers::AllBut(removed) = &update.remaining {
+        let is_thread = update.group.is_thread();
+        if let RemainingMembers::AllBut(removed) = &update.remaining
+            && !is_thread
+        {
             // Removed users must enter again if they return. Visitors get the entry in no inbox.
             let (common, mut wakers) = (common_frame(), Vec::new());
             for user in removed {
@@ -308,14 +337,23 @@ impl Timelines {
                 receivers.retain(|(_, is_member)| !is_member);
                 (Some(receivers), true)
             }
+            _ if is_thread => {
+                let group = state.groups.get_mut(&update.group);
+                (
+                    group.and_then(|group| group.accept_in_thread(update)),
+                    false,
+                )
+            }
             _ => {
                 let group = state.groups.get_mut(&update.group);
                 let accepted = group.and_then(|group| group.accept(update.seq, &update.remaining));
                 (accepted, false)
             }
         };
+        let has_unknown = |group: &Group| is_thread && !group.unknown.is_empty();
+        let must_ask = state.groups.get(&update.group).is_some_and(has_unknown);
         let mut stale = StaleSubscriptions {
-            group: ends || accepted.is_none(),
+            group: ends || accepted.is_none() || must_ask,
             users: Vec::new(),
         };
         let receivers = accepted.unwrap_or_default();
@@ -425,10 +463,16 @@ impl Timelines {
             // The answer may be that of an earlier leader.
             return true;
         }
+        let earlier_epoch = std::mem::replace(&mut group.access_epoch, answer.access_epoch);
+        if group.is_subscribed && earlier_epoch != answer.access_epoch {
+            group.reset();
+            return true;
+        }
         for (index, first) in answer.members.iter().zip(&answer.visible_from) {
             let user = request.users.get(*index as usize);
             if let Some(subscriber) = user.and_then(|user| group.users.get_mut(user)) {
                 subscriber.visible_from = Seq(*first);
+                subscriber.has_joined = answer.joined.contains(index);
             }
         }
         let members = answer.members.iter();

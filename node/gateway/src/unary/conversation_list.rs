@@ -167,6 +167,7 @@ impl Call {
                         inviter: profiles.get(&about.inviter_id).cloned(),
                         name: about.name,
                         avatar_url: about.avatar_url,
+                        root: about.root,
                         attributes: about.attributes.into_iter().collect(),
                         other_user: other.and_then(|user| profiles.get(user.as_str()).cloned()),
                         last_sender: last_message
@@ -183,9 +184,10 @@ impl Call {
 
 /// The user after whom a row of the caller is named.
 fn other_user(id: &ConversationId, caller: &UserId) -> Option<UserId> {
+    let id = id.parent_or_self();
     match id.direct_pair() {
         Some((first, second)) => Some(if first == *caller { second } else { first }),
-        None => id.support_pair().map(|(_, customer)| customer),
+        None => id.author().or_else(|| Some(id.support_pair()?.1)),
     }
 }
 

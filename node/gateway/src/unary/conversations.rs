@@ -44,7 +44,7 @@ impl Call {
         let kind = twin!(kind, v1::ConversationKind => ConversationKind {
             Group, Channel, Room, SupportTeam;
             Unspecified => ConversationKind::Group,
-            Direct | Support | Broadcast | Posts => {
+            Direct | Support | Broadcast | Posts | Thread => {
                 let message = format!("conversations of kind {} cannot be created", request.kind);
                 return Err(Failure::new(Reason::InvalidRequest, message));
             }
@@ -159,7 +159,8 @@ fn first_settings(
         | ConversationKind::Group
         | ConversationKind::Support
         | ConversationKind::Broadcast
-        | ConversationKind::Posts => given,
+        | ConversationKind::Posts
+        | ConversationKind::Thread => given,
         // Each member reads the conversations of all customers.
         ConversationKind::SupportTeam => SettingsChange {
             add_members_permission: given

@@ -102,19 +102,21 @@ impl Call {
             return Err(Failure::new(Reason::InsufficientRole, message));
         }
         let (join_rule, large_group_threshold) = (change.join_rule, change.large_group_threshold);
+        let reply_permission = change.reply_permission;
         let allowed = SettingsChange {
             join_rule,
             large_group_threshold,
+            reply_permission,
             ..SettingsChange::default()
         };
         if *change != allowed {
-            let message =
-                "posts have no such setting; set only join_rule and large_group_threshold";
+            let message = "posts have no such setting; set only join_rule, reply_permission and large_group_threshold";
             return Err(Failure::new(Reason::NotAGroup, message));
         }
         let change = FollowersChange::Rules {
             join_rule,
             large_group_threshold,
+            reply_permission,
         };
         let mut reply = self.change_followers(change).await?;
         if join_rule == Some(JoinRule::Public) {

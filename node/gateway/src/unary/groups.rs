@@ -166,6 +166,7 @@ pub(super) fn settings(update: v1::ConversationUpdate) -> Result<SettingsChange,
         slow_mode_s,
         mention_all_permission: group_permission(update.mention_all_permission)?,
         list_members_permission: group_permission(update.list_members_permission)?,
+        reply_permission: group_permission(update.reply_permission)?,
     })
 }
 

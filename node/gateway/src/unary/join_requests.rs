@@ -1,4 +1,4 @@
-//! `JoinConversation` and `RejectJoinRequests`: users who join a group or ask to join it.
+//! `JoinConversation` and `RejectJoinRequests`: users who join a group or a thread, or ask to.
 
 use carillon_api::convert::conversation;
 use carillon_api::error::Failure;
@@ -22,15 +22,17 @@ impl Call {
             message: text("request_message_bytes_max", request.message)?,
             invite_code: text("invite_code_bytes_max", request.invite_code)?,
         };
-        let intake = &self.gateway.intake;
-        intake
-            .check_group_limit(self.actor(), &command.conversation, self.deadline)
-            .await?;
-        let (group, code) = (&command.conversation, command.invite_code.as_str());
-        if !self.is_invite_code_valid(group, code).await? {
-            command.invite_code = Default::default();
+        if !command.conversation.is_thread() {
+            let intake = &self.gateway.intake;
+            intake
+                .check_group_limit(self.actor(), &command.conversation, self.deadline)
+                .await?;
+            let (group, code) = (&command.conversation, command.invite_code.as_str());
+            if !self.is_invite_code_valid(group, code).await? {
+                command.invite_code = Default::default();
+            }
+            self.end_invalid_grants(&command).await?;
         }
-        self.end_invalid_grants(&command).await?;
         let joined = self.execute(&command).await?;
         Ok(v1::JoinConversationResponse {
             conversation: joined.map(|joined| conversation(&joined.summary)),

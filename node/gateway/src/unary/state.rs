@@ -12,7 +12,7 @@ use carillon_core::apply::HIDDEN_MAX;
 use carillon_core::command::{HideMessages, NotifyHidden, RoutedCommand, UpdateConversationState};
 use carillon_core::conversation_state::{ConversationState, ConversationStateChange, HideHistory};
 use carillon_core::records::Draft;
-use carillon_core::{ConversationId, Seq};
+use carillon_core::{CommandError, ConversationId, Seq};
 use carillon_proto::v1;
 use carillon_routing::operation::CommandResult;
 
@@ -135,8 +135,17 @@ impl Call {
             conversation: conversation.clone(),
             seqs,
         };
-        let row = self.execute_on_row(&conversation, &command).await??;
-        self.complete_row(&conversation, &row).await
+        match self.execute_on_row(&conversation, &command).await? {
+            // A reader of a thread may have no row.
+            Err(CommandError::ConversationNotFound) if conversation.is_thread() => {
+                Ok(v1::ConversationState {
+                    conversation_id: conversation.to_string(),
+                    hidden: true,
+                    ..Default::default()
+                })
+            }
+            row => self.complete_row(&conversation, &row?).await,
+        }
     }
 
     /// Hides all messages through one from the caller, and optionally the conversation from the

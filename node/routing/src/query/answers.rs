@@ -88,6 +88,12 @@ pub struct TopicState {
     pub visible_from: Vec<u64>,
     /// The requested large groups of a user.
     pub large_groups: Vec<ConversationId>,
+    /// A thread: the indexes of those of `members` who have joined it. Their inboxes get its entries.
+    #[codec(default)]
+    pub joined: Vec<u32>,
+    /// A thread: the answer holds while its [`carillon_core::read::access_epoch`] is this one.
+    #[codec(default)]
+    pub access_epoch: u32,
 }
 
 /// The devices of one user.

@@ -2,6 +2,7 @@
 
 use carillon_core::files::{Holder, MediaId};
 use carillon_core::notifications::{SourceQuery, SummaryQuery};
+use carillon_core::version::ClusterVersion;
 use carillon_core::{ConversationId, ParseIdError, Slot, SlotRange, UserId};
 
 use super::parts::{MessageRef, SearchScope, Topic, TopicRequest, Topics};
@@ -19,6 +20,11 @@ pub trait Subject: Sync {
     /// The user, if the field is the id of one.
     fn user(&self) -> Option<&UserId> {
         None
+    }
+
+    /// The oldest cluster version that knows the kind of the conversation that the field names.
+    fn required_version(&self) -> ClusterVersion {
+        ClusterVersion::MIN
     }
 
     /// Checks an id that is still the text of a client.
@@ -50,7 +56,6 @@ macro_rules! of_one_slot {
 
 of_one_slot! {
     slot: Slot => *slot,
-    id: ConversationId => id.slot(),
     id: MediaId => id.slot(),
     holder: Holder => holder.slot(),
     used: (MediaId, Holder) => used.1.slot(),
@@ -59,6 +64,20 @@ of_one_slot! {
     request: TopicRequest => request.topic.slot(),
     query: SourceQuery => query.conversation.slot(),
     query: SummaryQuery => query.conversation.slot(),
+}
+
+impl Subject for ConversationId {
+    fn span(&self) -> SlotRange {
+        self.slot().into()
+    }
+
+    fn is_several(&self) -> bool {
+        false
+    }
+
+    fn required_version(&self) -> ClusterVersion {
+        ConversationId::required_version(self)
+    }
 }
 
 impl Subject for UserId {
@@ -85,6 +104,10 @@ impl Subject for String {
         false
     }
 
+    fn required_version(&self) -> ClusterVersion {
+        ConversationId::copied(self).map_or(ClusterVersion::MIN, |id| id.required_version())
+    }
+
     fn check(&self) -> Result<(), ParseIdError> {
         ConversationId::copied(self).map(drop)
     }
@@ -108,6 +131,11 @@ impl<T: Subject> Subject for Vec<T> {
             .reduce(both)
             .unwrap_or(Slot(0).into())
     }
+
+    fn required_version(&self) -> ClusterVersion {
+        let versions = self.iter().map(T::required_version);
+        versions.fold(ClusterVersion::MIN, Ord::max)
+    }
 }
 
 impl Subject for SearchScope {
@@ -115,6 +143,13 @@ impl Subject for SearchScope {
         match self {
             SearchScope::Slots(slots) => *slots,
             SearchScope::Conversations(ids) => ids.span(),
+        }
+    }
+
+    fn required_version(&self) -> ClusterVersion {
+        match self {
+            SearchScope::Slots(_) => ClusterVersion::MIN,
+            SearchScope::Conversations(ids) => ids.required_version(),
         }
     }
 }

@@ -423,13 +423,11 @@ impl Source for Fanout {
         conversation: &ConversationId,
         record: &MessageRecord,
     ) -> Option<DeliveryInfo> {
-        let mut info = DeliveryInfo::of(record);
-        if !record.countable || conversation.is_posts() {
-            let replica = self.replicas.get(shard)?;
-            info.feed =
-                unless_bad_block(|| read::feed_delivery(replica.reader(), conversation, record))?;
+        if record.countable && !conversation.is_posts() {
+            return Some(DeliveryInfo::of(record));
         }
-        Some(info)
+        let replica = self.replicas.get(shard)?;
+        unless_bad_block(|| read::delivery_info(replica.reader(), conversation, record))
     }
 
     fn encode(

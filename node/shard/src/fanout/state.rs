@@ -407,7 +407,9 @@ impl FanoutState {
         if conversation.recipients.is_none() {
             self.cached_bytes += recipients.cached_bytes();
         }
-        conversation.recipients = is_for_all(record).then(|| recipients.clone());
+        // The recipients of a thread depend on its parent, and replies add members.
+        let is_cached = is_for_all(record) && !id.is_thread();
+        conversation.recipients = is_cached.then(|| recipients.clone());
         conversation.used_at = record.at;
         conversation.recipient_count = recipients.count();
         conversation.full_destination = full_destination;

@@ -9,14 +9,23 @@ use carillon_core::{CommandError, read};
 use carillon_proto::v1;
 use carillon_routing::query;
 
-use crate::query::{Answerable, QueryError, consent, messages};
+use crate::query::{Answerable, QueryError, consent, messages, shown};
 
 impl Answerable for query::Conversation {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let id = &self.conversation;
         let mut inviter_id = String::new();
         let mut invite_code = None;
-        let access = Reader::new(view, id, &self.user, now()).access();
+        let reader = Reader::new(view, id, &self.user, now());
+        if id.is_thread() {
+            // It needs no creation, and has no invitations.
+            let summary = reader.timeline()?.summary();
+            return Ok(v1::Conversation {
+                root: shown::root(&reader),
+                ..conversation(&summary.ok_or(CommandError::ConversationNotFound)?)
+            });
+        }
+        let access = reader.access();
         if self.with_invitations
             && let Some(invited) = messages::for_invitee(view, id, &self.user)
         {

@@ -119,7 +119,8 @@ pub(super) fn previews(
     let mut answer = MessagesByRefAnswer::default();
     for (id, seq) in refs {
         answer.ends.push(end_of(view, id));
-        let mut timeline = Reader::new(view, id, user, now()).timeline().ok();
+        let reader = Reader::new(view, id, user, now());
+        let mut timeline = reader.timeline().ok();
         let preview = timeline
             .as_mut()
             .and_then(|timeline| timeline.preview(*seq));
@@ -130,7 +131,7 @@ pub(super) fn previews(
             ..convert::message(id, seq, record)
         });
         answer.messages.push(message.unwrap_or_default());
-        let shown =
+        let about =
             match timeline {
                 Some(timeline) => timeline
                     .summary()
@@ -138,12 +139,15 @@ pub(super) fn previews(
                     .map(|group| match group.kind() {
                         // An invited user is a visitor of a room.
                         v1::ConversationKind::Room => for_invitee(view, id, user).unwrap_or(group),
-                        _ => group,
+                        _ => v1::Conversation {
+                            root: shown::root(&reader),
+                            ..group
+                        },
                     }),
                 None => for_invitee(view, id, user)
                     .or_else(|| read::conversation(view, id).map(listed).map(for_outsider)),
             };
-        answer.conversations.extend(shown);
+        answer.conversations.extend(about);
     }
     answer
 }

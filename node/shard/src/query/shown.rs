@@ -6,7 +6,7 @@ use carillon_core::read::{self, Reader, Visibility};
 use carillon_core::records::MessageRecord;
 use carillon_core::view::ReadView;
 use carillon_core::{MessageId, Seq};
-use carillon_proto::v1;
+use carillon_proto::v1::{self, deletion};
 
 use crate::invitees;
 
@@ -20,7 +20,7 @@ pub(super) fn message(
     with_visibility(reader, seq, entry, visibility)
 }
 
-/// Reads an entry of the reader's inbox. A former member gets no reactions and no pin.
+/// Reads an entry of the reader's inbox. A former member gets no reactions, pin and replies.
 pub(super) fn delivered(
     reader: &mut Reader<'_, impl ReadView>,
     seq: Seq,
@@ -29,13 +29,24 @@ pub(super) fn delivered(
     let (id, changed) = (entry.message_id, reader.changed_by(&entry));
     let mut shown = with_visibility(reader, seq, entry, visibility);
     invitees::hide_others(&mut shown, reader.user());
-    shown
-        .annotations
-        .take_if(|all| (all.pinned || !all.reactions.is_empty()) && !reader.may_read(seq));
+    shown.annotations.take_if(|all| {
+        (all.pinned || !all.reactions.is_empty() || all.thread.is_some()) && !reader.may_read(seq)
+    });
     if let Some((seq, changed)) = changed {
         convert::embed(&mut shown, message(reader, seq, changed));
     }
     Some((id, shown))
+}
+
+/// Reads the root of the reader's thread; none for other conversations, and without access.
+pub(super) fn root(reader: &Reader<'_, impl ReadView>) -> Option<Box<v1::Message>> {
+    let (parent, seq) = reader.conversation().root()?;
+    let mut reader = reader.beside(&parent);
+    let entry = reader.timeline().ok()?.entry(seq);
+    Some(Box::new(match entry {
+        Some(entry) => message(&mut reader, seq, entry),
+        None => convert::removed_message(parent.as_str(), seq, deletion::Reason::Retention),
+    }))
 }
 
 fn with_visibility(

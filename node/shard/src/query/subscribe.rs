@@ -53,6 +53,21 @@ fn timeline(view: &impl ReadView, group: &ConversationId, users: &[UserId]) -> T
         // A push would bypass the checks of blocks and bans.
         return state;
     }
+    if group.is_thread() {
+        // It is read first, so each later loss of access changes it.
+        state.access_epoch = read::access_epoch(view, group);
+        state.last_entry = read::timeline_end(view, group).0;
+        for (index, id) in users {
+            if let Ok(access) = Reader::new(view, group, id, now()).access() {
+                state.members.push(index);
+                state.visible_from.push(1);
+                state
+                    .joined
+                    .extend((!access.member.is_visitor()).then_some(index));
+            }
+        }
+        return state;
+    }
     // A later removal is an entry after `last_entry`, so the subscriber gets it.
     let Some(summary) = read::conversation(view, group).filter(|summary| summary.is_large) else {
         return state;

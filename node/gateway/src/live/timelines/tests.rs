@@ -21,6 +21,7 @@ const MEMBER: Subscriber = Subscriber {
     visible_from: Seq(0),
     is_member: true,
     streams: 0,
+    has_joined: false,
 };
 
 fn names(mut users: Vec<(UserId, bool)>) -> Vec<String> {
@@ -193,6 +194,7 @@ fn user_who_joins_again_during_query_is_in_next_request() {
         message: Bytes::new(),
         with_changed: None,
         conceals_members: false,
+        access_epoch: 0,
     });
     timelines.set_large_groups(&al, vec![team()]);
     assert!(timelines.apply_answer(&team(), &request, &answer(4, &[0])));
