@@ -11,6 +11,7 @@ nav:
       - start/tutorial.md
       - start/assistant.md
       - start/live-room.md
+      - start/social.md
       - start/marketplace.md
       - start/notifications.md
   - Chat:
@@ -22,6 +23,7 @@ nav:
           - chat/files.md
           - chat/timelines.md
           - chat/edits-and-reactions.md
+          - chat/threads.md
           - chat/revisions.md
           - chat/live-messages.md
           - chat/partial-messages.md

@@ -1,5 +1,5 @@
-//! Timers of a shard: expiring messages, retention of timelines and inboxes, and scheduled
-//! messages.
+//! Timers of a shard: expiring messages, retention of timelines and inboxes, scheduled messages,
+//! and threads.
 //!
 //! A timer is a [job](crate::jobs), so a new leader finds the timers of its predecessor. The leader
 //! proposes due timers, and [`crate::apply`] checks again that they are due.
