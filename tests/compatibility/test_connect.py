@@ -108,8 +108,7 @@ def test_log_has_the_failed_calls_of_users_although_a_stranger_floods(secured):
     node, ca, token = secured
     url = f"https://{node.web}/carillon.v1.Chat/ListMessages"
     with requests.Session() as stranger:
-        # The node reads no body of a stranger. It would close the connection if one arrived late.
-        flood = {stranger.post(url, verify=ca, timeout=10).headers["x-request-id"] for _ in range(200)}
+        flood = {stranger.post(url, json={}, verify=ca, timeout=10).headers["x-request-id"] for _ in range(200)}
     assert len(flood) == 200
 
     trace = "ab" * 16

@@ -2,14 +2,16 @@
 
 use std::convert::Infallible;
 use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::task::{Context, Poll};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::task::{Context, Poll, Waker, ready};
 
 use axum::Router;
+use bytes::Bytes;
 use carillon_ports::listen::{GuardedListener, GuardedStream};
-use http::{Request, Response, StatusCode};
-use http_body_util::BodyExt as _;
+use http::{HeaderValue, Request, Response, StatusCode, header};
+use http_body::{Body as _, Frame};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -60,6 +62,46 @@ impl ReadLimit for Allowance {
     }
 }
 
+/// The body of a request. The connection can carry another request only after its end.
+struct RequestBody {
+    inner: Incoming,
+    allowance: Allowance,
+    has_ended: Arc<AtomicBool>,
+}
+
+impl http_body::Body for RequestBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        let frame = ready!(Pin::new(&mut self.inner).poll_frame(cx));
+        if let Some(Ok(frame)) = &frame {
+            self.allowance
+                .refund(frame.data_ref().map_or(0, Bytes::len));
+        }
+        if frame.is_none() || self.inner.is_end_stream() {
+            self.has_ended.store(true, Ordering::Relaxed);
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.inner.is_end_stream()
+    }
+}
+
+impl Drop for RequestBody {
+    /// Discards the part that has arrived, so that most rejections keep their connection.
+    fn drop(&mut self) {
+        if !self.has_ended.load(Ordering::Relaxed) {
+            let _ = Pin::new(self).poll_frame(&mut Context::from_waker(Waker::noop()));
+        }
+    }
+}
+
 /// Serves connections until the process ends.
 pub async fn serve_http1(listener: GuardedListener, app: Guard<Router>) {
     loop {
@@ -104,18 +146,24 @@ async fn serve<F>(
     let limit = allowance.clone();
     let answer = service_fn(move |request: Request<Incoming>| {
         allowance.set(FRAMING_BYTES_MAX);
-        let (allowance, of_body) = (allowance.clone(), allowance.clone());
-        let response = answer(request.map(|body| {
-            Body::new(body.map_frame(move |frame| {
-                of_body.refund(frame.data_ref().map_or(0, |data| data.len()));
-                frame
-            }))
+        let allowance = allowance.clone();
+        let has_ended = Arc::new(AtomicBool::new(request.body().is_end_stream()));
+        let response = answer(request.map(|inner| {
+            Body::new(RequestBody {
+                inner,
+                allowance: allowance.clone(),
+                has_ended: has_ended.clone(),
+            })
         }));
         async move {
-            let Ok(response) = response.await;
+            let Ok(mut response) = response.await;
             // A WebSocket has limits of its own.
             if response.status() == StatusCode::SWITCHING_PROTOCOLS {
                 allowance.set(i64::MAX);
+            } else if !has_ended.load(Ordering::Relaxed) {
+                // hyper would close the connection without notice, and the next request would fail.
+                let close = HeaderValue::from_static("close");
+                response.headers_mut().insert(header::CONNECTION, close);
             }
             Ok::<_, Infallible>(response)
         }
@@ -131,6 +179,7 @@ async fn serve<F>(
 
 #[cfg(test)]
 mod tests {
+    use http_body_util::BodyExt as _;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
@@ -157,6 +206,34 @@ mod tests {
         let mut responses = String::new();
         let _ = reader.read_to_string(&mut responses).await;
         responses.matches("200 OK").count() == 3
+    }
+
+    /// Sends these bytes to a server that reads no body, and returns all until the connection ends.
+    async fn responses_without_reading(requests: &str) -> String {
+        let (socket, mut client) = tokio::io::duplex(1 << 20);
+        client.write_all(requests.as_bytes()).await.expect("space");
+        tokio::spawn(serve(socket, |request: Request<Body>| async move {
+            drop(request);
+            Ok(Response::new(Body::empty()))
+        }));
+        let mut responses = String::new();
+        let _ = client.read_to_string(&mut responses).await;
+        responses
+    }
+
+    #[tokio::test]
+    async fn response_announces_the_close_when_the_body_is_late() {
+        let head = "POST / HTTP/1.1\r\nhost: node\r\ncontent-length: 2\r\n\r\n";
+        let get = "GET / HTTP/1.1\r\nhost: node\r\n\r\n";
+        for arrived in ["", "{"] {
+            let requests = [get, head, "{}", head, arrived].concat();
+            let responses = responses_without_reading(&requests).await;
+            let heads = responses.split_terminator("\r\n\r\n");
+            let closes: Vec<_> = heads
+                .map(|head| head.contains("connection: close"))
+                .collect();
+            assert_eq!(closes, [false, false, true], "{responses}");
+        }
     }
 
     #[tokio::test]
