@@ -8,13 +8,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use carillon_client::{BackendClient, Credentials, text};
+use carillon_client::{BackendClient, ClientError, Credentials, Range, text};
+use carillon_proto::admin::UpdateClusterSettingsRequest;
 use carillon_proto::json::from_value;
 use carillon_proto::v1;
-use carillon_tests::eventually;
 use carillon_tests::harness::{
     Cluster, ClusterOptions, RESTART_LIMIT, copy_files, http, require_simulation,
 };
+use carillon_tests::{eventually, rpc};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
@@ -92,6 +93,14 @@ impl Stored {
         options.extra_config += SEARCH;
         (options.nodes, options.replication_factor, options.shards) = (1, 1, 2);
         options
+    }
+
+    /// Starts a node on the data directory.
+    async fn start(&self) -> Result<Cluster> {
+        let mut cluster = Cluster::unstarted(self.options())?;
+        copy_files(self.data.path(), cluster.node(1).data_dir())?;
+        cluster.restart(1).await?;
+        Ok(cluster)
     }
 
     /// The options of a new cluster. `settings` are those of `[restore]`.
@@ -174,14 +183,107 @@ async fn node_starts_on_an_old_data_directory() -> Result<()> {
     }
     for release in releases().await? {
         let stored = Stored::unpack(&release)?;
-        let mut cluster = Cluster::unstarted(stored.options())?;
-        copy_files(stored.data.path(), cluster.node(1).data_dir())?;
-        cluster.restart(1).await?;
+        let cluster = stored.start().await?;
         stored.check(&cluster).await?;
         archived_since(&admin(&cluster)?, &stored.backups, now_ms()).await?;
         cluster.wait_no_problems().await?;
     }
     Ok(())
+}
+
+/// Messages of Ann in the files of 0.4.0: a hot one, a cold one, and a direct one.
+const ROOTS: [(&str, u64); 3] = [("team", 2), ("old", 150), ("direct:ann,ben", 3)];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_reply_to_old_messages_once_version_2_is_finalized() -> Result<()> {
+    if releases().await?.is_empty() {
+        return Ok(());
+    }
+    let stored = Stored::unpack(Path::new("baseline/0.4.0"))?;
+    let mut cluster = stored.start().await?;
+    // These clients know only the first node, which also finalizes.
+    let (ben, admin) = (api(&cluster, "ben")?, admin(&cluster)?);
+    replicate(&mut cluster).await?;
+    let has_threads = async || {
+        let features = ben.call(v1::GetServerInfoRequest {}).await?.features;
+        anyhow::Ok(features.iter().any(|name| name == "threads"))
+    };
+    let opening = v1::UpdateConversationRequest {
+        conversation_id: "team".to_owned(),
+        update: Some(rpc::open_replies()),
+    };
+    for early in [
+        ben.send("thread:2,team", text("early")).await.err(),
+        ben.list_messages("thread:2,team", Range::after(0))
+            .await
+            .err(),
+        api(&cluster, "ann")?.call(opening).await.err(),
+    ] {
+        let reason = early.as_ref().and_then(ClientError::reason);
+        ensure!(reason == Some("UPGRADE_NOT_FINALIZED"), "{early:?}");
+    }
+    ensure!(!has_threads().await?, "version 1 announces threads");
+
+    ensure!(cluster.finalize_upgrade(1).await?, "nothing was finalized");
+    ensure!(has_threads().await?, "version 2 announces no threads");
+    let cold = cold_messages(&admin).await?;
+    ensure!(cold > 200, "only {cold} messages are cold");
+    for (parent, root) in ROOTS {
+        let thread = rpc::thread_id(parent, root);
+        let seq = ben.send(thread.as_str(), text("a reply")).await?.seq;
+        ensure!(seq == 1, "the first reply in {thread} has seq {seq}");
+        ensure!(
+            cold_messages(&admin).await? >= cold,
+            "a root has left the cold tier"
+        );
+    }
+    check_replies(&cluster).await?;
+
+    // The node replays a log with batches of both versions.
+    cluster.kill9(1).await?;
+    cluster.restart(1).await?;
+    check_replies(&cluster).await?;
+    cluster.check_checksums(STEP_LIMIT).await
+}
+
+/// Grows the cluster from one replica to three.
+async fn replicate(cluster: &mut Cluster) -> Result<()> {
+    cluster.join().await?;
+    cluster.join().await?;
+    let settings = UpdateClusterSettingsRequest {
+        replication_factor: Some(3),
+        ..Default::default()
+    };
+    cluster.update_cluster_settings(settings).await?;
+    eventually(STEP_LIMIT, async || {
+        let work = cluster.overview(1).await?.placement;
+        let shards = cluster.wait_idle(Duration::ZERO).await?;
+        let is_replicated = shards.iter().all(|shard| shard.replicas.len() == 3);
+        ensure!(is_replicated && work.is_some_and(|work| work.converged));
+        Ok(())
+    })
+    .await
+}
+
+/// Checks that Ann has one unread reply to each of [`ROOTS`].
+async fn check_replies(cluster: &Cluster) -> Result<()> {
+    let ann = api(cluster, "ann")?;
+    eventually(STEP_LIMIT, async || {
+        let rows = ann.list_conversations(0, "").await?.conversations;
+        for (parent, root) in ROOTS {
+            let thread = rpc::thread_id(parent, root);
+            let row = rows.iter().find(|row| row.conversation_id == thread);
+            let row = row.with_context(|| format!("Ann has no row of {thread}"))?;
+            let unread = row.state.as_ref().map(|state| state.unread);
+            let shown = row.root.as_ref().context("the row has no root")?;
+            ensure!(unread == Some(1) && shown.content().is_some(), "{row:?}");
+            let page = ann.list_messages(parent, Range::seqs([root])).await?;
+            let counted = page.messages.first().and_then(rpc::reply_count);
+            ensure!(counted == Some(1), "{page:?}");
+        }
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use carillon_core::version::ClusterVersion;
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions, FAILPOINTS, NodeOptions, RESTART_LIMIT};
 use carillon_tests::load::Load;
@@ -16,8 +17,8 @@ use carillon_tests::scenario::Scenario;
 const PROGRESS_LIMIT: Duration = Duration::from_secs(30);
 const SHARDS: u32 = 4;
 /// The newest cluster version that this release supports, and the one after it.
-const BEFORE: u32 = 1;
-const AFTER: u32 = 2;
+const BEFORE: u32 = ClusterVersion::MAX.0;
+const AFTER: u32 = BEFORE + 1;
 const NEW_RULES: &str = "shard follows a new cluster version";
 
 /// Options of a node of the next release.
@@ -57,6 +58,19 @@ async fn version(cluster: &Cluster, node: u64) -> Result<u32> {
     Ok(cluster.overview(node).await?.cluster_version)
 }
 
+/// How often a node has logged that a shard follows [`AFTER`]. A new shard also logs its first
+/// version.
+fn upgraded_shards(cluster: &Cluster, node: u64) -> usize {
+    let log = cluster.node(node).log_text();
+    let lines = log.lines().filter(|line| line.contains(NEW_RULES));
+    let versions = lines.filter_map(|line| {
+        let (_, rest) = line.split_once("cluster_version")?;
+        let mut numbers = rest.split(|sign: char| !sign.is_ascii_digit());
+        numbers.find_map(|number| number.parse::<u32>().ok())
+    });
+    versions.filter(|version| *version == AFTER).count()
+}
+
 /// Upgrades the nodes one by one. The cluster version stays the same.
 async fn upgrade(cluster: &mut Cluster, load: &Load) -> Result<()> {
     let nodes = cluster.node_ids();
@@ -90,7 +104,7 @@ async fn upgrade(cluster: &mut Cluster, load: &Load) -> Result<()> {
         "the cluster version changed automatically"
     );
     for node in &nodes {
-        let is_early = cluster.node(*node).log_text().contains(NEW_RULES);
+        let is_early = upgraded_shards(cluster, *node) > 0;
         ensure!(!is_early, "node {node} follows the next version already");
     }
     // A node can be downgraded before the upgrade is finalized.
@@ -117,7 +131,7 @@ async fn finalize(cluster: &Cluster, load: &Load) -> Result<()> {
     // Each replica changes its rules with the next batch of its shard.
     for node in cluster.node_ids() {
         eventually(PROGRESS_LIMIT, async || {
-            let shards = cluster.node(node).log_text().matches(NEW_RULES).count();
+            let shards = upgraded_shards(cluster, node);
             ensure!(shards >= SHARDS as usize, "node {node}: {shards} shards");
             Ok(())
         })
@@ -153,8 +167,11 @@ async fn cluster_is_upgraded_node_by_node_and_finalized() {
             finalize(cluster, load).await?;
             check_old_release_is_rejected(cluster, 2).await?;
             let log = cluster.node(2).log_text();
-            let why = "the cluster is at version 2, and this node supports versions 1 to 1; \
-                       install the release that its other nodes run";
+            let why = &format!(
+                "the cluster is at version {AFTER}, and this node supports versions {} to \
+                 {BEFORE}; install the release that its other nodes run",
+                ClusterVersion::MIN
+            );
             ensure!(
                 log.contains(why),
                 "the log of node 2 does not name the reason"

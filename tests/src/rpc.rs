@@ -96,6 +96,24 @@ pub fn direct_id(a: &str, b: &str) -> String {
     format!("direct:{first},{second}")
 }
 
+/// Returns the id of the thread of a message.
+pub fn thread_id(parent: &str, root: u64) -> String {
+    format!("thread:{root},{parent}")
+}
+
+/// Returns the number of replies that a root shows; `None` if it never had one.
+pub fn reply_count(root: &v1::Message) -> Option<u32> {
+    Some(root.annotations.as_ref()?.thread.as_ref()?.reply_count)
+}
+
+/// Returns the update that lets all readers of a conversation reply.
+pub fn open_replies() -> v1::ConversationUpdate {
+    v1::ConversationUpdate {
+        reply_permission: v1::GroupPermission::Everyone.into(),
+        ..Default::default()
+    }
+}
+
 /// The code and the reason of an error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ErrorSummary {

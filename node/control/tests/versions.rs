@@ -101,10 +101,9 @@ fn upgrade_requires_support_by_all_nodes_not_lost() {
     );
     assert!(upgrade_blockers(&state, |_| new).is_empty());
     let third_is = |seen| move |node| if node == NodeId(3) { seen } else { new };
-    assert_eq!(
-        upgrade_blockers(&state, third_is(old)),
-        ["node 3 supports versions up to 1; install a newer release on it"]
-    );
+    let max = ClusterVersion::MAX;
+    let why = format!("node 3 supports versions up to {max}; install a newer release on it");
+    assert_eq!(upgrade_blockers(&state, third_is(old)), [why]);
     assert_eq!(
         upgrade_blockers(&state, third_is(None)),
         ["node 3 is unreachable; restart it, or remove it"]
@@ -132,6 +131,8 @@ fn unsupported_version_error_names_the_release() {
     );
     let why = unsupported_reason(0, 0, ClusterVersion::V1);
     assert!(why.contains("install Carillon 0.4.0 or later"), "{why}");
+    let why = unsupported_reason(1, 1, ClusterVersion::V2);
+    assert!(why.contains("install Carillon 0.5.0 or later"), "{why}");
     let why = unsupported_reason(1, 1, ClusterVersion(9));
     assert!(why.contains("its other nodes run"), "{why}");
     let why = unsupported_reason(3, 4, ClusterVersion(2));

@@ -4,7 +4,7 @@ use std::fmt;
 
 /// Range of cluster versions that known releases support, by major and minor number. See
 /// docs/operate/upgrade.md, "Upgrade".
-const RELEASES: [((u32, u32), (u32, u32)); 1] = [((0, 4), (1, 1))];
+const RELEASES: [((u32, u32), (u32, u32)); 2] = [((0, 4), (1, 1)), ((0, 5), (1, 2))];
 
 /// A release. Patch and pre-release numbers do not affect compatibility.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,7 +76,16 @@ pub fn unsupported_reason(
 
 #[cfg(test)]
 mod tests {
-    use super::unsupported_reason;
+    use super::{Release, unsupported_reason};
+
+    #[test]
+    fn own_release_is_known() {
+        let own = Release::parse(env!("CARGO_PKG_VERSION"));
+        assert!(
+            own.and_then(Release::supports).is_some(),
+            "add it to RELEASES"
+        );
+    }
 
     #[test]
     fn rejects_unsupported_upgrades() {
@@ -92,6 +101,9 @@ mod tests {
             ("0.4.0", &["0.5.0"], Some(1), false),
             ("0.4.0", &["0.5.0"], Some(2), true),
             ("0.4.0", &[], None, false),
+            ("0.5.0", &["0.4.0"], Some(1), false),
+            ("0.5.0", &["0.6.0"], Some(2), false),
+            ("0.5.0", &["0.6.0"], Some(3), true),
         ] {
             let reason = unsupported_reason(target, running, cluster);
             assert_eq!(

@@ -647,7 +647,8 @@ async fn rejects_operations_of_next_cluster_version() {
     let mut fixture = Fixture::new();
     let deadline = Instant::now() + LATE;
     let rejected = fixture.router.command_at(SLOT, &NextVersion, deadline);
-    let (version, needs) = (ClusterVersion::MAX, ClusterVersion::MAX.next());
+    let version = fixture.router.cluster.meta().cluster_version;
+    let needs = ClusterVersion::MAX.next();
     assert_eq!(
         rejected.await,
         Err(OperationError::UpgradeNotFinalized { needs, version })
