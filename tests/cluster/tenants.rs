@@ -69,6 +69,10 @@ fn id_fields(method: &Method) -> Vec<(String, Vec<u32>)> {
         for field in message.fields().filter(|field| !parents.contains(field)) {
             let (name, mut path) = (field.name(), parents.clone());
             path.push(field.clone());
+            // Nodes drop this field of a request.
+            if field.full_name() == "carillon.v1.Repost.original" {
+                continue;
+            }
             if let Some(part) = field.kind().as_message() {
                 next.push((part.clone(), path));
             } else if name.trim_end_matches('s').ends_with("_id")
@@ -114,6 +118,10 @@ fn foreign_ids(field: &str) -> &'static [&'static str] {
         "posts:acme.jo",
         "support:acme.none,evil.eve",
         "support:evil.general,acme.jo",
+        "thread:1,acme.general",
+        "thread:1,@acme.jo",
+        "thread:1,direct:acme.jo,evil.eve",
+        "thread:1,posts:acme.jo",
     ]
 }
 
@@ -434,6 +442,8 @@ async fn key_bound_to_the_users_of_a_tenant_serves_only_that_tenant() -> Result<
     for (user, conversation, expected) in [
         ("acme.ann", "@acme.bob", ""),
         ("acme.ann", "@acme2.bob", "INVALID_ID"),
+        ("acme.ann", "thread:1,@acme.bob", ""),
+        ("acme.ann", "thread:1,@acme2.bob", "INVALID_ID"),
         ("acme2.ann", "@acme2.bob", "NOT_ALLOWED"),
         ("acme.ann", "broadcast:everyone", "NOT_ALLOWED"),
     ] {
@@ -468,7 +478,10 @@ async fn key_bound_to_the_users_of_a_tenant_serves_only_that_tenant() -> Result<
             .await?;
         let url = ann.upload("a.png", "image/png", 3, &b"abc"[..]).await?.url;
         let picture = super::media::picture(&url, 0);
-        ann.send(group, picture.clone()).await?;
+        let root = ann.send(group, picture.clone()).await?.seq;
+        let reply = rpc::send_request(&rpc::thread_id(group, root), "m1", rpc::text("hi"));
+        let expected = if is_allowed { "" } else { "NOT_ALLOWED" };
+        assert_eq!(reason(bot.call(reply).await), expected, "{group}");
         ensure!(ann.as_user("acme.bob")?.download(&url).await.is_ok());
         assert_eq!(bot.download(&url).await.is_ok(), is_allowed, "{group}");
         assert_eq!(

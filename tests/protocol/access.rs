@@ -11,6 +11,19 @@ use crate::feeds::{join_rule, posts};
 use crate::fixtures::{Cast, newest};
 use crate::frames::watch;
 
+/// The calls with which users read, write and follow a thread.
+const THREAD_CALLS: [&str; 9] = [
+    "send_message",
+    "list_messages",
+    "get_conversation",
+    "edit_message",
+    "delete_message",
+    "add_reaction",
+    "mark_read",
+    "join_conversation",
+    "remove_members",
+];
+
 /// Makes each call that names a conversation, and returns its name and outcome.
 async fn outcomes(
     cast: &Cast,
@@ -113,14 +126,15 @@ async fn errors(cast: &Cast, user: &str, id: &str) -> Result<Vec<String>> {
         let status = outcome.expect_err(call);
         let info = status.get_details_error_info().expect(call);
         let found = (status.code(), info.reason.as_str());
-        assert_eq!(
-            found,
-            (Code::NotFound, "CONVERSATION_NOT_FOUND"),
-            "{call} in {id}"
+        // The id alone shows that most changes of groups cannot work in a thread.
+        let may_differ = id.starts_with("thread:") && !THREAD_CALLS.contains(&call);
+        assert!(
+            may_differ || found == (Code::NotFound, "CONVERSATION_NOT_FOUND"),
+            "{call} in {id}: {found:?}"
         );
-        let mut metadata: Vec<_> = info.metadata.into_iter().collect();
+        let mut metadata: Vec<_> = info.metadata.iter().collect();
         metadata.sort();
-        format!("{call}: {} {metadata:?}", status.message()).replace(id, "ID")
+        format!("{call}: {found:?} {} {metadata:?}", status.message()).replace(id, "ID")
     });
     Ok(shown.collect())
 }
@@ -149,6 +163,15 @@ async fn forbidden_conversation_has_same_errors_as_missing_one() -> Result<()> {
     for written in [&small, &large, &direct, &support, &former] {
         cast.say_many(&alice, written, 2).await?;
     }
+    let mut threads = Vec::new();
+    for parent in [&small, &large, &direct, &former] {
+        let root = cast.say(&alice, parent, "root", "root").await?.seq;
+        threads.push(rpc::thread_id(parent, root));
+        cast.say_many(&alice, &rpc::thread_id(parent, root), 2)
+            .await?;
+    }
+    let [missing_thread, missing_direct_thread] =
+        [&missing, &missing_direct].map(|parent| rpc::thread_id(parent, 2));
     // A block is stored beside a direct conversation that has no entry.
     cast.shadow_block(&bob, &carol).await?;
     for (forbidden, missing) in [
@@ -160,6 +183,13 @@ async fn forbidden_conversation_has_same_errors_as_missing_one() -> Result<()> {
         (&direct, &missing_direct),
         (&rpc::direct_id(&bob, &carol), &missing_direct),
         (&support, &missing_support),
+        (&threads[0], &missing_thread),
+        (&threads[1], &missing_thread),
+        (&threads[2], &missing_direct_thread),
+        (&threads[3], &missing_thread),
+        // A root without replies, and a missing root.
+        (&rpc::thread_id(&small, 2), &missing_thread),
+        (&rpc::thread_id(&small, 1_000), &missing_thread),
     ] {
         let expected = errors(&cast, &stranger, missing).await?;
         let found = errors(&cast, &stranger, forbidden).await?;
@@ -176,6 +206,9 @@ async fn forbidden_conversation_has_same_errors_as_missing_one() -> Result<()> {
         &missing_direct,
         &support,
         &missing_support,
+        &threads[0],
+        &threads[2],
+        &missing_thread,
     ]
     .map(String::as_str);
     let ack = watch(&mut phone, &all, &[]).await?;
@@ -190,13 +223,20 @@ async fn no_call_reads_posts_before_approval_or_during_a_block() -> Result<()> {
     let [private, blocker, eve] = ["private", "blocker", "eve"].map(|name| cast.id(name));
     let closed = join_rule(v1::JoinRule::OnRequest);
     cast.update(&private, &posts(&private), closed).await?;
+    let mut ids = Vec::new();
     for author in [&private, &blocker] {
-        cast.say_many(author, &posts(author), 2).await?;
+        cast.update(author, &posts(author), rpc::open_replies())
+            .await?;
+        let root = cast.say(author, &posts(author), "root", "root").await?.seq;
+        for id in [posts(author), rpc::thread_id(&posts(author), root)] {
+            cast.say_many(author, &id, 2).await?;
+            ids.push(id);
+        }
         cast.follow(&eve, author).await?;
     }
     cast.shadow_block(&blocker, &eve).await?;
     let (mut phone, _) = cast.open(1, &eve, "phone").await?;
-    for id in [posts(&private), posts(&blocker)] {
+    for id in ids {
         for (call, outcome) in outcomes(&cast, &eve, &id).await? {
             assert!(outcome.is_err(), "{call} succeeds in {id}");
         }

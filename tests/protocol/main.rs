@@ -44,6 +44,7 @@ mod settings;
 mod standard_services;
 mod stream;
 mod support;
+mod threads;
 mod users;
 mod visibility;
 mod watching;

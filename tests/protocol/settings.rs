@@ -46,7 +46,12 @@ impl Cast {
     }
 
     /// Chooses the notifications of one conversation.
-    async fn choose(&self, user: &str, of: &str, setting: v1::NotificationSetting) -> Result<()> {
+    pub async fn choose(
+        &self,
+        user: &str,
+        of: &str,
+        setting: v1::NotificationSetting,
+    ) -> Result<()> {
         let request = v1::UpdateConversationStateRequest {
             conversation_id: of.to_owned(),
             notifications: Some(setting),

@@ -60,8 +60,13 @@ fn key_bounds(live: &Ledger) -> Vec<(u8, &'static str, u64)> {
     let erased = 3 * (live.today / MONTH_DAYS);
     let (changed, files) = (live.count(Item::ChangedMessage), live.count(Item::File));
     let (reports, audited) = (live.count(Item::Report), 5 * MONTH_DAYS);
-    let rows = live.timelines.values().map(|of| of.members + of.outsiders);
-    let (ids, rows) = (live.timelines.len() as u64, rows.sum());
+    let is_thread = |id: &str| u64::from(id.starts_with("thread:"));
+    let threads = live.sum(|id, _| is_thread(id));
+    let thread_members = live.sum(|id, of| is_thread(id) * of.members);
+    let thread_rows = live.count(Item::ThreadRow);
+    let all = live.timelines.iter();
+    let rows = all.map(|(id, of)| (1 - is_thread(id)) * (of.members + of.outsiders));
+    let (ids, rows) = (live.timelines.len() as u64, rows.sum::<u64>() + thread_rows);
     bounds! {
         // The id of a deleted group stays taken, and a former member's row rejects late deliveries.
         CONVERSATION_INFO | CONVERSATION_HEAD | OWNER | ACTIVE => ids,
@@ -80,7 +85,9 @@ fn key_bounds(live: &Ledger) -> Vec<(u8, &'static str, u64)> {
         FEED_MESSAGE => live.retained(&live.timelines[POSTS]),
         EDIT_RECORD | PIN | AWAITING_READER => changed,
         REACTION => 2 * changed,
-        ANNOTATIONS | REVISION => changed + erased,
+        ANNOTATIONS | REVISION => changed + erased + threads,
+        THREAD => threads,
+        JOINED_THREAD => thread_members,
         ENTRY_CLASS => 3 * blocks + guests + erased,
         HIDDEN | TIMELINE_ONLY => blocks,
         TIMELINE_ONLY_SENT | TIMELINE_ONLY_MENTIONS | MENTIONED | DISCOUNTED => 2 * blocks,
@@ -99,7 +106,7 @@ fn key_bounds(live: &Ledger) -> Vec<(u8, &'static str, u64)> {
         FILE | FILE_AUDIENCE | FILE_REFERENCE | FILE_USE | UPLOAD => files,
         REPORT | REPORTED_MESSAGE | REPORTER | STATEMENT | REPORT_SUBJECT => reports,
         AUDIT => audited,
-        JOB => 2 * active + inbox_pages + ranges + 2 * files + reports + audited,
+        JOB => 2 * active + inbox_pages + ranges + 2 * files + reports + audited + thread_rows + threads,
         // One for each shard at most.
         ROLE | FILTERS | LAST_ERASURE => 2,
         LAST_COMMANDS => u64::from(carillon_core::SLOTS),
@@ -136,7 +143,7 @@ impl Year {
         let live = &self.users.ledger;
         let (entries, files) = (live.sum(|_, of| live.retained(of)), live.count(Item::File));
         let searchable = live.sum(|_, of| match of.retention_days {
-            _ if of.deleted_on.is_some() => 0,
+            _ if of.deleted_on.is_some_and(|day| day <= live.today) => 0,
             FOREVER => of.texts.len() as u64,
             _ => live.retained(of),
         });

@@ -9,6 +9,8 @@ pub const HOT_ENTRIES_MIN: u64 = 8;
 pub const DELETED_GROUP_DAYS: u64 = 30;
 /// How long a record may outlast its end. Each timer in a chain of timers takes a night.
 pub const GRACE_DAYS: u64 = 3;
+/// How long a read or left row of a thread stays: in the list, and then hidden.
+pub const THREAD_ROW_DAYS: u64 = 2 * 30;
 pub const FOREVER: u64 = 100_000;
 
 /// Something that the users create, apart from conversations and messages.
@@ -22,6 +24,8 @@ pub enum Item {
     RejectedJoin,
     Report,
     ScheduledMessage,
+    /// The row of a thread in the list of one user.
+    ThreadRow,
 }
 
 /// A conversation.
@@ -34,6 +38,7 @@ pub struct Timeline {
     pub outsiders: u64,
     /// For how many days it keeps an entry.
     pub retention_days: u64,
+    /// For a thread that ends with its root, this is a day in the future.
     pub deleted_on: Option<u64>,
     /// The day of each entry, through the last message.
     pub days: Vec<u64>,

@@ -5,7 +5,7 @@ use carillon_client::{Api, BackendClient, Credentials, text};
 use carillon_proto::v1;
 use carillon_tests::harness::Cluster;
 use carillon_tests::push::{Answer, FakeDevice, FakeProviders, Provider};
-use carillon_tests::rpc::{CALL_LIMIT, direct_id};
+use carillon_tests::rpc::{CALL_LIMIT, direct_id, thread_id};
 use carillon_tests::session::Session;
 use carillon_tests::{eventually, load};
 use futures_util::future::try_join_all;
@@ -13,7 +13,9 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
 
-use super::ledger::{DELETED_GROUP_DAYS, FOREVER, HOT_DAYS, Item, Ledger};
+use super::ledger::{
+    DELETED_GROUP_DAYS, FOREVER, GRACE_DAYS, HOT_DAYS, Item, Ledger, THREAD_ROW_DAYS,
+};
 use super::{DAY_MS, MONTH_DAYS, Scale};
 use crate::archive::now_ms;
 
@@ -168,7 +170,10 @@ impl Users {
             1 => self.use_group_for_a_day().await?,
             2 => self.change_messages(BRIEF, BRIEF_DAYS).await?,
             3 => self.change_messages(LARGE, BRIEF_DAYS).await?,
-            _ => self.set_timers().await?,
+            _ => {
+                self.set_timers().await?;
+                self.discuss_old_message().await?;
+            }
         }
         let daily = [DIARY, BRIEF, LARGE, POSTS];
         let mut sends = daily.map(|id| (ANN.to_owned(), id.to_owned())).to_vec();
@@ -276,12 +281,15 @@ impl Users {
     /// Sends a file, and a message with all records that it can have. They live for `days`.
     async fn change_messages(&mut self, id: &str, days: u64) -> Result<()> {
         // A directory dates its files by the real clock, so a sweep may delete a new upload.
-        eventually(CALL_LIMIT, async || {
+        let root = eventually(CALL_LIMIT, async || {
             let content =
                 json!({"attachments": [{"file": {"media": {"url": self.upload(days).await?}}}]});
             self.send(id, content, Value::Null).await
         })
         .await?;
+        // Ann never reads this thread. It ends with its root.
+        let thread = self.reply(id, root, days).await?;
+        self.ledger.timeline(&thread).deleted_on = Some(self.ledger.today + days + GRACE_DAYS);
         let content = json!({"text": "Look", "mentioned_user_ids": [BOB, "cem"]});
         let (seq, bob) = (self.send(id, content, Value::Null).await?, self.api(BOB)?);
         self.api.edit_message(id, seq, text("See")).await?;
@@ -291,6 +299,32 @@ impl Users {
         call!(bob, HideMessagesRequest, {"conversation_id": id, "seqs": [seq]});
         self.ledger.add(Item::ChangedMessage, days);
         Ok(())
+    }
+
+    /// Bob replies to a message of Ann. Returns the thread, whose replies live for `days`.
+    async fn reply(&mut self, parent: &str, root: u64, days: u64) -> Result<String> {
+        let thread = thread_id(parent, root);
+        self.ledger.open(&thread, &[ANN, BOB], days);
+        self.say(&[(BOB, thread.as_str())]).await?;
+        let row_days = if days == FOREVER { 0 } else { days } + THREAD_ROW_DAYS + GRACE_DAYS;
+        self.ledger.add(Item::ThreadRow, row_days);
+        self.ledger.add(Item::ThreadRow, row_days);
+        Ok(thread)
+    }
+
+    /// A thread that lasts, while its read rows expire. After some months its root is cold.
+    async fn discuss_old_message(&mut self) -> Result<()> {
+        let root = 2 + self.ledger.today / CYCLE_DAYS;
+        let thread = self.reply(DIARY, root, FOREVER).await?;
+        // Before the row exists, a read mark would succeed and store nothing.
+        eventually(CALL_LIMIT, async || {
+            let rows = self.api.list_conversations(0, "").await?.conversations;
+            let has_row = rows.iter().any(|row| row.conversation_id == thread);
+            ensure!(has_row, "Ann has no row of {thread}");
+            Ok(())
+        })
+        .await?;
+        self.read(ANN, &thread).await.map(drop)
     }
 
     async fn upload(&mut self, days: u64) -> Result<String> {

@@ -4,7 +4,8 @@
 //! rate, with several in flight, and slows down while acknowledgements are slow. When its stream
 //! breaks, it connects to another node and retries unanswered messages with the same ids. It also
 //! reads timelines from any node, marks conversations as read, and fills gaps in its inbox. Some
-//! users have a further stream for live messages. Further users report, send files and add filters.
+//! users have a further stream for live messages. Further users report, send files, comment on
+//! posts and add filters.
 
 mod calls;
 mod device;

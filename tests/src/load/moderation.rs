@@ -1,4 +1,4 @@
-//! Rare reports, filters, files and posts beside the devices, with users of their own.
+//! Rare reports, filters, files, posts and comments beside the devices, with users of their own.
 //!
 //! Any call may fail: a node may be down, the cluster may lack `[media]`, or the API key a scope.
 //! Only a successful read that lacks an acknowledged write is a violation.
@@ -33,6 +33,7 @@ enum Kind {
     File,
     Filter,
     Post,
+    Comment,
 }
 
 /// The acknowledged writes.
@@ -45,11 +46,13 @@ pub(super) struct ModerationLoad {
     filters: Vec<v1::Filter>,
     /// The authors of one post each, whom [`Self::follower`] follows.
     authors: Vec<String>,
+    /// The posts with one comment each: the conversation and the `seq`.
+    roots: Vec<(String, u64)>,
 }
 
 impl ModerationLoad {
     pub fn new(targets: Vec<Target>, options: &LoadOptions) -> Self {
-        let mut kinds = vec![Kind::Report, Kind::File, Kind::Post];
+        let mut kinds = vec![Kind::Report, Kind::File, Kind::Post, Kind::Comment];
         if options.text_bytes <= FILTERED_TEXT_BYTES_MAX {
             kinds.push(Kind::Filter);
         }
@@ -64,6 +67,7 @@ impl ModerationLoad {
             files: Vec::new(),
             filters: Vec::new(),
             authors: Vec::new(),
+            roots: Vec::new(),
         }
     }
 
@@ -81,9 +85,10 @@ impl ModerationLoad {
             return None;
         }
         let (reports, files, filters) = (self.reported.len(), self.files.len(), self.filters.len());
-        let posts = self.authors.len();
+        let (posts, comments) = (self.authors.len(), self.roots.len());
         println!(
-            "acknowledged: {reports} reports, {files} files, {filters} filters, {posts} posts"
+            "acknowledged: {reports} reports, {files} files, {filters} filters, {posts} posts, \
+             {comments} comments"
         );
         for kind in &self.kinds {
             let read = self.find_lost(*kind, &self.targets[0]);
@@ -129,6 +134,7 @@ impl ModerationLoad {
             }
             Kind::File => self.send_file(target, &name).await?,
             Kind::Post => self.post_and_follow(target, name).await?,
+            Kind::Comment => self.post_and_comment(target, &name).await?,
             Kind::Filter => {
                 let filter = v1::Filter {
                     pattern: Some(Pattern::Word(name)),
@@ -170,6 +176,49 @@ impl ModerationLoad {
         chat.follow(request).await?;
         self.authors.push(author);
         Ok(())
+    }
+
+    /// A user posts, and another one comments.
+    async fn post_and_comment(&mut self, target: &Target, author: &str) -> Result<()> {
+        let (mut chat, posts) = (target.chat(), format!("posts:{author}"));
+        let request = v1::UpdateConversationRequest {
+            conversation_id: posts.clone(),
+            update: Some(rpc::open_replies()),
+        };
+        chat.update_conversation(rpc::as_user(author, request))
+            .await?;
+        let post = rpc::as_user(
+            author,
+            rpc::send_request(&posts, "post", rpc::text("a post")),
+        );
+        let root = chat.send_message(post).await?.get_ref().seq;
+        let comment = rpc::send_request(&rpc::thread_id(&posts, root), "c", rpc::text("a comment"));
+        let comment = rpc::as_user(&format!("{author}-commenter"), comment);
+        chat.send_message(comment).await?;
+        self.roots.push((posts, root));
+        Ok(())
+    }
+
+    /// Describes a post that does not have and count its comment exactly once.
+    async fn find_lost_comment(&self, target: &Target) -> Result<Option<String>> {
+        let mut chat = target.chat();
+        for (posts, root) in &self.roots {
+            let request = rpc::as_user("comment-reader", rpc::seqs_request(posts, [*root]));
+            let page = chat.list_messages(request).await?.into_inner();
+            let counted = page.messages.first().and_then(rpc::reply_count);
+            if counted != Some(1) {
+                return Ok(Some(format!(
+                    "{root} of {posts} counts {counted:?} comments"
+                )));
+            }
+            let thread = rpc::thread_id(posts, *root);
+            let request = rpc::as_user("comment-reader", rpc::list_request(&thread, None));
+            let stored = chat.list_messages(request).await?.get_ref().messages.len();
+            if stored != 1 {
+                return Ok(Some(format!("{thread} has {stored} comments")));
+            }
+        }
+        Ok(None)
     }
 
     /// A user sends a file, another one forwards it, and the first deletes the message.
@@ -243,6 +292,7 @@ impl ModerationLoad {
                 let lost = lost.filter(|_| page.next_page_token.is_empty());
                 Ok(lost.map(|author| format!("the feed lacks the post of {author}")))
             }
+            Kind::Comment => self.find_lost_comment(target).await,
             _ => Ok(None),
         }
     }
