@@ -1,6 +1,9 @@
 //! An upgrade from the baseline commit to the present build. Only `make test-upgrade` runs it:
 //! `upgrade/run.sh` installs the baseline's operator, and describes both builds in the environment.
 
+mod old_app;
+mod threads;
+
 use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,6 +21,7 @@ use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
+use self::old_app::OldApp;
 use crate::backups::reaches;
 use crate::command::printed;
 use crate::rolling_update::pod_uids;
@@ -141,16 +145,26 @@ async fn cluster_is_upgraded_rolled_back_and_finalized() -> Result<()> {
     let (archive, backup_store) = (format!("{store}/archive"), format!("{store}/backups"));
     let mut archived = backups(&endpoint);
     archived["logArchive"] = json!({"store": archive, "interval": "1s"});
+    let cold = |name: &str| {
+        let mut cold = backups(&endpoint);
+        cold["store"] = json!(format!("{store}/cold-{name}"));
+        cold
+    };
     let one_new_node = |restore: Value, role: &str| {
         new.spec(json!({
             "nodes": 1,
             "replicationFactor": 1,
             "backups": backups(&endpoint),
+            "cold": cold(role),
             "restore": restore,
             "role": role,
         }))
     };
-    let spec = old.spec(json!({"backups": archived}));
+    let spec = old.spec(json!({
+        "backups": archived,
+        "cold": cold("source"),
+        "web": {"origins": ["https://chat.example.com"]},
+    }));
     Test::new("an upgrade from the baseline", spec, Kind::Failure)
         .with_secret(credentials())
         .run(async |trial| {
@@ -158,6 +172,8 @@ async fn cluster_is_upgraded_rolled_back_and_finalized() -> Result<()> {
             old.wait_for_operators(trial).await?;
             old.check_members(chat).await?;
             let version = cluster_version(&chat.ready().await?)?;
+            threads::store_roots(trial).await?;
+            let mut app = OldApp::start(chat).await?;
             send(chat, "before-the-backup").await?;
             let spec = json!({"cluster": NAME, "store": backup_store});
             let backup = json!({"metadata": {"name": "old"}, "spec": spec});
@@ -177,14 +193,29 @@ async fn cluster_is_upgraded_rolled_back_and_finalized() -> Result<()> {
             reads(&standby, "from-the-old-source").await?;
             old.check_members(chat).await?;
 
-            for (from, to) in [(&old, &new), (&new, &old), (&old, &new)] {
+            for (from, to, reason) in [
+                (&old, &new, "UPGRADE_NOT_FINALIZED"),
+                (&new, &old, "INVALID_ID"),
+                (&old, &new, "UPGRADE_NOT_FINALIZED"),
+            ] {
                 let what = format!("the rollout to the {} build", to.name);
                 let seen = roll(trial, from, to).await.context(what)?;
                 ensure!(cluster_version(&seen)? == version, "{:?}", seen.status);
+                threads::check_rejected(chat, reason).await?;
+                app.check().await?;
             }
             finalize(trial, version + 1).await?;
+            let before = threads::cold_messages(trial).await?;
+            threads::reply(chat).await?;
+            let after = threads::cold_messages(trial).await?;
+            ensure!(after >= before, "a root has left the cold tier");
+            // This member then replays a log with batches of both versions.
+            kill_member(trial, &new).await?;
+            app.read_all(&threads::ids(), threads::REPLY).await?;
+            compare_replicas(trial).await?;
             send(chat, "after-the-upgrade").await?;
             reads(&standby, "after-the-upgrade").await?;
+            threads::check_replies(&standby).await?;
             standby.remove().await?;
 
             let spec = one_new_node(json!({"store": backup_store, "backup": backup}), "Primary");
@@ -195,6 +226,7 @@ async fn cluster_is_upgraded_rolled_back_and_finalized() -> Result<()> {
             new.check_members(&restored).await?;
             reads(&restored, "before-the-backup").await?;
             send(&restored, "after-the-upgrade").await?;
+            threads::reply(&restored).await?;
             restored.remove().await
         })
         .await
@@ -297,7 +329,7 @@ async fn compare_replicas(trial: &Trial) -> Result<()> {
     Ok(())
 }
 
-/// Finalizes the upgrade through the spec, and compares what the replicas write afterwards.
+/// Finalizes the upgrade through the spec.
 async fn finalize(trial: &Trial, version: u32) -> Result<()> {
     let chat = &trial.chat;
     let upgrade = |seen: &ImCluster| seen.status.as_ref().and_then(|seen| seen.upgrade.clone());
@@ -316,8 +348,5 @@ async fn finalize(trial: &Trial, version: u32) -> Result<()> {
     chat.until("to be finalized", READY_LIMIT, is_finalized)
         .await?;
     println!("the cluster version is {version}");
-    trial.check_progress().await?;
-    // This member then replays a log with batches of both versions.
-    kill_member(trial, &Build::named("present")?).await?;
-    compare_replicas(trial).await
+    trial.check_progress().await
 }

@@ -225,7 +225,7 @@ impl ChatCluster {
     }
 
     /// Returns the CA's certificate (PEM).
-    async fn authority(&self) -> anyhow::Result<String> {
+    pub async fn authority(&self) -> anyhow::Result<String> {
         let all = self.namespace.api::<Secret>();
         let authority = all.get(&format!("{NAME}-ca")).await?;
         let mut data = authority.data.unwrap_or_default();
@@ -238,6 +238,11 @@ impl ChatCluster {
     /// Returns the name of the cluster's Service, which is in the members' certificates.
     fn host(&self) -> String {
         format!("{NAME}-client.{}.svc", self.namespace.name)
+    }
+
+    /// Returns the URL of the port for browsers. Only Pods can resolve its name.
+    pub fn web_url(&self) -> String {
+        format!("https://{}:{WEB_PORT}", self.host())
     }
 
     /// Sends a call from a web page of this origin, and returns the HTTP status.

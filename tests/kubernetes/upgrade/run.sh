@@ -21,23 +21,23 @@ baseline=$("$here/build-baseline.sh")
 export CARILLON_BASELINE_PROGRAMS=${BASELINE_BIN_DIR:-$baseline/bin} CARILLON_PRESENT_PROGRAMS=$CARILLON_BIN_DIR
 export CARILLON_PRESENT_CHART=$PWD/charts/carillon
 CARILLON_BASELINE_RELEASE=$("$baseline/source/scripts/release/version.py")
-export CARILLON_BASELINE_RELEASE
+CARILLON_PRESENT_RELEASE=$(scripts/release/version.py)
+export CARILLON_BASELINE_RELEASE CARILLON_PRESENT_RELEASE CARILLON_BASELINE_SDK=$baseline/source/clients/typescript/src
+if [ "${CARILLON_BASELINE_RELEASE%.*}" = "${CARILLON_PRESENT_RELEASE%.*}" ]; then
+    echo "error: the baseline has release $CARILLON_BASELINE_RELEASE, so this build has no upgrade to finalize" >&2
+    echo "  do:  set BASELINE to a commit of the previous minor release" >&2
+    exit 1
+fi
+PATH=$(scripts/build/node.sh):$PATH
 
-# The present build has no newer cluster version than the baseline, so a failpoint supplies one. The operator
-# accepts that version only from a later release. With a real version, remove the failpoint, and take the release
-# from scripts/release/version.py.
-next_version=CARILLON_FAILPOINTS=cluster.next_version=error
-CARILLON_PRESENT_RELEASE=$(awk -F . '{print $1 "." $2 + 1 ".0"}' <<<"$CARILLON_BASELINE_RELEASE")
-export CARILLON_PRESENT_RELEASE
-
-# build_images TAG SOURCE PROGRAMS [VARIABLE=VALUE]: each build packs its images with its own script.
+# build_images TAG SOURCE PROGRAMS: each build packs its images with its own script.
 build_images() {
     local -x CARILLON_IMAGE_BIN_DIR=$3
-    "$2/scripts/release/build-image.sh" node "carillon.test/node:$1" "$work/node-$1.tar" "${@:4}"
+    "$2/scripts/release/build-image.sh" node "carillon.test/node:$1" "$work/node-$1.tar"
     "$2/scripts/release/build-image.sh" operator "carillon.test/operator:$1" "$work/operator-$1.tar"
 }
 build_images baseline "$baseline/source" "$CARILLON_BASELINE_PROGRAMS"
-build_images present . "$CARILLON_PRESENT_PROGRAMS" $next_version
+build_images present . "$CARILLON_PRESENT_PROGRAMS"
 
 start_bed
 "$bed/load" "$work"/*.tar
