@@ -30,6 +30,7 @@ use carillon_core::read::{
 };
 use carillon_core::records::{FileRecord, FiltersRecord, InviteCodeRecord, PushTargetRecord};
 use carillon_core::reports::ReportId;
+use carillon_core::tenants::Tenancy;
 use carillon_core::user_settings::UserSettings;
 use carillon_core::version::ClusterVersion;
 use carillon_core::webhooks::EventId;
@@ -580,6 +581,23 @@ queries! {
             /// Of these results, only this event.
             only: Option<EventId>,
         } -> DeadLettersPage;
+    }
+    since ClusterVersion::V2 => {
+        client_reads {}
+
+        /// The posts that reposts name, as the user sees them now, in their order. Each one that the
+        /// user cannot read is hidden.
+        160 Originals(refs) {
+            user: UserId,
+            refs: Vec<MessageRef>,
+        } -> Vec<v1::Message>;
+
+        /// Searches those posts in a range of slots that the user may read.
+        161 SearchPosts(search.scope) {
+            search: Search,
+            /// A user finds only the posts of their tenant.
+            tenancy: Tenancy,
+        } -> SearchAnswer;
     }
 }
 

@@ -136,6 +136,8 @@ impl Read {
                 }
                 self.depth -= 1;
             }
+            // Each reader sees the original as it is now, so the index has only the reposter's words.
+            Kind::Repost(_) => {}
             // The server does not read the data of these kinds.
             Kind::Custom(_) | Kind::Encrypted(_) => {}
         }

@@ -580,17 +580,16 @@ impl Indexer {
         // A changed message may have been offloaded again already.
         self.messages(reader, conversation, different, runtime)?;
         // No entry announces the trimming of a group without members, so it leaves the index now.
-        if has_system_message
+        if (has_system_message || conversation.is_thread())
             && let Some(head) = ConversationKeys::new(conversation).head().get(reader)
             && (is_trimmed || head.member_count == 0)
         {
-            let through = match head.member_count {
-                0 => head.last_seq,
-                _ => head.trimmed_through,
-            };
             self.put()?;
-            self.writer
-                .remove_conversation(conversation.as_str(), through.0)?;
+            let (id, through) = (conversation.as_str(), head.trimmed_through.0);
+            match head.member_count {
+                0 => self.writer.remove_with_threads(id)?,
+                _ => self.writer.remove_conversation(id, through)?,
+            }
         }
         Ok(end)
     }

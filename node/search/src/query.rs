@@ -40,6 +40,11 @@ pub fn search_query(
         let why = "order_attribute and an order by attribute need each other; set both or neither";
         return Err(Failure::new(Reason::InvalidFilter, why));
     }
+    if request.posts && !request.conversation_id.is_empty() {
+        let why = "the search has both posts and conversation_id; to search the posts of one user, \
+                   set only conversation_id";
+        return Err(Failure::new(Reason::InvalidFilter, why));
+    }
     let declared = attributes
         .iter()
         .map(|attribute| (attribute.name.clone(), attribute.kind.name().to_owned()));

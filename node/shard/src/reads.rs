@@ -90,7 +90,10 @@ impl Replica {
             Query::RewriteSegments(request) => {
                 return self.request_compaction(&query, request.request).await;
             }
-            Query::Search(query) => return self.search(query).await,
+            Query::Search(query) => return self.search(query, None).await,
+            Query::SearchPosts(query) => {
+                return self.search(&query.search, Some(query.tenancy)).await;
+            }
             _ => {}
         }
         let query = Arc::new(query);

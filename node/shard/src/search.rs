@@ -5,12 +5,15 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use carillon_clock::now;
 use carillon_core::read::Reader;
+use carillon_core::tenants::Tenancy;
 use carillon_core::{CommandError, ConversationId, Seq, Slot, UserId};
 use carillon_proto::v1;
-use carillon_search_index::{Hit, Order, Page, Scope, SearchError};
+use carillon_search_index::{Hit, Order, Page, Scope, SearchError, Visible};
+use carillon_store::{ShardReader, contain};
 
 use crate::{READ_INDEX_TIMEOUT, Replica};
 use carillon_routing::operation::AttemptError;
@@ -31,16 +34,65 @@ fn failed(error: impl std::fmt::Display) -> AttemptError {
     AttemptError::Failed(format!("cannot search: {error}"))
 }
 
+/// The user of one search.
+struct Searcher {
+    view: ShardReader,
+    user: UserId,
+    tenancy: Tenancy,
+    /// The number of hidden messages that the search has read.
+    hidden_count: AtomicUsize,
+    /// A conversation is left out, because its records could not be read.
+    has_failed: AtomicBool,
+}
+
+impl Searcher {
+    /// The part of a conversation that the user may see.
+    fn visible(&self, id: &ConversationId) -> Result<Visible, CommandError> {
+        let timeline = Reader::new(&self.view, id, &self.user, now()).timeline()?;
+        let mut hidden: Vec<u64> = Vec::new();
+        if self.hidden_count.load(Ordering::Relaxed) < HIDDEN_MESSAGES_MAX {
+            let seqs = timeline.hidden_seqs(HIDDEN_BLOCKS_MAX);
+            hidden.extend(seqs.into_iter().map(|seq| seq.0));
+            self.hidden_count.fetch_add(hidden.len(), Ordering::Relaxed);
+        }
+        let after = timeline.first_seq().previous().0;
+        Ok(Visible { after, hidden })
+    }
+
+    /// Limits the threads and the posts of a scope. No list of the user has them all, so the search
+    /// asks for each one in which it finds something.
+    fn restrict(self: Arc<Self>, scope: Scope) -> Scope {
+        let scope = scope.for_reader(self.user.as_str());
+        scope.checked_by(move |id| {
+            let tenant = self.tenancy.tenant_of(self.user.as_str())?;
+            let id = ConversationId::copied(id).ok();
+            let id = id.filter(|id| tenant.has_conversation(id))?;
+            let read = contain(|| self.visible(&id).ok());
+            self.has_failed.fetch_or(read.is_err(), Ordering::Relaxed);
+            read.ok().flatten()
+        })
+    }
+}
+
 impl Replica {
-    /// Searches messages of the requested conversations that the user may see.
-    pub(super) async fn search(&self, query: &query::Search) -> Result<Answer, AttemptError> {
+    /// Searches the messages that the user may see: in the requested conversations and their
+    /// threads, or with `posts` in the posts of the user's tenant.
+    pub(super) async fn search(
+        &self,
+        query: &query::Search,
+        posts: Option<Tenancy>,
+    ) -> Result<Answer, AttemptError> {
         let request = &query.terms.request;
+        let answer_of = |answer| match posts {
+            Some(_) => Answer::of(AnswerKind::SearchPosts(answer)),
+            None => Answer::of(AnswerKind::Search(answer)),
+        };
         let Some(search) = self.services.search.clone() else {
             let off = SearchAnswer {
                 is_off: true,
                 ..SearchAnswer::default()
             };
-            return Ok(Answer::of(AnswerKind::Search(off)));
+            return Ok(answer_of(off));
         };
         if !search.is_open() {
             return Err(AttemptError::Retry(None));
@@ -60,7 +112,23 @@ impl Replica {
         let has_gap = search.slots_with_gaps().into_iter().any(is_searched)
             || !search.has_indexed(&searched)
             || search.lacks_general_part(is_searched);
-        let scope = match (&query.scope, &query.user) {
+        let searcher = query.user.clone().map(|user| {
+            Arc::new(Searcher {
+                view: self.reader.clone(),
+                user,
+                tenancy: posts.unwrap_or_default(),
+                hidden_count: AtomicUsize::new(0),
+                has_failed: AtomicBool::new(false),
+            })
+        });
+        let scope = match (&query.scope, searcher.clone()) {
+            (SearchScope::Slots(slots), searcher) if posts.is_some() => {
+                let all = Scope::posts(slots.first.0..=slots.last.0);
+                Ok(match searcher {
+                    Some(searcher) => searcher.restrict(all),
+                    None => all,
+                })
+            }
             (SearchScope::Slots(slots), None) => Ok(Scope::slots(slots.first.0..=slots.last.0)),
             (SearchScope::Slots(_), Some(_)) => {
                 return Err(failed("a user must name conversations"));
@@ -68,10 +136,9 @@ impl Replica {
             (SearchScope::Conversations(ids), None) => {
                 Ok(Scope::conversations(ids.iter().map(|id| (id.as_str(), 0))))
             }
-            (SearchScope::Conversations(ids), Some(user)) => {
+            (SearchScope::Conversations(ids), Some(searcher)) => {
                 let is_one = !request.conversation_id.is_empty();
-                self.visible_scope(user.clone(), ids.clone(), is_one)
-                    .await?
+                self.visible_scope(searcher, ids.clone(), is_one).await?
             }
         };
         let scope = match scope {
@@ -81,10 +148,10 @@ impl Replica {
         let parsed = parse_query(&query.terms).map_err(failed)?;
         let parsed = parsed.with_word_forms(search.languages());
         if let Some(unindexed_attribute) = search.unindexed_attribute(&parsed, is_searched) {
-            return Ok(Answer::of(AnswerKind::Search(SearchAnswer {
+            return Ok(answer_of(SearchAnswer {
                 unindexed_attribute,
                 ..SearchAnswer::default()
-            })));
+            }));
         }
         let page = Page {
             order: match request.order() {
@@ -142,7 +209,8 @@ impl Replica {
             Some((search_rank(hit), found))
         });
         let conversations = result.conversations.iter();
-        Ok(Answer::of(AnswerKind::Search(SearchAnswer {
+        let has_failed = searcher.is_some_and(|one| one.has_failed.load(Ordering::Relaxed));
+        Ok(answer_of(SearchAnswer {
             hits: hits.collect(),
             last,
             total: result.total,
@@ -152,40 +220,34 @@ impl Replica {
                     hits: *hits,
                 })
                 .collect(),
-            is_incomplete: has_gap || has_lost || !result.is_complete,
+            is_incomplete: has_gap || has_lost || has_failed || !result.is_complete,
             ..SearchAnswer::default()
-        })))
+        }))
     }
 
     /// The part of each conversation that the user may see. The user is or was a member of them.
     async fn visible_scope(
         &self,
-        user: UserId,
+        searcher: Arc<Searcher>,
         ids: Vec<ConversationId>,
         is_one: bool,
     ) -> Result<Result<Scope, CommandError>, AttemptError> {
-        let view = self.reader.clone();
         let visible = move || {
-            let (mut visible, mut hidden, mut hidden_count) = (Vec::new(), Vec::new(), 0);
-            for id in ids {
-                let timeline = match Reader::new(&view, &id, &user, now()).timeline() {
+            let mut parts = Vec::new();
+            for id in &ids {
+                match searcher.visible(id) {
                     // The user may have left some of their earlier conversations.
-                    Err(_) if !is_one => continue,
-                    timeline => timeline?,
-                };
-                if hidden_count < HIDDEN_MESSAGES_MAX {
-                    let seqs = timeline.hidden_seqs(HIDDEN_BLOCKS_MAX);
-                    hidden_count += seqs.len();
-                    hidden.extend((!seqs.is_empty()).then(|| (id.clone(), seqs)));
+                    Err(_) if !is_one => {}
+                    part => parts.push((id.as_str(), part?)),
                 }
-                visible.push((id.clone(), timeline.first_seq().previous()));
             }
-            let visible = visible.iter().map(|(id, through)| (id.as_str(), through.0));
-            let mut scope = Scope::conversations(visible).for_reader(user.as_str());
-            for (id, seqs) in hidden {
-                scope.hide(id.as_str(), seqs.into_iter().map(|seq| seq.0).collect());
+            let mut scope = Scope::conversations(parts.iter().map(|(id, part)| (*id, part.after)));
+            for (id, part) in parts {
+                if !part.hidden.is_empty() {
+                    scope.hide(id, part.hidden);
+                }
             }
-            Ok(scope)
+            Ok(searcher.restrict(scope))
         };
         self.read_blocking(visible).await
     }

@@ -1,4 +1,4 @@
-//! `Search`: full-text search in one or all conversations of the caller.
+//! `Search`: full-text search in one or all conversations of the caller, or in posts.
 //!
 //! Each shard returns the best hits of its conversations. The merged page ends where an incomplete
 //! shard could have better hits. The next page starts after the last hit, in every shard.
@@ -7,7 +7,7 @@ use carillon_api::error::{Failure, Reason};
 use carillon_api::limits::{PAGE_BYTES_MAX, SEARCHED_CONVERSATIONS_MAX};
 use carillon_api::pages::{invalid_page_token, page_entries};
 use carillon_clock::now;
-use carillon_core::{ConversationId, UserId};
+use carillon_core::{ConversationId, SlotRange, UserId};
 use carillon_proto::v1;
 use carillon_routing::query::{self, SearchAnswer, SearchRank, SearchScope, SearchTerms};
 use carillon_search::search_query;
@@ -33,18 +33,29 @@ impl Call {
         request: v1::SearchRequest,
     ) -> Result<v1::SearchResponse, Failure> {
         let terms = self.gateway.search_terms(&request)?;
-        let ids = match request.conversation_id.as_str() {
-            "" => self.conversation_ids().await?,
-            id => vec![ConversationId::copied(id)?],
+        let scope = match request.conversation_id.as_str() {
+            "" if request.posts => SearchScope::Slots(SlotRange::ALL),
+            "" => SearchScope::Conversations(self.conversation_ids().await?),
+            id => SearchScope::Conversations(vec![ConversationId::copied(id)?]),
         };
-        let may_have_more = ids.len() >= SEARCHED_CONVERSATIONS_MAX;
-        let scope = SearchScope::Conversations(ids);
+        let may_have_more = match &scope {
+            SearchScope::Conversations(ids) => ids.len() >= SEARCHED_CONVERSATIONS_MAX,
+            SearchScope::Slots(_) => false,
+        };
         work::add_search_time();
         let mut response = self
             .gateway
             .search(Some(&self.user), scope, terms, self.deadline)
             .await?;
         response.incomplete |= may_have_more;
+        let hits = &mut response.hits;
+        let messages = Vec::from_iter(hits.iter_mut().filter_map(|hit| hit.message.as_mut()));
+        let fitting = self.fill_originals(messages).await?;
+        if (1..hits.len()).contains(&fitting) {
+            hits.truncate(fitting);
+            let last = &hits[fitting - 1];
+            response.next_page_token.clone_from(&last.page_token);
+        }
         Ok(response)
     }
 
@@ -77,7 +88,7 @@ impl Gateway {
     ) -> Result<v1::SearchResponse, Failure> {
         let limit = page_entries(terms.request.page_size, HITS_DEFAULT).min(HITS_MAX) as usize;
         let ask = |scope| {
-            let query = query::Search {
+            let search = query::Search {
                 user: user.cloned(),
                 scope,
                 terms: Box::new(terms.clone()),
@@ -85,7 +96,13 @@ impl Gateway {
                 conversations_max: CONVERSATIONS_MAX,
             };
             async move {
-                let answer = self.query(query, deadline).await;
+                let answer = if search.terms.request.posts {
+                    let tenancy = self.limits.tenancy;
+                    let query = query::SearchPosts { search, tenancy };
+                    self.query(query, deadline).await
+                } else {
+                    self.query(search, deadline).await
+                };
                 // The only message that the query names is that of the page token.
                 let answer = answer.map_err(|failure| match failure.reason {
                     Reason::MessageNotFound => invalid_page_token(),

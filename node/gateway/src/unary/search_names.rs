@@ -33,6 +33,8 @@ impl Call {
             match id.direct_pair() {
                 Some((one, other)) if one == self.user => others.push((other, id)),
                 Some((one, _)) => others.push((one, id)),
+                // A thread has only the name of its parent.
+                None if id.is_thread() => {}
                 None => refs.push((id, Seq(0))),
             }
         }

@@ -78,7 +78,7 @@ pub struct TopicRequest {
 /// Where a search looks for messages.
 #[derive(Clone, Debug, PartialEq, Decode, Encode)]
 pub enum SearchScope {
-    /// In all conversations of these slots. Only the application backend searches so.
+    /// In all conversations of these slots. A user searches so only for posts.
     #[codec(tag = 1)]
     Slots(SlotRange),
     /// In these conversations.

@@ -135,14 +135,18 @@ impl<'a> Selection<'a> {
         self.ranges.length == 0
     }
 
-    /// Returns how many of these messages are selected.
-    pub fn count(&self, mut messages: impl DocSet) -> u64 {
+    /// Returns how many of these messages are selected, and not excluded.
+    pub fn count(
+        &self,
+        mut messages: impl DocSet,
+        is_excluded: impl Fn(DocId) -> tantivy::Result<bool>,
+    ) -> tantivy::Result<u64> {
         let (mut rest, mut count) = (self.ranges.doc_ranges.as_slice(), 0);
         loop {
             let message = messages.doc();
             rest = &rest[rest.partition_point(|doc_range| doc_range.end <= message)..];
             let Some(doc_range) = rest.first() else {
-                return count;
+                return Ok(count);
             };
             if message < doc_range.start {
                 messages.seek(doc_range.start);
@@ -150,7 +154,8 @@ impl<'a> Selection<'a> {
             }
             let is_visible = doc_range.visible_after == 0
                 || self.ranges.seqs.get_val(message) > doc_range.visible_after;
-            count += u64::from(is_visible && self.alive.is_none_or(|it| it.is_alive(message)));
+            let is_alive = self.alive.is_none_or(|it| it.is_alive(message));
+            count += u64::from(is_visible && is_alive && !is_excluded(message)?);
             messages.advance();
         }
     }
@@ -159,8 +164,8 @@ impl<'a> Selection<'a> {
 /// Selects messages for a [`DocRangeQuery`].
 #[derive(Debug)]
 pub(crate) enum DocSelector {
-    /// The messages of conversations: each conversation by its hash, with the seq after which
-    /// messages are visible.
+    /// The messages of conversations and of their threads: each conversation by its hash, with the
+    /// seq after which its own messages are visible. The hashes must be ascending.
     Conversations(Vec<(u64, u64)>),
     /// Single messages by the hash of their conversation. The seqs must be sorted.
     Messages(HashMap<u64, Vec<u64>>),
@@ -168,9 +173,19 @@ pub(crate) enum DocSelector {
     Through(u64, u64),
     /// All messages of a slot range.
     Slots(SlotRange),
+    /// The posts of a slot range.
+    Posts(SlotRange),
 }
 
 impl DocSelector {
+    /// Whether it has the conversation with this hash in its list.
+    pub fn names(&self, hash: u64) -> bool {
+        match self {
+            DocSelector::Conversations(all) => all.binary_search_by_key(&hash, |one| one.0).is_ok(),
+            _ => false,
+        }
+    }
+
     fn doc_ranges(&self, segment: &Segment) -> tantivy::Result<Vec<DocRange>> {
         let mut doc_ranges = Vec::new();
         match self {
@@ -182,6 +197,11 @@ impl DocSelector {
                     let messages = numbers.filter(is_there).map(|it| segment.messages(it));
                     doc_ranges
                         .extend(messages.map(|messages| DocRange::new(messages, *visible_after)));
+                    for thread in segment.threads_of(*hash) {
+                        if !self.names(segment.hash_of(thread)) {
+                            doc_ranges.push(DocRange::new(segment.messages(thread), 0));
+                        }
+                    }
                 }
             }
             DocSelector::Messages(messages) => {
@@ -202,6 +222,10 @@ impl DocSelector {
             }
             DocSelector::Slots(slots) => {
                 doc_ranges.push(DocRange::new(segment.messages_in(slots)?, 0))
+            }
+            DocSelector::Posts(slots) => {
+                let posts = segment.posts_in(segment.messages_in(slots)?);
+                doc_ranges.extend(posts.map(|messages| DocRange::new(messages, 0)));
             }
         }
         Ok(doc_ranges)

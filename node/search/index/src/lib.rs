@@ -46,7 +46,7 @@ pub use self::query::{
     ContentKind, FILTER_DEPTH_MAX, FILTER_PARTS_MAX, PREFIX_CHARACTERS_MIN, QUERY_CHARACTERS_MAX,
     QUERY_DEPTH_MAX, QUERY_WORDS_MAX, Query, QueryError, QueryLimitError,
 };
-pub use self::scope::Scope;
+pub use self::scope::{Scope, Visible};
 pub use self::search::{
     HITS_MAX, Hit, Index, Order, PREFIX_WORDS_MAX, Page, SearchResults, TOP_CONVERSATIONS_MAX,
 };

@@ -17,7 +17,7 @@ use tantivy::{DocId, Searcher, SegmentReader, Term};
 use crate::doc_ranges::{DocRangeQuery, DocSelector, Selection};
 use crate::fields::{Fields, SENT, Tag};
 use crate::query::{Condition, Phrase};
-use crate::scope::Scope;
+use crate::scope::{Exclusions, Scope};
 use crate::segment::{Segments, hash};
 use crate::stems::Forms;
 use crate::values::ValuesQuery;
@@ -44,6 +44,7 @@ pub(crate) struct Planner<'a> {
     /// Whether hits are sorted by relevance.
     pub is_scored: bool,
     pub scope: &'a Scope,
+    pub exclusions: &'a Exclusions<'a>,
     /// The time limit of the search.
     pub until: Option<Instant>,
     /// False once the time limit has cut off the words of a prefix.
@@ -239,7 +240,8 @@ impl Planner<'_> {
                 None => stream.value().doc_freq.into(),
                 Some(selection) => selection.count(
                     words.read_postings_from_terminfo(stream.value(), IndexRecordOption::Basic)?,
-                ),
+                    |message| self.exclusions.has(&segment, message),
+                )?,
             };
             if frequency > 0 {
                 most.push(frequency, stream.key());

@@ -1,6 +1,6 @@
 //! Searches for messages.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::fields::Fields;
 pub use crate::plan::PREFIX_WORDS_MAX;
 use crate::plan::Planner;
 use crate::query::Query;
-use crate::scope::Scope;
+use crate::scope::{Exclusions, Scope};
 use crate::segment::{Segment, Segments};
 use crate::top::Top;
 use crate::values::Values;
@@ -146,15 +146,22 @@ impl Index {
         if after.as_ref().is_some_and(|after| after.order != order) {
             return Err(SearchError::Cursor);
         }
+        let exclusions = Exclusions {
+            scope,
+            until: Instant::now().checked_add(page.time_max),
+            is_cut_off: Arc::default(),
+            checked: RefCell::default(),
+        };
         let planner = Planner {
             fields: self.fields,
             segments: &self.segments,
             searcher: &searcher,
             is_scored,
             scope,
-            until: Instant::now().checked_add(page.time_max),
+            exclusions: &exclusions,
+            until: exclusions.until,
             is_complete: Cell::new(true),
-            is_cut_off: Arc::default(),
+            is_cut_off: exclusions.is_cut_off.clone(),
         };
         let weight = planner.plan_in_scope(&query.0)?.weight(if is_scored {
             EnableScoring::enabled_from_statistics_provider(&FixedStatistics, &searcher)
@@ -163,7 +170,7 @@ impl Index {
         })?;
         let limit = page.limit.clamp(1, HITS_MAX);
         let mut search = Search {
-            scope,
+            exclusions: &exclusions,
             is_scored,
             is_ascending,
             sorted_by,
@@ -171,6 +178,7 @@ impl Index {
             until: planner.until,
             is_cut_off: planner.is_cut_off.clone(),
             top: Top::new(limit + 1, after.map(|after| after.last), is_ascending),
+            visited: 0,
             total: 0,
             counts: (page.conversations > 0).then(HashMap::new),
             is_complete: planner.is_complete.get(),
@@ -187,16 +195,18 @@ impl Index {
 
 /// The state of a search.
 struct Search<'a> {
-    scope: &'a Scope,
+    exclusions: &'a Exclusions<'a>,
     is_scored: bool,
     is_ascending: bool,
     sorted_by: Option<Attribute>,
     /// See [`Cursor::order`].
     order: u32,
     until: Option<Instant>,
-    /// Whether the time limit has ended a condition on values.
+    /// Whether the time limit has ended a condition on values, or the checks of the scope.
     is_cut_off: Arc<AtomicBool>,
     top: Top,
+    /// The number of matching messages, with those that are left out.
+    visited: u64,
     total: u64,
     /// For each conversation, by its hash: the number of hits, a segment with the conversation, and
     /// its number there.
@@ -252,7 +262,7 @@ impl Search<'_> {
         let mut message = matches.doc();
         while message != TERMINATED && !self.is_cut_off.load(Ordering::Relaxed) {
             if removed.is_none_or(|removed| removed.is_alive(message))
-                && !self.scope.hides(segment, message)
+                && !self.exclusions.has(segment, message)?
             {
                 if !messages.contains(&message) {
                     self.count(at, segment, number, count);
@@ -269,9 +279,10 @@ impl Search<'_> {
                 let sent_at_ms = segment.sent.get_val(message);
                 let rank = (value, sent_at_ms, segment.seqs.get_val(message));
                 self.top.push(rank, || segment.conversation(number))?;
-                if self.total.is_multiple_of(HITS_BETWEEN) && self.is_timed_out() {
-                    break;
-                }
+            }
+            self.visited += 1;
+            if self.visited.is_multiple_of(HITS_BETWEEN) && self.is_timed_out() {
+                break;
             }
             message = matches.advance();
         }

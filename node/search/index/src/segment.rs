@@ -24,6 +24,12 @@ static SEED: LazyLock<u64> = LazyLock::new(|| RandomState::new().hash_one(0));
 /// Number of messages that are read at once.
 const BLOCK: usize = 1_024;
 
+/// Returns the parent in an id of the form `thread:<seq>,<parent>`.
+fn parent_of(conversation: &[u8]) -> Option<&[u8]> {
+    let root = conversation.strip_prefix(b"thread:")?;
+    root.splitn(2, |byte| *byte == b',').nth(1)
+}
+
 /// Returns the hash that identifies a conversation in this module.
 pub(crate) fn hash(conversation: &[u8]) -> u64 {
     xxh3_64_with_seed(conversation, *SEED)
@@ -44,6 +50,10 @@ pub(crate) struct Segment {
     highest: Vec<u32>,
     /// The numbers of the conversations, sorted by hash.
     by_hash: Vec<u32>,
+    /// The hash of each thread's parent, and the thread's number; sorted.
+    threads: Vec<(u64, u32)>,
+    /// The numbers of the conversations with posts. Those of one slot are consecutive.
+    posts: Vec<Range<u32>>,
 }
 
 fn corrupt(what: &str) -> TantivyError {
@@ -62,9 +72,19 @@ impl Segment {
             conversation_keys.ok_or_else(|| corrupt("a segment has no conversations"))?;
         let mut hashes = Vec::with_capacity(conversation_keys.num_terms());
         let mut stream = conversation_keys.dictionary().stream()?;
+        let (mut threads, mut posts) = (Vec::new(), Vec::<Range<u32>>::new());
         while stream.advance() {
-            hashes.push(hash(conversation_of(stream.key())));
+            let (id, number) = (conversation_of(stream.key()), hashes.len() as u32);
+            hashes.push(hash(id));
+            threads.extend(parent_of(id).map(|parent| (hash(parent), number)));
+            if id.starts_with(b"posts:") {
+                match posts.last_mut() {
+                    Some(last) if last.end == number => last.end += 1,
+                    _ => posts.push(number..number + 1),
+                }
+            }
         }
+        threads.sort_unstable();
         let seqs = columns.u64(SEQ)?.first_or_default_col(0);
         let (starts, highest) = ranges(&conversation_keys, &*seqs, reader.max_doc(), hashes.len())?;
         let count = u32::try_from(hashes.len()).map_err(|_| corrupt("too many conversations"))?;
@@ -78,7 +98,25 @@ impl Segment {
             starts,
             highest,
             by_hash,
+            threads,
+            posts,
         })
+    }
+
+    /// Returns the numbers of the threads whose parent has this hash.
+    pub fn threads_of(&self, parent: u64) -> impl Iterator<Item = u32> + '_ {
+        let first = self.threads.partition_point(|(hash, _)| *hash < parent);
+        let rest = self.threads[first..].iter();
+        rest.map_while(move |(hash, number)| (*hash == parent).then_some(*number))
+    }
+
+    /// Returns the posts among a range of messages.
+    pub fn posts_in(&self, within: Range<DocId>) -> impl Iterator<Item = Range<DocId>> + '_ {
+        let posts = self.posts.iter().map(move |numbers| {
+            let start = self.starts[numbers.start as usize].max(within.start);
+            start..self.starts[numbers.end as usize].min(within.end)
+        });
+        posts.filter(|messages| !messages.is_empty())
     }
 
     /// Returns the numbers of the conversations with this hash. There is at most one, unless the id

@@ -92,6 +92,15 @@ impl Writer {
         self.remove_selected(DocSelector::Through(hash(conversation.as_bytes()), up_to))
     }
 
+    /// Removes all messages of a conversation and of its threads.
+    ///
+    /// # Errors
+    /// [`SearchError::Failed`].
+    pub fn remove_with_threads(&mut self, conversation: &str) -> Result<(), SearchError> {
+        let all = (hash(conversation.as_bytes()), 0);
+        self.remove_selected(DocSelector::Conversations(vec![all]))
+    }
+
     /// Removes all messages of a slot range.
     ///
     /// # Errors

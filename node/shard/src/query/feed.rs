@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 
+use carillon_api::convert::hidden_message;
 use carillon_clock::now;
 use carillon_core::Page;
 use carillon_core::read::{self, FeedQuery, Reader};
 use carillon_core::view::ReadView;
-use carillon_routing::query::{self, FeedMessage};
+use carillon_routing::query::{self, FeedMessage, MessageRef};
 
 use crate::query::{Answerable, QueryError, shown};
 
@@ -24,6 +25,20 @@ impl Answerable for query::FeedSources {
             all.extend(read::channels(view, &self.user)?);
         }
         Ok(sources)
+    }
+}
+
+impl Answerable for query::Originals {
+    fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let original = |(id, seq): &MessageRef| {
+            let mut reader = Reader::new(view, id, &self.user, now());
+            let timeline = reader.timeline().ok();
+            match timeline.and_then(|timeline| timeline.entry(*seq)) {
+                Some(entry) if entry.countable => shown::message(&mut reader, *seq, entry),
+                _ => hidden_message(id, *seq),
+            }
+        };
+        Ok(self.refs.iter().map(original).collect())
     }
 }
 

@@ -68,6 +68,7 @@ impl Answerable for query::Offload {}
 impl Answerable for query::Rehydrate {}
 impl Answerable for query::RewriteSegments {}
 impl Answerable for query::Search {}
+impl Answerable for query::SearchPosts {}
 
 /// Answers a query. For a subscription, it only returns the state of the topics. The shard's leader
 /// registers the node before it calls this function.

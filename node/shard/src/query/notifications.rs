@@ -130,6 +130,7 @@ fn attachment_kind(kind: &attachment::Kind) -> &'static str {
         attachment::Kind::Location(_) => "location",
         attachment::Kind::Contact(_) => "contact",
         attachment::Kind::Forwarded(_) => "forwarded",
+        attachment::Kind::Repost(_) => "repost",
     }
 }
 

@@ -1,6 +1,8 @@
 //! A search tells nothing about the messages outside of its scope.
 
-use carillon_search_index::{Document, Order, PREFIX_WORDS_MAX, Page, Scope, SearchResults};
+use carillon_search_index::{
+    Document, Order, PREFIX_WORDS_MAX, Page, Scope, SearchResults, Visible,
+};
 
 use crate::{index_of, message, query};
 
@@ -66,5 +68,38 @@ fn withheld_message_counts_only_for_its_sender() {
         let found = results(&messages, &scope, "hello");
         assert_eq!((found.total, found.hits.len() as u64), (hits, hits));
         assert_eq!(found.conversations, [("direct".to_owned(), hits)]);
+    }
+}
+
+#[test]
+fn checked_posts_and_threads_reveal_nothing_of_the_others() {
+    let seqs = 10..10 + PREFIX_WORDS_MAX as u64;
+    let checked = |scope: Scope| {
+        scope.checked_by(|id| {
+            let (after, hidden) = (8, vec![9]);
+            let is_readable = ["posts:ann", "thread:1,team"].contains(&id);
+            is_readable.then_some(Visible { after, hidden })
+        })
+    };
+    let in_team = Scope::conversations([("team", 0)]);
+    for (scope, readable, forbidden, outside) in [
+        (
+            Scope::posts(0..=7),
+            "posts:ann",
+            "posts:bob",
+            "thread:1,team",
+        ),
+        (in_team, "thread:1,team", "thread:2,team", "posts:ann"),
+    ] {
+        let own = seqs.clone();
+        let mut all = Vec::from_iter(own.map(|seq| message(readable, seq, &format!("pin{seq}"))));
+        let scope = checked(scope);
+        let alone = results(&all, &scope, "pin*");
+        assert_eq!(alone.total, PREFIX_WORDS_MAX as u64);
+        for id in [readable, forbidden, outside] {
+            all.extend((1..10).map(|seq| message(id, seq, "pin0")));
+        }
+        assert_eq!(results(&all, &scope, "pin*"), alone, "{readable}");
+        assert_eq!(results(&all, &scope, "pin0").total, 0, "{readable}");
     }
 }
