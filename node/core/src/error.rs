@@ -66,14 +66,14 @@ pub enum CommandError {
         actual: u32,
     },
     /// The caller is muted.
-    #[error("the caller is muted in this group; try again when the mute ends")]
+    #[error("the caller is muted in this conversation; try again when the mute ends")]
     #[codec(tag = 10)]
     Muted {
         /// When the mute ends.
         until: TimestampMs,
     },
     /// The group is in slow mode, and the caller's last message is too recent.
-    #[error("the group is in slow mode; send the message again when the pause ends")]
+    #[error("the conversation is in slow mode; send the message again when the pause ends")]
     #[codec(tag = 73)]
     SlowMode {
         /// When the pause ends.
@@ -107,7 +107,7 @@ pub enum CommandError {
     #[codec(tag = 15)]
     MessageDeleted,
     /// The message is too old to change.
-    #[error("the message is too old to change; an admin of the group can delete it")]
+    #[error("the message is too old to change; an admin of the conversation can delete it")]
     #[codec(tag = 16)]
     ChangeWindowExpired,
     /// The message has too many different reactions.

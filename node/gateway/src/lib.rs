@@ -32,6 +32,7 @@
 
 mod accounts;
 mod admission;
+mod advice;
 mod audit;
 mod backend;
 mod connect;

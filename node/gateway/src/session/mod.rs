@@ -41,6 +41,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use crate::admission::budget::{Charge, Permit};
+use crate::advice;
 use crate::metrics::{DisconnectReason, GatewayMetrics, ResyncReason};
 use crate::rejections::{self, RequestIds};
 use crate::session::activity::DeviceActivity;
@@ -525,7 +526,8 @@ impl Session {
         result: Result<Reply, OperationError>,
         ids: &RequestIds,
     ) {
-        let result = sent(result.and_then(typed_reply::<SendMessage>));
+        let result = sent(result.and_then(typed_reply::<SendMessage>))
+            .map_err(|failure| advice::reworded(failure, "SendMessage", &ids.conversation));
         if let Some(tracer) = &self.tracer {
             trace_send(tracer, context.at, &result);
         }

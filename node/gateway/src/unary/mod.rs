@@ -25,6 +25,7 @@ mod partials;
 mod profiles;
 mod push;
 mod reports;
+mod reposts;
 mod rewind;
 mod schedule;
 mod search;
@@ -60,7 +61,7 @@ use crate::accounts::active_users::Activity;
 use crate::admission::{bound_keys, work};
 use crate::intake::filter_reports::Flagged;
 use crate::intake::{Accepted, Actor, Draft, Purpose, direct};
-use crate::tenants;
+use crate::{advice, tenants};
 
 /// The part of the caller's deadline that is reserved for the answer. It lets the call end with its
 /// own error instead of the transport's. It is longer than the router needs to notice a deadline.
@@ -120,7 +121,9 @@ pub(super) async fn answer(
             .pay_storage_of_call(call.actor(), method, size_bytes)
             .await?;
         let flagged = call.screen(method, &mut request).await?;
-        let answer = request.run(call).await?;
+        let id = request.conversation_id_mut().cloned().unwrap_or_default();
+        let answer = request.run(call).await;
+        let answer = answer.map_err(|why| advice::reworded(why, method.name(), id.as_bytes()))?;
         if let Some(flagged) = flagged {
             flagged.report(None);
         }
