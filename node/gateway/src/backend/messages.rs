@@ -3,7 +3,7 @@
 //! The deletion of a sender's messages has no state: its page token is the position of the scan, and
 //! each step can be repeated. So it continues through any node. The scan visits the conversations of
 //! all slots that have changed since the given day and in which the sender needs no row, and then
-//! the sender's rows.
+//! the sender's rows. For one conversation, it visits that one, and then its threads.
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use carillon_api::limits::{
 };
 use carillon_api::pages::page_entries;
 use carillon_core::command::ModerateMessage;
+use carillon_core::ids::parent_of;
 use carillon_core::read::PageStart;
 use carillon_core::text::Text;
 use carillon_core::{ConversationId, SLOTS, Seq, Slot, SlotRange, TimestampMs, UserId};
@@ -96,8 +97,8 @@ impl Call {
                 self.delete_seqs(&conversation, seqs).await
             }
             (only, Some(since)) if !sender.is_empty() && seqs.is_empty() => {
-                let deletion = SenderDeletion::new(self, UserId::copied(&sender)?, since);
-                deletion.run(only, position).await
+                let deletion = SenderDeletion::new(self, UserId::copied(&sender)?, since, only);
+                deletion.run(position).await
             }
             _ => Err(invalid(
                 "the request names no messages, or mixes two forms; give either conversation_id and seqs, or sender_id and since_ms",
@@ -152,31 +153,38 @@ struct SenderDeletion<'a> {
     call: &'a Call,
     sender: UserId,
     since: TimestampMs,
+    /// The conversation to which the deletion is limited, with its threads.
+    only: Option<ConversationId>,
     /// No step begins after this time, except the first.
     pause_at: Instant,
     response: v1::DeleteMessagesResponse,
 }
 
 impl<'a> SenderDeletion<'a> {
-    fn new(call: &'a Call, sender: UserId, since: TimestampMs) -> Self {
+    fn new(
+        call: &'a Call,
+        sender: UserId,
+        since: TimestampMs,
+        only: Option<ConversationId>,
+    ) -> Self {
         let now = Instant::now();
         let steps_time = call.deadline.saturating_duration_since(now) / STEPS_TIME_PART;
         Self {
             call,
             sender,
             since,
+            only,
             pause_at: now + steps_time.min(STEPS_TIME_MAX),
             response: v1::DeleteMessagesResponse::default(),
         }
     }
 
-    /// Deletes from `position` on: in the conversation `only`, or else in all.
+    /// Deletes from `position` on.
     async fn run(
         mut self,
-        only: Option<ConversationId>,
         position: Option<DeletionPosition>,
     ) -> Result<v1::DeleteMessagesResponse, Failure> {
-        let next = match only {
+        let next = match self.only.clone() {
             Some(conversation) => {
                 let mut position =
                     position.unwrap_or_else(|| DeletionPosition::begin(0, conversation.clone()));
@@ -187,8 +195,19 @@ impl<'a> SenderDeletion<'a> {
                 };
                 // This page is empty. It only fails if the conversation does not exist.
                 self.call.gateway.query(query, self.call.deadline).await?;
-                position.conversation = Some(conversation);
-                self.in_conversation(position).await?
+                let mut paused = None;
+                if position.list != DeletionPosition::THREADS {
+                    position.conversation = Some(conversation);
+                    paused = self.in_conversation(position).await?;
+                    position = DeletionPosition {
+                        list: DeletionPosition::THREADS,
+                        ..Default::default()
+                    };
+                }
+                match paused {
+                    Some(_) => paused,
+                    None => self.everywhere(position).await?,
+                }
             }
             None => self.everywhere(position.unwrap_or_default()).await?,
         };
@@ -227,7 +246,18 @@ impl<'a> SenderDeletion<'a> {
         let (gateway, deadline) = (&self.call.gateway, self.call.deadline);
         let user = self.sender.clone();
         let after = position.conversation.clone();
-        let (page, next_list) = if position.list == DeletionPosition::ROWS {
+        let (page, next_list) = if let Some(only) = &self.only {
+            // Threads are in the slot of their parent.
+            let query = query::ConversationsWithoutRow {
+                slots: only.slot().into(),
+                user,
+                since: self.since,
+                after: after.filter(|id| id.slot() == only.slot()),
+            };
+            let mut page = gateway.query(query, deadline).await?;
+            page.items.retain(|id| id != only);
+            (page, None)
+        } else if position.list == DeletionPosition::ROWS {
             let query = query::ConversationsWithRow { user, after };
             (gateway.query(query, deadline).await?, None)
         } else {
@@ -296,7 +326,11 @@ impl<'a> SenderDeletion<'a> {
         &mut self,
         mut position: DeletionPosition,
     ) -> Result<Option<DeletionPosition>, Failure> {
-        let Some(conversation) = position.conversation.clone() else {
+        let is_covered = |id: &ConversationId| {
+            let only = self.only.as_ref();
+            only.is_none_or(|only| id == only || parent_of(id.as_str()) == only.as_str())
+        };
+        let Some(conversation) = position.conversation.clone().filter(is_covered) else {
             return Ok(None);
         };
         let call = self.call;

@@ -54,6 +54,8 @@ pub(crate) struct DeletionPosition {
 impl DeletionPosition {
     /// The list of the sender's rows, which follows the last slot.
     pub const ROWS: u16 = SLOTS;
+    /// In the deletion in one conversation: the list of its threads, which follows it.
+    pub const THREADS: u16 = SLOTS;
 
     fn check(&self) -> Result<(), &'static str> {
         if self.list <= Self::ROWS {
