@@ -7,8 +7,8 @@ use anyhow::{Context as _, Result, ensure};
 use carillon_auth::keys::Scope;
 use carillon_client::{Api, Client, ClientError, ConversationId, Event, proto as v1, text};
 use carillon_core::consent::RECENT_GROUPS_MAX;
-use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterCredentials, ClusterOptions};
+use carillon_tests::{eventually, rpc};
 use futures_util::future::try_join_all;
 use tokio::time::timeout;
 
@@ -81,6 +81,24 @@ async fn budget_consent_and_reserved_ids_bind_users_but_not_backends() -> Result
         .connect()
         .await?;
     assert_eq!(rejected(stream.send(to("ed"), text("hello")).await)?, spent);
+
+    // A mention in a post or a comment reaches a stranger, too. The post's author is free.
+    let mention = |user: &str| v1::Content {
+        mentioned_user_ids: vec![user.to_owned()],
+        ..rpc::text("look")
+    };
+    let send = |to: &str, user: &str| rpc::send_request(to, user, mention(user));
+    assert_eq!(rejected(ann.call(send("posts:ann", "ed")).await)?, spent);
+    ann.call(send("posts:ann", "cy")).await?;
+    let hal = client("hal", secured.token("hal")?).api()?;
+    let thread = rpc::thread_id("posts:hal", hal.call(send("posts:hal", "hal")).await?.seq);
+    hal.call(v1::UpdateConversationRequest {
+        conversation_id: "posts:hal".to_owned(),
+        update: Some(rpc::open_replies()),
+    })
+    .await?;
+    assert_eq!(rejected(ann.call(send(&thread, "ed")).await)?, spent);
+    ann.call(send(&thread, "hal")).await?;
 
     // Each person counts once, and an answer is free.
     stream.send(to("u0"), text("hello")).await?;

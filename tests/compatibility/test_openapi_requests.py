@@ -61,6 +61,7 @@ INEXPRESSIBLE = [
     "does not cover whole characters of the text",
     "an unverified text is repeated, or its seq is not in seqs",
     "is forwarded too deeply",
+    "the repost is (not in a post|not the only one|inside a forwarded message)",
     "only a direct message to another user can be withheld",
     # Limits of several values together.
     "(content|notification|unverified)_bytes_max is",

@@ -33,6 +33,9 @@ const SENDER_FIELDS: [&str; 3] = [
     "carillon.v1.ForwardedMessage.sender_id",
 ];
 
+/// The field that the intake removes from a request before any code reads it.
+pub(crate) const ORIGINAL_FIELD: &str = "carillon.v1.Repost.original";
+
 static CONTENT: LazyLock<MessageDescriptor> = LazyLock::new(|| json::descriptor("Content"));
 
 /// What a text field of a request names.
@@ -206,7 +209,7 @@ fn ids_of(field: Option<Field>, text: &[u8]) -> impl Iterator<Item = &str> {
 }
 
 /// Passes each text of an encoded message to `visit`, with the name of its field. That includes the
-/// occurrences that a decoder would overwrite. Leaves out [`SENDER_FIELDS`].
+/// occurrences that a decoder would overwrite. Leaves out [`SENDER_FIELDS`] and [`ORIGINAL_FIELD`].
 fn for_each_text<'a>(
     kind: &MessageDescriptor,
     mut rest: &'a [u8],
@@ -224,6 +227,7 @@ fn for_each_text<'a>(
         };
         match (field.kind(), value) {
             (Kind::String, _) if SENDER_FIELDS.contains(&field.full_name()) => {}
+            (Kind::Message(_), Some(_)) if field.full_name() == ORIGINAL_FIELD => {}
             (Kind::String, Some(text)) => visit(field.name(), text)?,
             (Kind::Message(inner), Some(part)) if depth < DEPTH_MAX => {
                 for_each_text(&inner, part, depth + 1, visit)?;
@@ -263,6 +267,7 @@ mod tests {
         while let Some(message) = next.pop() {
             for field in message.fields() {
                 match field.kind() {
+                    _ if field.full_name() == ORIGINAL_FIELD => {}
                     Kind::Message(part) if seen.insert(part.full_name().to_owned()) => {
                         next.push(part);
                     }

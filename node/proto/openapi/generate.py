@@ -121,7 +121,7 @@ def reachable(roots: Iterable[Descriptor]) -> set[Descriptor]:
     while waiting:
         if (message := waiting.pop()) not in found:
             found.add(message)
-            waiting += [field.message_type for field in message.fields if field.message_type]
+            waiting += [field.message_type for field in rules.input_fields(message) if field.message_type]
     return {message for message in found if not message.GetOptions().map_entry}
 
 
@@ -281,7 +281,8 @@ def error_schemas() -> dict:
 
 def message_schema(contract: Contract, message: Descriptor, is_input: bool) -> dict:
     """No field of a response is required, because JSON leaves out default values."""
-    fields = {field.name: field_schema(contract, field, is_input) for field in message.fields}
+    declared_fields = rules.input_fields(message) if is_input else message.fields
+    fields = {field.name: field_schema(contract, field, is_input) for field in declared_fields}
     schema = {"type": "object", "properties": fields}
     if is_input:
         schema |= {"additionalProperties": False, **rules.message_keywords(message)}

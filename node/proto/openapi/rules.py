@@ -13,6 +13,8 @@ NODE = HERE.parents[1]
 SOURCE = yaml.safe_load((HERE / "rules.yaml").read_text(encoding="utf-8"))
 TYPES, MESSAGES = SOURCE["types"], SOURCE["messages"]
 BY_NAME = {"page_size": "any", "page_token": "page_token"}
+# The fields that only nodes set. No request is described with them.
+OUTPUT_ONLY = {"Repost.original"}
 WORDS = {"any", "required", "nonempty", "type", "min", "max", "items", "except", "with"}
 ARITHMETIC = {ast.Add: int.__add__, ast.Sub: int.__sub__, ast.Mult: int.__mul__, ast.LShift: int.__lshift__}
 
@@ -23,6 +25,10 @@ class RuleError(Exception):
 
 def short_name(descriptor) -> str:
     return descriptor.full_name.partition(".v1.")[2]
+
+
+def input_fields(message: Descriptor) -> list[FieldDescriptor]:
+    return [field for field in message.fields if short_name(field) not in OUTPUT_ONLY]
 
 
 def is_map(field: FieldDescriptor) -> bool:
@@ -99,7 +105,7 @@ def check_complete(messages: list[Descriptor]) -> None:
     known, needed = set(), set()
     for message in messages:
         name = short_name(message)
-        parts = [field for field in message.fields if not default_rule(field)] + oneofs(message)
+        parts = [field for field in input_fields(message) if not default_rule(field)] + oneofs(message)
         needed |= {f"{name}.{part.name}" for part in parts}
         known |= {f"{name}.{part}" for part in ["forms", *message.fields_by_name, *message.oneofs_by_name]}
     given = {f"{name}.{part}" for name, rules in MESSAGES.items() for part in rules}
@@ -214,7 +220,7 @@ def message_keywords(message: Descriptor) -> dict:
         conditions.append({"oneOf": choices})
     if "forms" in rules:
         conditions.append({"anyOf": [form(message, text) for text in rules["forms"]]})
-    required = [field.name for field in message.fields if "required" in rule_of(field)]
+    required = [field.name for field in input_fields(message) if "required" in rule_of(field)]
     # Generators make types that are hard to use from `oneOf` and `anyOf`, unless these are in `allOf`.
     keywords = {"required": required, "allOf": conditions}
     return {keyword: value for keyword, value in keywords.items() if value}

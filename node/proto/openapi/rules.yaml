@@ -24,11 +24,14 @@ types:
   user_id: {pattern: '[!-+\-.0-~]{1,<USER_ID_BYTES_MAX>}'}
   id: {pattern: '[A-Za-z0-9._@+=-]{1,<ID_BYTES_MAX>}'}
   group_id: {pattern: '[A-Za-z0-9._-]{1,<ID_BYTES_MAX>}'}
+  posts_id: {pattern: 'posts:<user_id>'}
+  # The id of a thread's parent follows this.
+  thread_prefix: {pattern: 'thread:[1-9][0-9]{0,14},'}
   # Calls without a calling user have no `@user`.
-  full_conversation_id: {pattern: '<group_id>|direct:<user_id>,<user_id>|support:<group_id>,<user_id>|posts:<user_id>|broadcast:<id>'}
-  conversation_id: {pattern: '<full_conversation_id>|@<user_id>'}
+  full_conversation_id: {pattern: '(<thread_prefix>)?(<group_id>|direct:<user_id>,<user_id>|<posts_id>)|support:<group_id>,<user_id>|broadcast:<id>'}
+  conversation_id: {pattern: '<full_conversation_id>|(<thread_prefix>)?@<user_id>'}
   # Posts have no row in the list of conversations.
-  id_with_row: {pattern: '<group_id>|direct:<user_id>,<user_id>|support:<group_id>,<user_id>|broadcast:<id>|@<user_id>'}
+  id_with_row: {pattern: '(<thread_prefix>)?(<group_id>|direct:<user_id>,<user_id>|@<user_id>)|<thread_prefix><posts_id>|support:<group_id>,<user_id>|broadcast:<id>'}
   report_id: {pattern: '(0|[1-9][0-9]{0,3})-(0|[1-9][0-9]{0,19})', format: report-id}
   event_id: {pattern: '[a-z_]+/[!-~]+', format: event-id}
   media_url: {pattern: 'media:[0-9a-f]{32}'}
@@ -101,6 +104,7 @@ messages:
   ContactCard: {user_id: required user_id, name: max=LABEL_BYTES_MAX}
   Forwarded: {title: max=LABEL_BYTES_MAX, messages: required items=FORWARDS_MAX}
   ForwardedMessage: {sender_id: required user_id, sent_at_ms: time, content: required, source: any}
+  Repost: {conversation_id: required posts_id, seq: required max=NUMBER_MAX}
   ForwardSource: {conversation_id: required conversation_id, seq: required max=NUMBER_MAX}
 
   # Messages
@@ -173,8 +177,10 @@ messages:
     filter: any
     order_attribute: any
     forms:
-      - order=SEARCH_ORDER_ATTRIBUTE_ASCENDING,SEARCH_ORDER_ATTRIBUTE_DESCENDING order_attribute
-      - -order=SEARCH_ORDER_ATTRIBUTE_ASCENDING,SEARCH_ORDER_ATTRIBUTE_DESCENDING -order_attribute
+      - order=SEARCH_ORDER_ATTRIBUTE_ASCENDING,SEARCH_ORDER_ATTRIBUTE_DESCENDING order_attribute -posts
+      - order=SEARCH_ORDER_ATTRIBUTE_ASCENDING,SEARCH_ORDER_ATTRIBUTE_DESCENDING order_attribute -conversation_id
+      - -order=SEARCH_ORDER_ATTRIBUTE_ASCENDING,SEARCH_ORDER_ATTRIBUTE_DESCENDING -order_attribute -posts
+      - -order=SEARCH_ORDER_ATTRIBUTE_ASCENDING,SEARCH_ORDER_ATTRIBUTE_DESCENDING -order_attribute -conversation_id
   SearchFilter: {kind: required, query: nonempty words query, sender_id: nonempty user_id}
   SearchFilters:
     filters: required items=search/index/src/query.rs:FILTER_PARTS_MAX-1
@@ -224,6 +230,7 @@ messages:
     slow_mode_s: max=SLOW_MODE_SECONDS_MAX
     mention_all_permission: any
     list_members_permission: any
+    reply_permission: any
   GetConversationRequest: {conversation_id: required conversation_id}
   UpdateConversationRequest: {conversation_id: required conversation_id, update: any}
   DeleteConversationRequest: {conversation_id: required conversation_id}

@@ -125,7 +125,8 @@ impl Marked {
                     if !is_exempt && !self.0.contains(name) {
                         missing.push(name.to_owned());
                     }
-                } else {
+                } else if name != "carillon.v1.Repost.original" {
+                    // Nodes drop that field of a request.
                     waiting.extend(kind.as_message().cloned());
                 }
             }

@@ -10,6 +10,7 @@ use carillon_core::budget::Expense;
 use carillon_core::command::{CountInvitations, ReserveMembership, SpendBudget};
 use carillon_core::consent::{Admission, Consent};
 use carillon_core::records::ConversationKind;
+use carillon_core::version::ClusterVersion;
 use carillon_core::{ConversationId, UserId};
 use carillon_ports::security::credential_of;
 use carillon_routing::first_message::FirstMessageRules;
@@ -17,7 +18,7 @@ use carillon_routing::query;
 use futures_util::future::try_join_all;
 use tokio::time::Instant;
 
-use crate::intake::{Actor, Intake};
+use crate::intake::{Actor, Draft, Intake, Purpose, content};
 
 /// Maximum number of reservations that one call has in flight.
 const RESERVATIONS_CONCURRENT_MAX: usize = 128;
@@ -77,6 +78,23 @@ impl Intake {
             per_day: new_contacts_per_day.into(),
         };
         self.shards.execute(&command, deadline).await
+    }
+
+    /// The users who count against the budget because a new post or comment mentions them. Unlike a
+    /// mention in a group, it reaches users who have joined nothing.
+    pub(super) fn mentioned_in_posts<P: Purpose>(&self, draft: &Draft<'_, P>) -> Vec<UserId> {
+        let rules = &self.admission.limits.consent;
+        if P::HAS_CONVERSATION_LIMIT
+            && !content::is_plain(&draft.content)
+            && let Some(author) = draft.conversation.parent_or_self().author()
+            && rules.budget(draft.actor.caller).is_some()
+            && self.shards.router.require(ClusterVersion::V2).is_ok()
+        {
+            let ids = content::unless_plain(&draft.content).mentioned_user_ids;
+            let users = ids.into_iter().flat_map(UserId::parse);
+            return users.filter(|user| *user != author).collect();
+        }
+        Vec::new()
     }
 
     /// Checks that a user who creates or joins a group is below the limit without it. So a retry

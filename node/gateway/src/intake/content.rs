@@ -8,7 +8,7 @@
 mod parts;
 mod rules;
 
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use carillon_api::error::{Failure, Reason};
 use carillon_api::limits::CONTENT_BYTES_MAX;
 use carillon_core::UserId;
@@ -46,6 +46,14 @@ pub(crate) fn is_plain(mut encoded: &[u8]) -> bool {
     let first = decode_key(&mut encoded).map(|(number, _)| number);
     let length = decode_varint(&mut encoded);
     first == Ok(1) && !encoded.is_empty() && length == Ok(encoded.len() as u64)
+}
+
+/// Decodes a checked content. For one that has only a text, it returns an empty content at no cost.
+pub(crate) fn unless_plain(encoded: &Bytes) -> v1::Content {
+    if is_plain(encoded) {
+        return v1::Content::default();
+    }
+    v1::Content::decode(encoded.clone()).unwrap_or_default()
 }
 
 /// The text of a checked content that has nothing else.

@@ -49,10 +49,7 @@ impl Verified {
 
 /// Decodes a checked content, if it has forwarded messages.
 pub(super) fn with_copies(encoded: &Bytes) -> Option<v1::Content> {
-    if content::is_plain(encoded) {
-        return None;
-    }
-    let mut content = v1::Content::decode(encoded.clone()).ok()?;
+    let mut content = content::unless_plain(encoded);
     let has_copies = copies(&mut content).next().is_some();
     has_copies.then_some(content)
 }
@@ -123,7 +120,7 @@ impl Intake {
 
     /// Reads a message as `ListMessages` would, so that the mark confirms no guess about a message
     /// that the caller may not read.
-    async fn read_original(
+    pub(super) async fn read_original(
         &self,
         actor: Actor<'_>,
         conversation: ConversationId,

@@ -12,11 +12,13 @@
 //! | | 5. the [`filters`]; `check` already passes a short text without a match | all but imports and the backend's own messages |
 //! | | 6. the sender's [`file_access`] is checked, and the files are stored ([`media`]) | all |
 //! | | 7. the review webhook | as the filters |
+//! | | 8. the budget of new contacts, for mentions in posts and their comments | sent and scheduled messages |
 //!
 //! So a content that the first three steps reject costs no request to another system. The files
 //! come before the webhook, so that they cannot change after it. A content that the webhook
 //! replaces takes steps 2 and 6 again, and a masked one step 2 for its attributes.
 //! [`forwards`] are verified before step 5, and lose their mark if a later step changes them.
+//! [`reposts`] are checked in step 2, and their originals are read before step 5.
 //! Add a rule for all content to `check` if it needs no I/O,
 //! and else to `review`.
 //!
@@ -50,6 +52,7 @@ pub(crate) mod gzip;
 mod late_reviews;
 pub(crate) mod media;
 mod rendering;
+pub(crate) mod reposts;
 pub(crate) mod request_size;
 mod reserved_attributes;
 pub(crate) mod retry_order;
@@ -100,7 +103,7 @@ pub(crate) enum Checked<'a, P> {
     Limited(Unreviewed<'a, P>),
 }
 
-/// A checked draft that has a price, files or forwards, or that the filters or the webhook must see.
+/// A checked draft that has a price, files, forwards or a repost, or that the filters or the webhook must see.
 pub(crate) struct Unreviewed<'a, P>(Draft<'a, P>);
 
 /// A draft that has passed all steps. Its methods make the commands.
@@ -128,9 +131,10 @@ impl Intake {
     /// INVALID_ARGUMENT for the content; PERMISSION_DENIED if a user sends to a broadcast.
     pub(crate) fn check<'a, P: Purpose>(
         &self,
-        draft: Draft<'a, P>,
+        mut draft: Draft<'a, P>,
     ) -> Result<Checked<'a, P>, Failure> {
         content::check(&draft.content)?;
+        let has_repost = self.check_repost(&draft.conversation, &mut draft.content)?;
         if content::is_markdown(&draft.content) {
             check_api_key(draft.actor.caller, "Content.markdown")?;
         }
@@ -158,7 +162,9 @@ impl Intake {
                 return Ok(Checked::Limited(Unreviewed(draft)));
             }
         }
-        if self.may_have_price(&draft)
+        if has_repost
+            || !self.mentioned_in_posts(&draft).is_empty()
+            || self.may_have_price(&draft)
             || self.may_begin_reserved(&draft)
             || self.names_media(&draft.content)
             || forwards::with_copies(&draft.content).is_some()
@@ -205,6 +211,7 @@ impl Intake {
             self.admission.pay_files(caller, user, files)?;
         }
         let verified = Box::pin(self.verify_forwards(&mut draft)).await?;
+        Box::pin(self.resolve_repost(&mut draft)).await?;
         self.check_reserved_attributes(&draft)?;
         self.filter_draft(&mut draft).await?;
         self.check_attributes(&draft.content)?;
@@ -216,8 +223,9 @@ impl Intake {
             let passed = reviews::ask(webhook, &draft).await?;
             match passed {
                 Passed::Changed(changed) => {
-                    let replacement = bytes::Bytes::from(prost::Message::encode_to_vec(&*changed));
+                    let mut replacement = bytes::Bytes::from(changed.encode_to_vec());
                     content::check(&replacement)?;
+                    self.check_repost(&draft.conversation, &mut replacement)?;
                     self.check_attributes(&replacement)?;
                     self.store_media(&holder, user, &replacement).await?;
                     draft.content = replacement;
@@ -232,6 +240,9 @@ impl Intake {
             }
         }
         verified.apply(&mut draft.content);
+        let mentioned = self.mentioned_in_posts(&draft);
+        let deadline = Instant::now() + self.admission.limits.op_timeout;
+        Box::pin(self.spend_budget(draft.actor, &mentioned, deadline)).await?;
         Ok(Accepted(draft))
     }
 

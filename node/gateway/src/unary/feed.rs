@@ -21,6 +21,7 @@ use prost::Message as _;
 
 use crate::unary::Call;
 use crate::unary::page_token::{FEED, FeedPosition};
+use crate::unary::reposts::is_empty_repost;
 
 /// Maximum number of inbox pages that are read for one feed page. Most entries may be system
 /// messages.
@@ -136,12 +137,25 @@ impl Call {
             )
             .await?;
         let parts = answers.into_iter().map(|(_, part)| part);
-        Ok(merge(
+        let groups = merge(
             parts.collect(),
             sources.floor.0,
             limit as usize,
             PAGE_BYTES_MAX as usize,
-        ))
+        );
+        self.with_originals(groups).await
+    }
+
+    /// Fills in the originals of reposts, and drops the reposts that have nothing left to show.
+    async fn with_originals(&self, mut groups: Groups) -> Result<Groups, Failure> {
+        let messages = Vec::from_iter(groups.messages.iter_mut().map(|one| &mut one.message));
+        let fitting = self.fill_originals(messages).await?;
+        if let Some(next) = groups.messages.get(fitting) {
+            groups.rest_before = next.message_id + 1;
+        }
+        groups.messages.truncate(fitting);
+        groups.messages.retain(|one| !is_empty_repost(&one.message));
+        Ok(groups)
     }
 
     /// Reads the messages before an entry of the caller's inbox, without system messages and

@@ -11,6 +11,7 @@ use carillon_routing::router::SendPriority;
 use tokio::time::Instant;
 
 use super::page_token::MessageOrder;
+use super::reposts::original_of;
 use crate::intake::Draft;
 use crate::session::{sent, trace_send};
 use crate::unary::Call;
@@ -58,20 +59,31 @@ impl Call {
     ) -> Result<v1::ListMessagesResponse, Failure> {
         let conversation = ConversationId::parse(std::mem::take(&mut request.conversation_id))?;
         let order = prepare(&mut request)?;
-        let query = query::Messages {
+        let mut query = query::Messages {
             user: self.user.clone(),
             conversation,
             request,
         };
         let generation = self.gateway.history_generation();
-        let (mut page, next) = self.query(query).await?;
+        // With its originals a page may be too large. It is then read again with at most half of its
+        // messages, because only the shard knows which range a shorter page covers.
+        let (mut page, next) = loop {
+            let (mut page, next) = self.query(query.clone()).await?;
+            let messages = Vec::from_iter(&mut page.messages);
+            let fitting = self.fill_originals(messages).await?;
+            if fitting == page.messages.len() || query.request.page_size == 1 {
+                break (page, next);
+            }
+            query.request.page_size = (query.request.page_size / 2).min(fitting as u32);
+        };
         page.history_generation = generation;
         page.next_page_token = order.token().after(next.as_ref());
-        let senders = page
-            .messages
-            .iter()
-            .map(|message| message.sender_id.as_str());
-        let profiles = self.available_profiles(senders.collect()).await;
+        let mut senders = Vec::with_capacity(page.messages.len());
+        for message in &page.messages {
+            senders.push(message.sender_id.as_str());
+            senders.extend(original_of(message).map(|original| original.sender_id.as_str()));
+        }
+        let profiles = self.available_profiles(senders).await;
         page.profiles = profiles.into_values().collect();
         Ok(page)
     }

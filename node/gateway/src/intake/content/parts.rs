@@ -13,7 +13,7 @@ use prost::encoding::WireType;
 pub const FORWARDS_DEPTH_MAX: u32 = 3;
 
 /// Maximum number of fields in a part.
-pub const FIELDS_MAX: usize = 12;
+pub const FIELDS_MAX: usize = 13;
 
 /// A message type of the contract.
 pub struct Part {
@@ -199,6 +199,24 @@ static ATTACHMENT: Part = part(
         field(12, "location", OneOf, Kind::Part(&LOCATION)),
         field(13, "contact", OneOf, Kind::Part(&CONTACT)),
         field(14, "forwarded part", OneOf, Kind::Part(&FORWARDED)),
+        field(15, "repost", OneOf, Kind::Part(&REPOST)),
+    ],
+);
+
+static REPOST: Part = part(
+    "repost",
+    &[
+        field(1, "conversation id", Once, DESCRIPTION),
+        field(2, "seq", Once, U64),
+        // An edit may send it back. The intake removes it.
+        field(
+            3,
+            "original",
+            Perhaps,
+            Kind::Bytes {
+                bytes_max: CONTENT_BYTES_MAX,
+            },
+        ),
     ],
 );
 

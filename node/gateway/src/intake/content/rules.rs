@@ -18,7 +18,26 @@ pub(super) fn check(content: &Content) -> Result<(), Failure> {
             .iter()
             .try_for_each(|style| check_style(style, &units))?;
     }
+    if repost_count(content) > 1 {
+        return Err(invalid(
+            "the repost is not the only one in its content; send a post for each",
+        ));
+    }
     content.attachments.iter().try_for_each(check_attachment)
+}
+
+fn repost_count(content: &Content) -> usize {
+    let is_repost = |one: &&Attachment| matches!(one.kind, Some(Kind::Repost(_)));
+    content.attachments.iter().filter(is_repost).count()
+}
+
+fn check_copy(content: &Content) -> Result<(), Failure> {
+    if repost_count(content) > 0 {
+        return Err(invalid(
+            "the repost is inside a forwarded message; forward its original instead",
+        ));
+    }
+    check(content)
 }
 
 fn check_style(style: &TextStyle, units: &[u16]) -> Result<(), Failure> {
@@ -54,7 +73,7 @@ fn check_attachment(attachment: &Attachment) -> Result<(), Failure> {
             let messages = forwarded.messages.iter();
             messages
                 .filter_map(|message| message.content.as_ref())
-                .try_for_each(check)
+                .try_for_each(check_copy)
         }
         _ => Ok(()),
     }

@@ -98,6 +98,9 @@ fn is_text(kind: &Kind) -> bool {
 /// Adds the fields of a message and of its parts, by their names without the package.
 fn add_fields(message: &MessageDescriptor, all: &mut BTreeMap<String, FieldDescriptor>) {
     for field in message.fields().filter(|_| !message.is_map_entry()) {
+        if field.full_name() == crate::tenants::ORIGINAL_FIELD {
+            continue;
+        }
         let name = field.full_name().replace("carillon.v1.", "");
         if all.insert(name, field.clone()).is_none()
             && let Kind::Message(part) = field.kind()
