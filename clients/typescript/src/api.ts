@@ -62,7 +62,10 @@ export interface Chat {
   readonly status: View<Status>;
   /** A new view of the conversation list, or of its archived part. */
   conversations(options?: { archived?: boolean }): ConversationList;
-  /** A new view of a conversation, at its end or around a message. `@bob` is the direct one with bob. */
+  /**
+   * A new view of a conversation, at its end or around a message. `@bob` is the direct one with bob, and
+   * `thread:42,@bob` has the replies to its message 42: see `threadId`.
+   */
   timeline(id: string, options?: { around?: number }): Timeline;
   /** A user's profile: the stored one at once, then the present one. */
   profile(userId: string): View<contract.Profile | undefined>;
@@ -149,7 +152,7 @@ export interface ConversationListSnapshot {
 export interface ConversationRow {
   /** The conversation's full id. */
   readonly id: string;
-  /** The name of the group or of the other user, else the id of that group or user. */
+  /** The name of the group or of the other user, else the id of that group or user. A thread has its parent's. */
   readonly title: string;
   /** The address of the picture, for `mediaUrl`; may be empty. */
   readonly picture: string;
@@ -163,6 +166,9 @@ export interface ConversationRow {
   readonly markedUnread: boolean;
   readonly draft: string;
   readonly activeAtMs: number;
+  /** For a thread: the message to which it replies. `preview` is empty if that message is deleted. */
+  readonly root:
+    { readonly conversation: string; readonly seq: number; readonly preview: string } | undefined;
   readonly summary: contract.ConversationSummary;
 }
 
@@ -269,11 +275,24 @@ export interface TimelineItem {
   readonly edited: boolean;
   readonly pinned: boolean;
   readonly reactions: readonly Reaction[];
+  /** The replies in its thread; unset before the first one. A deleted item keeps them. */
+  readonly thread: ThreadSummary | undefined;
+  /** The post to which this one refers. Only a feed has its `original`: see `openOriginal` for a timeline. */
+  readonly repost: contract.Repost | undefined;
   /** The message that `content.reply_to_seq` names, once it is known. Its own `repliedTo` is unset. */
   readonly repliedTo: TimelineItem | undefined;
   readonly delivery: Delivery;
   /** Set while the sender is still writing. The finished message replaces the item. */
   readonly partial: PartialProgress | undefined;
+}
+
+export interface ThreadSummary {
+  /** The replies that are not deleted. */
+  readonly replyCount: number;
+  /** When the newest of them was sent; 0 without any. */
+  readonly lastReplyAtMs: number;
+  /** The last users who have replied, newest first; at most 5. */
+  readonly replierIds: readonly string[];
 }
 
 export interface PartialProgress {

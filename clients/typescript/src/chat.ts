@@ -2,7 +2,7 @@ import type { Chat, ChatOptions, Limits } from "./api.ts";
 import { areEndpoints } from "./connection/wire.ts";
 import { Device } from "./device.ts";
 import { CarillonError } from "./errors.ts";
-import { direct } from "./ids.ts";
+import { direct, threadId, threadRoot } from "./ids.ts";
 import { indexedDbStore } from "./store/indexeddb.ts";
 import { enqueue } from "./store/outbox.ts";
 import { ListView } from "./views/list.ts";
@@ -21,6 +21,7 @@ const USER = "(?:(?![,/])[!-~]){1,128}";
 const GROUP = "[\\w.-]{1,64}";
 const USER_ID = new RegExp(`^${USER}$`);
 const CONVERSATION_ID = new RegExp(`^(${GROUP}|(direct|support):${USER},${USER}|(broadcast|posts):${USER})$`);
+const PARENT_ID = new RegExp(`^(${GROUP}|direct:${USER},${USER}|posts:${USER})$`);
 
 /** A direct conversation has its users in byte order. */
 function isInOrder(id: string) {
@@ -65,8 +66,13 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
     throw error;
   });
   const { call, suspend, resume, setActive, close } = device;
-  const fullId = (id: string) =>
-    checked(id.startsWith("@") ? direct(user, id.slice(1)) : id, CONVERSATION_ID);
+  function fullId(id: string) {
+    if (device.listedIds.has(id)) return id;
+    const expand = (short: string) => (short.startsWith("@") ? direct(user, short.slice(1)) : short);
+    const root = threadRoot(id);
+    if (root) return threadId(checked(expand(root.conversation), PARENT_ID), root.seq);
+    return checked(expand(id), CONVERSATION_ID);
+  }
   return {
     user,
     device: device.id,

@@ -47,3 +47,9 @@ export function retryMs(tried: number, error?: CarillonError) {
   const backoffMs = Math.min(RETRY_MS_MAX, RETRY_MS * 2 ** tried) * (0.5 + Math.random() / 2);
   return Math.max(backoffMs, error?.retryDelayMs ?? 0);
 }
+
+/** The error of an unsent message to a thread, whose id may name another root after a restore. */
+export function lostRootError() {
+  const message = "cannot send the reply: the cluster was restored from a backup; check its root, and retry";
+  return new CarillonError("failed_precondition", message, "HISTORY_CHANGED");
+}

@@ -20,6 +20,8 @@ export interface Feed extends View<FeedSnapshot> {
   reload(): Promise<void>;
   /** Posts a text or any content. A window with `hasNewer` moves to it. Resolves with the item's id. */
   post(content: string | contract.Content, options?: { expiry?: contract.Expiry }): Promise<string>;
+  /** Posts a reference to another post, with an optional text. A repost without a text stands for its original. */
+  repost(post: Pick<TimelineItem, "conversation" | "seq" | "content">, text?: string): Promise<string>;
   /** Follows a user. Resolves with false if the user must approve the request first. */
   follow(userId: string): Promise<boolean>;
   /** Stops following a user, or withdraws the request. */

@@ -1,6 +1,6 @@
 import type * as contract from "../contract.ts";
-import { closedError, retryMs, type CarillonError } from "../errors.ts";
-import { randomId } from "../ids.ts";
+import { closedError, lostRootError, retryMs, type CarillonError } from "../errors.ts";
+import { randomId, threadRoot } from "../ids.ts";
 import { pause, type Timer } from "../tasks.ts";
 import type { ConnectionEvent, ConnectionOptions, SendOptions } from "./api.ts";
 import { Endpoints } from "./endpoints.ts";
@@ -105,7 +105,10 @@ export class Connection {
     if (this.isClosed) return Promise.reject(this.#endpoints.endError);
     STANDALONE: options = { client_message_id: randomId(), first_attempt_ms: Date.now(), ...options };
     let send = { conversation_id, content, ...options };
-    if (isOtherGeneration(this.#seenGeneration, this.#generation)) send = withoutReply(send);
+    if (isOtherGeneration(this.#seenGeneration, this.#generation)) {
+      if (threadRoot(conversation_id)) return Promise.reject(lostRootError());
+      send = withoutReply(send);
+    }
     return this.#sends.add(++this.#requests, send);
   }
 
@@ -448,7 +451,10 @@ export class Connection {
 
   /** Drops the positions and the unread events of the old history. Watches stay, and sends without replies. */
   #startOver({ history_generation, inbox_cursor = 0 }: contract.Welcome) {
-    for (const send of this.#sends.pending.values()) send.message = withoutReply(send.message);
+    for (const send of this.#sends.pending.values()) {
+      if (threadRoot(send.message.conversation_id!)) send.reject(lostRootError());
+      else send.message = withoutReply(send.message);
+    }
     this.#inbox = new ReorderBuffer(inbox_cursor);
     this.#cursor = inbox_cursor;
     this.#given = undefined;
@@ -517,7 +523,8 @@ export class Connection {
     const { conversation_id: id = "", last_seq } = data;
     const group = this.#groups.get(id);
     if (group) return group.exists(last_seq);
-    if (!this.#rooms.has(id)) this.#groups.set(id, new ReorderBuffer(last_seq));
+    // The frames of a thread end when the user joins it, so they have no order to keep.
+    if (!this.#rooms.has(id) && !threadRoot(id)) this.#groups.set(id, new ReorderBuffer(last_seq));
     this.#queue({ type: "timeline_head", data }, id);
   }
 

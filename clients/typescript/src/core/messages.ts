@@ -22,9 +22,11 @@ export const changedBy = ({ system }: contract.Message) =>
 /** The newer of two copies of a message. Frames for all watchers do not say which reactions are the user's. */
 export function merge(stored: StoredMessage | undefined, received: StoredMessage): StoredMessage {
   if (!stored || stored.deletion?.reason === "UNAVAILABLE") return received;
+  const isBehind = revisionOf(received) < revisionOf(stored);
+  // A deleted root still changes with its replies.
   const isOlder = stored.deletion
-    ? !received.deletion
-    : revisionOf(received) < revisionOf(stored) && !received.deletion;
+    ? !received.deletion || (isBehind && stored.annotations?.thread)
+    : isBehind && !received.deletion;
   if (isOlder) return stored;
   const { sender_id, client_message_id, sent_at_ms, outboxPlace } = stored;
   const merged = { sender_id, client_message_id, sent_at_ms, outboxPlace, ...received };
@@ -35,10 +37,25 @@ export function merge(stored: StoredMessage | undefined, received: StoredMessage
   return reactions ? { ...merged, annotations: { ...received.annotations, reactions } } : merged;
 }
 
+/** A message as the cluster has it after a deletion: of its annotations, only its thread stays. */
+function asDeleted<Message extends contract.Message>(message: Message, deletion: contract.Deletion): Message {
+  const thread = message.annotations?.thread;
+  return { ...message, content: undefined, annotations: thread && { thread }, deletion };
+}
+
+/** No event tells that the original of a repost was deleted or became private, so the store keeps no copy. */
+export function withoutOriginal<Message extends contract.Message>(message: Message): Message {
+  if (!message.content?.attachments?.some(one => one.repost?.original)) return message;
+  const attachments = message.content.attachments.map(one =>
+    one.repost ? { ...one, repost: { ...one.repost, original: undefined } } : one,
+  );
+  return { ...message, content: { ...message.content, attachments } };
+}
+
 /** A message as it looks at `nowMs`: it expires also without a network. */
 export function atTime<Message extends contract.Message>(message: Message, nowMs: number): Message {
   if (!message.content || !message.expires_at_ms || message.expires_at_ms > nowMs) return message;
-  return { ...message, content: undefined, annotations: undefined, deletion: { reason: "EXPIRED" } };
+  return asDeleted(message, { reason: "EXPIRED" });
 }
 
 /** The cluster ignores variation selectors when it compares reactions. */
@@ -49,9 +66,7 @@ export function withChange(message: StoredMessage, change: OutboxEntry): StoredM
   if (!("seq" in change) || change.seq !== message.seq || !message.content) return message;
   if (change.kind === "edit")
     return { ...message, content: change.content, edited_at_ms: message.sent_at_ms };
-  if (change.kind === "delete") {
-    return { ...message, content: undefined, annotations: undefined, deletion: { reason: "SENDER" } };
-  }
+  if (change.kind === "delete") return asDeleted(message, { reason: "SENDER" });
   if (!("reaction" in change)) return message;
   const own = change.kind === "react";
   const before = message.annotations?.reactions ?? [];
@@ -78,6 +93,7 @@ export function toItem(
 ): TimelineItem {
   const { seq, sender_id: sender = "", client_message_id: clientId = "", content, system } = message;
   const own = sender === user;
+  const thread = message.annotations?.thread;
   return {
     id: own && RANDOM_ID.test(clientId) ? clientId : `#${seq}`,
     conversation: message.conversation_id,
@@ -101,6 +117,12 @@ export function toItem(
       count,
       own,
     })),
+    thread: thread && {
+      replyCount: thread.reply_count ?? 0,
+      lastReplyAtMs: thread.last_reply_at_ms ?? 0,
+      replierIds: thread.replier_ids ?? [],
+    },
+    repost: content?.attachments?.find(one => one.repost)?.repost,
     repliedTo,
     delivery,
     partial: undefined,

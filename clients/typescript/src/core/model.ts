@@ -66,7 +66,11 @@ export interface History {
   storedSeq?: number;
 }
 
-export type Summary = contract.ConversationSummary & { conversation_id: string };
+export type Summary = contract.ConversationSummary & {
+  conversation_id: string;
+  /** In the row of a thread: a copy of the setting in its parent's row, which `Records` keeps current. */
+  parentNotifications?: contract.ConversationState["notifications"];
+};
 
 export type StoredMessage = contract.Message & {
   seq: number;

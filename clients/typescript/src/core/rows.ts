@@ -1,6 +1,7 @@
 // Decides how entries and unsent changes alter a row of the list.
 import type { ConversationRow, StateUpdate } from "../api.ts";
 import type * as contract from "../contract.ts";
+import { threadRoot } from "../ids.ts";
 import { atTime, changedBy, isGone } from "./messages.ts";
 import type { BadgeSteps, OutboxEntry, Summary } from "./model.ts";
 import { previewText } from "./preview.ts";
@@ -13,11 +14,18 @@ export interface RowUpdate {
 
 export const unreadOf = (summary?: Summary) => (summary?.state?.hidden ? 0 : (summary?.state?.unread ?? 0));
 
-/** The level that the user has chosen for a conversation, unless the choice has ended. */
-function chosenLevel({ state }: Summary, nowMs: number) {
-  const { level, until_ms } = state?.notifications ?? {};
-  return level === "NOTIFICATION_LEVEL_UNSPECIFIED" || (until_ms && until_ms <= nowMs) ? undefined : level;
+/** The level that the user has chosen for a conversation, or else for its parent, unless the choice has ended. */
+function chosenLevel({ state, parentNotifications }: Summary, nowMs: number) {
+  for (const { level, until_ms } of [state?.notifications ?? {}, parentNotifications ?? {}]) {
+    if (level && level !== "NOTIFICATION_LEVEL_UNSPECIFIED" && !(until_ms && until_ms <= nowMs)) return level;
+  }
 }
+
+/** The times at which these choices end, the earlier one first. */
+export const levelEndsMs = ({ state, parentNotifications }: Summary) =>
+  [state?.notifications, parentNotifications]
+    .flatMap(choice => choice?.until_ms || [])
+    .sort((one, other) => one - other);
 
 /** What a row adds to the badge, by the rule of `ListConversationsResponse.badge`. */
 function badgeOf(summary: Summary, nowMs: number) {
@@ -34,10 +42,13 @@ function badgeOf(summary: Summary, nowMs: number) {
 export function withBadgeOf(before: BadgeSteps | undefined, row: Summary, stored?: Summary): BadgeSteps {
   const steps = { ...before };
   function add(summary: Summary, sign: number) {
-    const untilMs = summary.state?.notifications?.until_ms ?? 0;
-    steps[0] = (steps[0] ?? 0) + sign * badgeOf(summary, 0);
-    steps[untilMs] = (steps[untilMs] ?? 0) + sign * (badgeOf(summary, untilMs) - badgeOf(summary, 0));
-    if (!steps[untilMs]) delete steps[untilMs];
+    let earlier = 0;
+    for (const atMs of [0, ...levelEndsMs(summary)]) {
+      const badge = badgeOf(summary, atMs);
+      steps[atMs] = (steps[atMs] ?? 0) + sign * (badge - earlier);
+      if (!steps[atMs]) delete steps[atMs];
+      earlier = badge;
+    }
   }
   add(row, 1);
   if (stored) add(stored, -1);
@@ -61,9 +72,12 @@ function withMessage(summary: Summary, message: contract.Message): RowUpdate {
   const changed = changedBy(message);
   const isPreview = changed?.seq === previewSeq && !isGone(changed) && !summary.last_message?.deletion;
   const { message_edited, members_added, members_removed, join_requested } = message.system ?? {};
+  // In a thread, such entries reach only the users whom they name, and list or hide their rows.
   const isHarmless = message_edited
     ? changed
-    : message.unlisted && (members_added ?? members_removed ?? join_requested);
+    : message.unlisted &&
+      !threadRoot(summary.conversation_id) &&
+      (members_added ?? members_removed ?? join_requested);
   return {
     summary: { ...summary, ...(isPreview && { last_message: changed }), state },
     isStale: !isHarmless,
@@ -146,12 +160,16 @@ export function withOutbox(summary: Summary, outbox: readonly OutboxEntry[]): Su
 
 export function toRow(summary: Summary, nowMs: number): ConversationRow {
   const { conversation_id: id, other_user: other, state = {} } = summary;
-  const content = summary.last_message && atTime(summary.last_message, nowMs).content;
+  const root = threadRoot(id);
+  function previewOf(message: contract.Message | undefined) {
+    const content = message && atTime(message, nowMs).content;
+    return previewText(content) || content?.attachments?.[0]?.fallback || "";
+  }
   return {
     id,
-    title: summary.name || other?.name || other?.user_id || id,
+    title: summary.name || other?.name || other?.user_id || (root?.conversation ?? id),
     picture: summary.avatar_url || other?.avatar_url || "",
-    preview: previewText(content) || content?.attachments?.[0]?.fallback || "",
+    preview: previewOf(summary.last_message),
     unread: state.unread ?? 0,
     mentions: state.mentions ?? 0,
     pinned: state.pinned ?? false,
@@ -159,6 +177,7 @@ export function toRow(summary: Summary, nowMs: number): ConversationRow {
     markedUnread: state.marked_unread ?? false,
     draft: state.draft?.text ?? "",
     activeAtMs: summary.active_at_ms ?? 0,
+    root: root && { ...root, preview: previewOf(summary.root) },
     summary,
   };
 }

@@ -208,6 +208,14 @@ export const openPins = (chat: Chat, id: string) =>
     ),
   );
 
+/** The original of a repost, for a timeline's item, which lacks it. It is unset or deleted if the user cannot read it. */
+export const openOriginal = (chat: Chat, id: string, seq: number) =>
+  remote<contract.Message | undefined>(chat, {
+    calls: /^(Follow|Unfollow)$|lockUser$/,
+    read: async () =>
+      (await chat.call("ListMessages", { conversation_id: id, seqs: { seqs: [seq] } })).messages?.[0],
+  });
+
 /** The earlier contents of a message, oldest first. */
 export const openEdits = (chat: Chat, id: string, seq: number) =>
   paged(

@@ -1,6 +1,7 @@
 // Reads the facts from which `permissionsOf` decides, and keeps a copy for starts without a network.
 import type { Chat, View } from "../api.ts";
 import type * as contract from "../contract.ts";
+import { parentOf } from "../ids.ts";
 import { deviceOf } from "../internals.ts";
 import { END } from "../store/records.ts";
 import { isRejection } from "../tasks.ts";
@@ -102,7 +103,10 @@ function concerns(user: string, system: contract.SystemMessage) {
 export function openPermissions(chat: Chat, id: string): View<Permissions> {
   const device = deviceOf(chat);
   const { user } = chat;
-  const fullId = chat.timeline(id).id;
+  const ownId = chat.timeline(id).id;
+  // A thread has the rules and the roles of its parent.
+  const fullId = parentOf(ownId);
+  const isThread = fullId !== ownId;
   const key = `g ${fullId}`;
   const facts = remote<Facts>(chat, {
     calls: /Conversation$|Members?$|lockUser$/,
@@ -119,7 +123,8 @@ export function openPermissions(chat: Chat, id: string): View<Permissions> {
         // The end of a mute causes no event, but must change the snapshot.
         if ((read.member?.muted_until_ms ?? Infinity) <= Date.now() + offset)
           delete read.member!.muted_until_ms;
-        const stored = { ...read, reserved, clockOffsetMs: offset };
+        const hasThreads = device.status.features.includes("threads");
+        const stored = { ...read, reserved, hasThreads, clockOffsetMs: offset };
         records.untyped.put(key, stored);
         return stored;
       });
@@ -131,7 +136,8 @@ export function openPermissions(chat: Chat, id: string): View<Permissions> {
   function getSnapshot() {
     const { value } = facts.getSnapshot();
     if (!last || last[0] !== value) {
-      const now = () => permissionsOf({ ...value, user, nowMs: Date.now() + (value?.clockOffsetMs ?? 0) });
+      const now = () =>
+        permissionsOf({ ...value, user, isThread, nowMs: Date.now() + (value?.clockOffsetMs ?? 0) });
       // The time to change a message ends without an event, too.
       last = [value, { ...now(), message: item => now().message(item) }];
     }

@@ -20,6 +20,10 @@ export interface PermissionFacts {
   isBlocked?: boolean;
   /** Whether a message would begin the user's posts, or a direct conversation with another user. */
   isNew?: boolean;
+  /** Whether the cluster has the feature `threads`. */
+  hasThreads?: boolean;
+  /** Whether the permissions are those in a thread. The other facts are then about its parent. */
+  isThread?: boolean;
   /** What only the application backend may do. */
   reserved?: readonly Reservable[];
   /** How long a sender may edit and delete a message. */
@@ -28,7 +32,10 @@ export interface PermissionFacts {
   nowMs: number;
 }
 
-type MessageFacts = Pick<TimelineItem, "seq" | "kind" | "sender" | "sentAtMs"> & { content?: Content };
+type MessageFacts = Pick<TimelineItem, "seq" | "kind" | "sender" | "sentAtMs"> & {
+  content?: Content;
+  thread?: TimelineItem["thread"];
+};
 
 /** What a user may do in a conversation. The cluster still decides: a change may be on its way. */
 export interface Permissions {
@@ -49,14 +56,22 @@ export interface Permissions {
   readonly changeSettings: boolean;
   readonly changeRoles: boolean;
   readonly deleteConversation: boolean;
+  /** In a thread: to stop following it. */
   readonly leave: boolean;
+  /** To follow this thread, with `joinConversation`. */
+  readonly follow: boolean;
+  /** Whether the replies in threads are comments: the parent is a channel, or has posts. */
+  readonly hasComments: boolean;
   message(item: MessageFacts): MessagePermissions;
   member(member: Pick<Member, "user_id" | "role">): MemberPermissions;
 }
 
 export type MessagePermissions = Record<
   | "reply"
+  | "replyInThread"
+  | "repost"
   | "react"
+  | "unreact"
   | "edit"
   | "delete"
   | "pin"
@@ -74,6 +89,7 @@ const rankOf = (role?: MemberRole) => (role && RANKS[role]) || 0;
 /** What a user may do in a conversation, to its messages and to its members. */
 export function permissionsOf(facts: PermissionFacts): Permissions {
   const { user, conversation, member, roles, isBlocked, changeWindowMs = CHANGE_WINDOW_MS, nowMs } = facts;
+  const { hasThreads = false, isThread = false } = facts;
   const is = (...kinds: string[]) => kinds.some(kind => conversation?.kind === `CONVERSATION_KIND_${kind}`);
   const can = (action?: Reservable) => !facts.reserved?.some(reserved => reserved === action);
   const known = Boolean(conversation);
@@ -81,24 +97,29 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
   const isGroup = Boolean(member) && is("GROUP", "CHANNEL", "ROOM", "SUPPORT_TEAM");
   const rank = rankOf(member?.role);
   const isAdmin = isGroup && rank > 0;
-  const isOwner = isGroup && member?.role === "MEMBER_ROLE_OWNER";
+  const isOwner = isGroup && !isThread && member?.role === "MEMBER_ROLE_OWNER";
   const allows = (rule?: GroupPermission) => isMember && (rank > 0 || rule !== "GROUP_PERMISSION_ADMINS");
   const mutedUntilMs = (member?.muted_until_ms ?? 0) > nowMs ? member!.muted_until_ms : undefined;
 
-  function whyNotSend(): Permissions["sendDenied"] {
+  function whyNotSend(isReply: boolean): Permissions["sendDenied"] {
     if (!isMember) return conversation?.inviter_id ? "invited" : "not_member";
     if (isBlocked) return "blocked";
     if (mutedUntilMs) return "muted";
     const isReader = is("BROADCAST") || (is("POSTS") && conversation?.conversation_id !== `posts:${user}`);
-    if (isReader || !allows(conversation?.send_permission)) return "read_only";
+    const replyRule = isReply ? conversation?.reply_permission : undefined;
+    if (replyRule ? !allows(replyRule) : isReader || !allows(conversation?.send_permission))
+      return "read_only";
     if (!can("SendMessage") || (facts.isNew && !can(conversation?.kind))) return "reserved";
   }
-  const sendDenied = whyNotSend();
+  const sendDenied = whyNotSend(isThread);
   const send = !sendDenied;
-  const listMembers = known && !is("BROADCAST") && allows(conversation?.list_members_permission);
+  const mayReply =
+    hasThreads && !isThread && is("GROUP", "CHANNEL", "SUPPORT_TEAM", "DIRECT", "POSTS") && !whyNotSend(true);
+  const isOnPost = isThread && is("POSTS");
+  const listMembers = known && !is("BROADCAST") && !isOnPost && allows(conversation?.list_members_permission);
   const mayAnnotate = isMember && !mutedUntilMs && !isBlocked && !is("BROADCAST");
   const mayPin = mayAnnotate && can("PinMessage") && can("UnpinMessage");
-  const hasReadPositions = known && isMember && !is("ROOM", "BROADCAST", "POSTS");
+  const hasReadPositions = known && isMember && (isThread || !is("ROOM", "BROADCAST", "POSTS"));
 
   return {
     known,
@@ -109,27 +130,40 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
     mentionAll: send && isGroup && allows(conversation?.mention_all_permission),
     skipSlowMode: isAdmin,
     listMembers: listMembers && can("ListMembers"),
-    addMembers: can("AddMembers") && isGroup && listMembers && allows(conversation?.add_members_permission),
-    changeSettings: can("UpdateConversation") && isAdmin,
+    addMembers:
+      can("AddMembers") &&
+      isGroup &&
+      !isThread &&
+      listMembers &&
+      allows(conversation?.add_members_permission),
+    changeSettings: can("UpdateConversation") && isAdmin && !isThread,
     changeRoles: can("UpdateMember") && isOwner,
     deleteConversation: can("DeleteConversation") && isOwner,
     // The participants of a room have no membership to end.
     leave:
       can("RemoveMembers") &&
-      isGroup &&
+      (isGroup || (isThread && isMember)) &&
       (!is("ROOM") || Boolean(member?.joined_seq)) &&
       !(isOwner && conversation?.large && conversation.member_count! > 1),
-    message({ seq, kind, sender, sentAtMs, content }) {
+    follow: can("JoinConversation") && isThread && isMember,
+    hasComments: is("CHANNEL", "POSTS"),
+    message({ seq, kind, sender, sentAtMs, content, thread }) {
       const isSent = Boolean(seq) && kind === "content";
       const isOwn = sender === user;
       const mayChange = isSent && isMember && isOwn && nowMs - sentAtMs <= changeWindowMs;
+      const isOwnComment = isSent && isOwn && isOnPost;
+      const react = can("AddReaction") && can("DeleteReaction") && isSent && mayAnnotate;
       const attributes = Object.keys(content?.attributes ?? {}).map(reservableAttribute);
       return {
         reply: isSent && send,
-        react: can("AddReaction") && can("DeleteReaction") && isSent && mayAnnotate,
+        replyInThread: mayReply && (isSent || Boolean(thread)),
+        repost: hasThreads && can("SendMessage") && isSent && is("POSTS") && !isThread,
+        react,
+        unreact: react || (hasThreads && can("DeleteReaction") && isSent),
         edit: can("EditMessage") && mayChange && send && attributes.every(can),
         delete:
-          can("DeleteMessage") && (mayChange || (isSent && rank > (isOwn ? 0 : rankOf(roles?.[sender])))),
+          can("DeleteMessage") &&
+          (mayChange || isOwnComment || (isSent && rank > (isOwn ? 0 : rankOf(roles?.[sender])))),
         pin: mayPin && isSent && (rank > 0 || is("DIRECT", "SUPPORT")),
         forward: can("SendMessage") && isSent,
         report: can("CreateReport") && isSent && !isOwn && Boolean(sender),
@@ -143,7 +177,7 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
       const outranks = isAdmin && isOther && rank > rankOf(role);
       return {
         remove: can("RemoveMembers") && outranks,
-        mute: can("UpdateMember") && outranks,
+        mute: can("UpdateMember") && outranks && !isThread,
         changeRole: can("UpdateMember") && isOwner && isOther,
       };
     },

@@ -18,6 +18,9 @@ export const ENGLISH = {
   attachment: (kind: string) => ATTACHMENTS[kind] ?? "Attachment",
   inGroup: (sender: string, text: string) => `${sender}: ${text}`,
   mention: (sender: string, text: string) => `${sender} mentioned you: ${text}`,
+  /** A message in a thread. */
+  reply: (sender: string, text: string) => `${sender} replied: ${text}`,
+  followRequest: "Wants to follow you",
   contactRequest: "Wants to add you as a contact",
   invitation: (sender: string) => `${sender} invites you`,
   joinRequest: (sender: string) => `${sender} asks to join`,
@@ -36,11 +39,13 @@ export function describeNotification(notification: Notification, replacements?: 
   const sender = notification.sender_name || notification.sender_id || "";
   const content = text || (attachment_kind ? texts.attachment(attachment_kind) : texts.newMessage);
   const isDirect = conversation_kind === "CONVERSATION_KIND_DIRECT";
+  const isThread = conversation_kind === "CONVERSATION_KIND_THREAD";
   const bodies: Record<string, string | undefined> = {
-    MESSAGE: name ? texts.inGroup(sender, content) : content,
-    MENTION: name ? texts.mention(sender, content) : content,
+    MESSAGE: isThread ? texts.reply(sender, content) : name ? texts.inGroup(sender, content) : content,
+    MENTION: name || isThread ? texts.mention(sender, content) : content,
     REQUEST: isDirect ? texts.contactRequest : texts.invitation(sender),
-    JOIN_REQUEST: texts.joinRequest(sender),
+    JOIN_REQUEST:
+      conversation_kind === "CONVERSATION_KIND_POSTS" ? texts.followRequest : texts.joinRequest(sender),
     SUPPORT: texts.support(sender),
     CUSTOM: text ?? "",
   };

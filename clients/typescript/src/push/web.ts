@@ -4,6 +4,7 @@ import type { Notification as Payload } from "../contract.ts";
 import { withOutbox } from "../core/rows.ts";
 import type { Device } from "../device.ts";
 import { CarillonError } from "../errors.ts";
+import { threadRoot } from "../ids.ts";
 import { deviceOf } from "../internals.ts";
 import { serial, type Timer } from "../tasks.ts";
 import { LiveView } from "../views/view.ts";
@@ -226,6 +227,8 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
           const row = id ? await records.row(id) : undefined;
           return row && withOutbox(row, await records.outbox(id)).state;
         });
+        // A mention in a post is no unread message: it marks the post's thread.
+        if (state?.marked_unread && threadRoot(id!)) continue;
         if (state && !state.invited && (seq ? (state.read_seq ?? 0) >= seq : !state.unread)) one.close();
       }
       const total = await read(async records => records.device.unreadTotal);

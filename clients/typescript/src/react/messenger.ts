@@ -100,6 +100,10 @@ export const useContact = (chat: Chat, userId: Id) =>
 export const usePins = (chat: Chat, id: Id) =>
   usePaged(useShared(chat, "pins", lists.openPins, [id || undefined]));
 
+/** Returns the original of a repost. It is unset or deleted if the user cannot read it. */
+export const useOriginal = (chat: Chat, id: Id, seq: number | undefined) =>
+  useLoaded(useShared(chat, "original", lists.openOriginal, [id, seq]));
+
 /** Lists the earlier contents of a message, oldest first. */
 export const useEdits = (chat: Chat, id: Id, seq: number | undefined) =>
   usePaged(useShared(chat, "edits", lists.openEdits, [id, seq]));

@@ -31,6 +31,8 @@ export type MemberWithProfile = Member & { user_id: string; profile: Profile | u
 
 export interface SearchOptions {
   conversationId?: string;
+  /** Searches all posts that the user may read, instead of the user's conversations. */
+  posts?: boolean;
   /** A condition besides the query, which may then be empty. An equal one starts no new search. */
   filter?: SearchFilter;
   order?: SearchOrder;
@@ -92,11 +94,13 @@ function usePages<Item>(read: ReadPage<Item> | undefined, firstDelayMs: number):
 export function useSearch(
   chat: Chat,
   query: string,
-  { conversationId, filter, order, orderAttribute }: SearchOptions = {},
+  { conversationId, posts, filter, order, orderAttribute }: SearchOptions = {},
 ): Pages<SearchHit> {
   const words = query.trim();
   const options = JSON.stringify({
     conversation_id: conversationId,
+    // A node without the feature `threads` rejects the field, also if it is false.
+    posts: posts || undefined,
     filter,
     order,
     order_attribute: orderAttribute,

@@ -1,9 +1,10 @@
 // Stores the messages of timelines. Pages, deliveries and changes may come in any order, also from several
 // tabs. Each function keeps the two promises of a `History`: its spans, and its revision.
 import type * as contract from "../contract.ts";
-import { changedBy, isGone, isListed, merge } from "../core/messages.ts";
+import { changedBy, isGone, isListed, merge, withoutOriginal } from "../core/messages.ts";
 import type { History, StoredMessage } from "../core/model.ts";
 import { addSpan, spanAt, spansAfter } from "../core/spans.ts";
+import { threadId } from "../ids.ts";
 import { END, type Records } from "./records.ts";
 
 const HIDDEN_SEQS_MAX = 1_000;
@@ -44,6 +45,12 @@ export const storedCopy = (
   { seq = 0 }: contract.Message,
 ) => (seq > storedSeq ? undefined : records.message(id, seq));
 
+/** Gives the row of a message's thread the new copy of its root. */
+async function putRoot(records: Records, parent: string, message: StoredMessage) {
+  const row = await records.row(threadId(parent, message.seq));
+  if (row) records.putRow({ ...row, root: merge(row.root as StoredMessage, withoutOriginal(message)) }, row);
+}
+
 /**
  * Merges messages into the store. A span that lacks a message says that the user cannot see it, so only a
  * page adds messages there. A message that comes back from the cluster ends its outbox entry.
@@ -68,6 +75,7 @@ async function putMessages(
       if (source !== "change" && stored[index] && spanAt(history.spans, seq)) continue;
       history.hasUnavailable = true;
     }
+    if (received.annotations?.thread) await putRoot(records, id, received);
     if (isGone(received)) {
       records.deleteMessages(history, seq, seq);
       history.hiddenSeqs = [...history.hiddenSeqs, seq].slice(-HIDDEN_SEQS_MAX);
@@ -75,7 +83,7 @@ async function putMessages(
     if (!isListed(received) || seq <= floorOf(history) || history.hiddenSeqs.includes(seq)) continue;
     if (!stored[index] && source !== "page" && spanAt(history.spans, seq)) continue;
     records.putMessage(history, {
-      ...merge(stored[index], received),
+      ...merge(stored[index], withoutOriginal(received)),
       ...(isSent && { outboxPlace: sent.place }),
     });
   }
@@ -89,6 +97,7 @@ export function storeDelivery(records: Records, message: contract.Message) {
     const trimmedSeq = message.system?.trimmed?.through_seq ?? 0;
     history.firstSeq = Math.max(history.firstSeq, trimmedSeq + 1);
     history.lastSeq = Math.max(history.lastSeq, seq);
+    if (changed) await putRoot(records, history.id, changed as StoredMessage);
     if (changed && (await records.message(history.id, changed.seq!)))
       await putMessages(records, history, [changed]);
     await putMessages(records, history, [message], "entry");

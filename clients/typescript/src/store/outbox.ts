@@ -1,7 +1,8 @@
 // Adds changes to the outbox.
 import type { Content } from "../contract.ts";
-import type { Change } from "../core/model.ts";
-import { CarillonError } from "../errors.ts";
+import type { Change, OutboxEntry } from "../core/model.ts";
+import { CarillonError, lostRootError } from "../errors.ts";
+import { threadRoot } from "../ids.ts";
 import { clearEditDrafts } from "./edit-drafts.ts";
 import type { Records } from "./records.ts";
 
@@ -27,8 +28,14 @@ function check(change: Change) {
 }
 
 /** Removes the position from a change of a lost history. Returns whether the change still has a meaning. */
-function dropPosition(change: Change) {
+function dropPosition(change: OutboxEntry) {
   if ("seq" in change) return false;
+  // The id of a thread has a position, too. Only the user can tell whether a reply still fits its root.
+  if (threadRoot(change.conversation)) {
+    const { reason, message } = lostRootError();
+    change.rejection = { reason, message };
+    if (change.kind !== "send") return false;
+  }
   delete (change.kind === "send" ? change.content : change.update.draft)?.reply_to_seq;
   return true;
 }
@@ -46,8 +53,8 @@ export async function enqueue(
 ) {
   check(change);
   // IndexedDB stores more than JSON. Such an entry could never be sent, and would block the later ones.
-  change = JSON.parse(JSON.stringify(change));
-  if (!records.acceptsGeneration(generation) && !dropPosition(change)) return;
+  const added: OutboxEntry = { ...JSON.parse(JSON.stringify(change)), conversation, place: 0 };
+  if (!records.acceptsGeneration(generation) && !dropPosition(added)) return;
   if (change.kind === "read" || change.kind === "draft") {
     const previous = (await records.outbox(conversation)).find(entry => entry.kind === change.kind);
     if (previous?.kind === "read" && change.kind === "read" && previous.seq >= change.seq) return;
@@ -56,7 +63,7 @@ export async function enqueue(
     const message = `cannot write to ${conversation}: the outbox has ${entriesMax} unsent changes; wait for a network, or discard some`;
     throw new CarillonError("resource_exhausted", message, "OUTBOX_FULL", { max: String(entriesMax) });
   }
-  records.putOutboxEntry({ ...change, conversation, place: 0 }, true);
+  records.putOutboxEntry(added, true);
 }
 
 const findSend = async (records: Records, conversation: string, id: string) =>
@@ -78,7 +85,7 @@ export async function discard(records: Records, conversation: string, id: string
 
 /**
  * Removes all positions from the outbox, because they may name other messages now. Changes of messages and
- * read positions are dropped, and replies become ordinary messages.
+ * read positions are dropped, replies become ordinary messages, and messages to threads are rejected.
  */
 export async function dropPositions(records: Records) {
   clearEditDrafts(records);

@@ -15,6 +15,7 @@
 //     p                           see ../push/target.ts
 import type { Profile } from "../contract.ts";
 import type { DeviceRecord, History, OutboxEntry, StoredMessage, Summary } from "../core/model.ts";
+import { parentOf, threadRoot } from "../ids.ts";
 import { buffered, type BufferedTransaction } from "./buffered.ts";
 import { unreadOf, withBadgeOf } from "../core/rows.ts";
 import type { KeyRange, Transaction } from "./store.ts";
@@ -22,6 +23,8 @@ import { checkVersion } from "./versions.ts";
 
 /** A number beyond every `seq` and time. */
 export const END = Number.MAX_SAFE_INTEGER;
+/** The keys with the positions of all rows of threads. */
+const THREAD_ROWS: KeyRange = ["c thread:", "c thread;"];
 /** The limit of a scan whose range has a limit of its own. */
 const UNLIMITED = 2 ** 31 - 1;
 /** The length of `History.written`. A timeline that has missed more reads its whole window. */
@@ -68,6 +71,9 @@ export class Records {
   untyped: Transaction & Partial<BufferedTransaction>;
   /** The conversations whose last written range is of this transaction, and so may still grow. */
   readonly #writing = new Set<string>();
+  /** The new rows of threads, and the other rows whose notification setting this transaction has changed. */
+  readonly #newThreads = new Set<string>();
+  readonly #changedLevels = new Set<string>();
 
   private constructor(transaction: Transaction, device: DeviceRecord) {
     this.untyped = transaction;
@@ -85,6 +91,7 @@ export class Records {
     // Another tab may run a newer SDK, and migrate the store at any time.
     checkVersion(records.device);
     const result = await work(records);
+    if (records.#newThreads.size || records.#changedLevels.size) await records.#inheritLevels();
     if (isWriting) transaction.put("d", records.device);
     return [result, records.changes];
   }
@@ -112,6 +119,13 @@ export class Records {
 
   /** Stores a row instead of `stored`, its present copy. */
   putRow(row: Summary, stored: Summary | undefined) {
+    const id = row.conversation_id;
+    const [now, before] = [row.state?.notifications, stored?.state?.notifications];
+    if (threadRoot(id)) {
+      row = { parentNotifications: stored?.parentNotifications, ...row };
+      if (!row.parentNotifications) this.#newThreads.add(id);
+    } else if (now?.level !== before?.level || now?.until_ms !== before?.until_ms)
+      this.#changedLevels.add(id);
     const key = rowKey(row);
     if (!stored || rowKey(stored) !== key) {
       if (stored) this.untyped.delete(only(rowKey(stored)));
@@ -122,6 +136,19 @@ export class Records {
     this.device.unreadTotal += unreadOf(row) - unreadOf(stored);
     this.device.badgeSteps = withBadgeOf(this.device.badgeSteps, row, stored);
     this.changes.rows.add(row.conversation_id);
+  }
+
+  /** Copies the settings of parents into the rows of their threads, so that each row alone tells its badge. */
+  async #inheritLevels() {
+    const keys = this.#changedLevels.size ? await this.untyped.scan<string>(THREAD_ROWS, UNLIMITED) : [];
+    const changed = keys
+      .map(key => key.split(" ").at(-1)!)
+      .filter(id => this.#changedLevels.has(parentOf(id)));
+    const inherit = async (id: string) => {
+      const [row, parent] = await Promise.all([this.row(id), this.row(parentOf(id))]);
+      if (row) this.putRow({ ...row, parentNotifications: parent?.state?.notifications ?? {} }, row);
+    };
+    await Promise.all([...new Set([...this.#newThreads, ...changed])].map(inherit));
   }
 
   history(id: string) {

@@ -7,7 +7,12 @@ import type { Transaction } from "./store.ts";
  * Each function leads to the next version. Only append to the list. A new kind of outbox entry needs one too,
  * which may do nothing: an older SDK must reject the store.
  */
-export const MIGRATIONS: ((transaction: Transaction, device: DeviceRecord) => Promise<void>)[] = [];
+export const MIGRATIONS: ((transaction: Transaction, device: DeviceRecord) => Promise<void>)[] = [
+  // Version 2: the row of a thread has its parent's level, and the badge follows it. Rows get it with the next page.
+  async (transaction, device) => {
+    if ((await transaction.scan(["c thread:", "c thread;"], 1)).length) device.isListComplete = undefined;
+  },
+];
 
 export const newestVersion = () => 1 + MIGRATIONS.length;
 

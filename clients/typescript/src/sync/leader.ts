@@ -4,6 +4,7 @@ import { Connection } from "../connection/connection.ts";
 import type { Context, PlainStatus, Signal } from "../context.ts";
 import type * as contract from "../contract.ts";
 import { CarillonError, retryMs } from "../errors.ts";
+import { threadRoot } from "../ids.ts";
 import {
   changeHistory,
   historyOf,
@@ -320,7 +321,7 @@ export class Leader {
               id,
               history => (history.lastSeq = Math.max(history.lastSeq, last_seq)),
             );
-          const row = await records.row(id);
+          const row = threadRoot(id) ? undefined : await records.row(id);
           return row && last_seq > (row.state?.last_seq ?? 0);
         };
       case "messages_updated":

@@ -1,9 +1,11 @@
 // Keeps the stored conversation list current.
 import type { Context } from "../context.ts";
 import type * as contract from "../contract.ts";
+import { withoutOriginal } from "../core/messages.ts";
 import type { Summary } from "../core/model.ts";
 import { afterInboxEntry, afterTimelineMessage, type RowUpdate } from "../core/rows.ts";
 import { CarillonError } from "../errors.ts";
+import { threadRoot } from "../ids.ts";
 import type { Records } from "../store/records.ts";
 import { pause } from "../tasks.ts";
 
@@ -18,7 +20,9 @@ async function storeRows(records: Records, page: contract.ListConversationsRespo
   // The stream decides when the store changes its generation.
   if (!records.acceptsGeneration(page.history_generation))
     throw new CarillonError("unavailable", "the list is of another history generation", "", {}, 0);
-  const rows = (page.conversations ?? []) as Summary[];
+  const rows = (page.conversations ?? []).map(row =>
+    row.root ? { ...row, root: withoutOriginal(row.root) } : row,
+  ) as Summary[];
   const stored = await Promise.all(rows.map(row => records.row(row.conversation_id)));
   rows.forEach((row, index) => records.putRow(row, stored[index]));
   // An empty first page ends the loading of the list, too.
@@ -84,10 +88,10 @@ export async function readNames(context: Context, signal: AbortSignal) {
   const { conversations = [] } = await context.call("ListConversations", { page_size: FIRST_PAGE_ROWS });
   if (signal.aborted) return;
   await context.write(async records => {
-    for (const { conversation_id, other_user, last_sender, last_message } of conversations) {
+    for (const { conversation_id, other_user, last_sender, last_message, root } of conversations) {
       const row = await records.row(conversation_id!);
       const preview = row?.last_message?.seq === last_message?.seq && { last_sender, last_message };
-      if (row) records.putRow({ ...row, other_user, ...preview }, row);
+      if (row) records.putRow({ ...row, other_user, ...preview, root: root && withoutOriginal(root) }, row);
     }
   });
 }
@@ -155,6 +159,8 @@ export async function applyInboxEntry(records: Records, entry: contract.InboxEnt
 
 /** Like `applyInboxEntry`, for a message in no inbox. `isOutdated`: a later one replaces its preview at once. */
 export async function applyTimelineMessage(records: Records, message: contract.Message, isOutdated: boolean) {
+  // The row of a thread follows only the inbox: the replies that a user merely watches are never unread.
+  if (threadRoot(message.conversation_id!)) return false;
   const row = await records.row(message.conversation_id!);
   // Rooms and broadcasts need not have a row.
   return Boolean(

@@ -9,6 +9,7 @@ import { OUTBOX_SCHEME, type OutboxEntry, type OutboxFile, type Send } from "../
 import { withRead, withUpdate } from "../core/rows.ts";
 import { CarillonError, retryMs } from "../errors.ts";
 import { transfer } from "../files.ts";
+import { threadRoot } from "../ids.ts";
 import { setEditDraft } from "../store/edit-drafts.ts";
 import { storePage, storeSent } from "../store/history.ts";
 import type { Records } from "../store/records.ts";
@@ -157,7 +158,7 @@ export class Sender {
   async #onError(entry: OutboxEntry, error: unknown, tried: number) {
     if (!this.#isRejection(error)) throw error;
     const { reason, message, metadata } = error;
-    if (reason === "HISTORY_CHANGED") return void (await this.#finish(entry));
+    if (reason === "HISTORY_CHANGED" && entry.kind !== "send") return void (await this.#finish(entry));
     // The user's list has a conversation only a moment after its first message.
     const isUnlisted = reason === "CONVERSATION_NOT_FOUND" && (entry.kind === "read" || "update" in entry);
     if (isUnlisted && tried < ATTEMPTS_MAX) throw error;
@@ -288,11 +289,13 @@ export class Sender {
     };
     await this.#finish(entry, async records => {
       // A filter or a review may have changed the content. The inbox brings the cluster's copy, but not that
-      // of a large group or a room. A room need not have a row.
+      // of a large group or a room. A room need not have a row, and a full thread takes no further member.
       const row = await records.row(conversation_id);
-      const lacksInbox = row
-        ? row.state?.large || row.kind === "CONVERSATION_KIND_ROOM"
-        : !conversation_id.includes(":");
+      const lacksInbox = threadRoot(conversation_id)
+        ? !row || row.state?.hidden
+        : row
+          ? row.state?.large || row.kind === "CONVERSATION_KIND_ROOM"
+          : !conversation_id.includes(":");
       await storeSent(records, { ...message, outboxPlace: entry.place }, lacksInbox || duplicate);
       // The next message follows at once, and then needs no transaction before its attempt.
       const [next] = await records.outbox(conversation_id, 1);

@@ -1,9 +1,10 @@
+import type { TimelineItem } from "../api.ts";
 import type { Context, Signal } from "../context.ts";
 import type { Content, Expiry, ListFeedResponse, Message } from "../contract.ts";
 import { atTime, toItem } from "../core/messages.ts";
 import { retryMs, type CarillonError } from "../errors.ts";
 import type { Feed, FeedSnapshot } from "../feed.ts";
-import { randomId } from "../ids.ts";
+import { parentOf, randomId } from "../ids.ts";
 import { PAGE_ITEMS } from "../store/window.ts";
 import { isRejection, serial } from "../tasks.ts";
 import { LiveView, reuse, reuseFields } from "./view.ts";
@@ -81,6 +82,21 @@ export class FeedView extends LiveView<FeedSnapshot> implements Feed {
     return idOf({ conversation_id, seq });
   };
 
+  repost = (
+    { conversation, seq, content }: Pick<TimelineItem, "conversation" | "seq" | "content">,
+    text?: string,
+  ) => {
+    const [first, ...others] = content?.attachments ?? [];
+    const target = (!content?.text && !others.length && first?.repost) || {
+      conversation_id: conversation,
+      seq,
+    };
+    const repost = { conversation_id: target.conversation_id, seq: target.seq };
+    // The fallback names only the author, because a copy of the text would outlive the original.
+    const fallback = `↻ ${repost.conversation_id?.replace("posts:", "@")}`;
+    return this.post({ text, attachments: [{ fallback, repost }] });
+  };
+
   follow = async (user_id: string) => {
     const { author } = await this.context.call("Follow", { user_id });
     await this.#read();
@@ -120,8 +136,9 @@ export class FeedView extends LiveView<FeedSnapshot> implements Feed {
     else if (signal.type === "event" && signal.event.type === "feed_changed") this.#read();
     else if (signal.type === "changed") {
       const { all, outboxes, profiles } = signal.changes;
-      // No frame reports the user's reactions, which a timeline sends.
-      if (this.#shown.messages.some(message => outboxes.has(message.conversation_id!))) this.#read();
+      // No frame reports the user's reactions and comments, which a timeline sends.
+      const written = new Set([...outboxes].map(parentOf));
+      if (this.#shown.messages.some(message => written.has(message.conversation_id!))) this.#read();
       return all || profiles.size > 0;
     }
     return signal.type === "statusChanged";

@@ -1,7 +1,7 @@
 import type { ConversationList, ConversationListSnapshot, ConversationRow } from "../api.ts";
 import type { Context, Signal } from "../context.ts";
 import type { Summary } from "../core/model.ts";
-import { badgeAt, toRow, unreadOf, withBadgeOf, withOutbox } from "../core/rows.ts";
+import { badgeAt, levelEndsMs, toRow, unreadOf, withBadgeOf, withOutbox } from "../core/rows.ts";
 import { partOf, rowKey, type ListPart, type Records } from "../store/records.ts";
 import { LiveView, reuse, reuseFields } from "./view.ts";
 
@@ -93,15 +93,19 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
     const shown = entries.sort(byKey).slice(0, size);
     const { clockOffsetMs = 0 } = device;
     const nowMs = Date.now() + clockOffsetMs;
-    const expiries = shown.map(entry => entry.summary.last_message?.expires_at_ms);
-    const muteEnds = shown.map(entry => entry.summary.state?.notifications?.until_ms);
+    /** The times at which each row changes without an event. */
+    const endsMs = shown.map(({ summary }) => [
+      ...[summary.last_message, summary.root].flatMap(message => message?.expires_at_ms || []),
+      ...levelEndsMs(summary),
+    ]);
     this.refreshAt(
-      [...expiries, ...muteEnds, ...Object.keys(badgeSteps).map(Number)].map(ms => ms && ms - clockOffsetMs),
+      [...endsMs.flat(), ...Object.keys(badgeSteps).map(Number)].map(ms => ms && ms - clockOffsetMs),
       nowMs - clockOffsetMs,
     );
     const next = shown.map(
-      (entry, index) => (!expiries[index] && !muteEnds[index] && entry.row) || toRow(entry.summary, nowMs),
+      (entry, index) => (!endsMs[index]!.length && entry.row) || toRow(entry.summary, nowMs),
     );
+    for (const row of next) this.context.listedIds.add(row.id);
     const rows = reuse(previous.rows, next);
     shown.forEach((entry, index) => (entry.row = rows[index]));
     const loading =

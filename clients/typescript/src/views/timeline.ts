@@ -121,8 +121,12 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     // An event handler passes its event.
     const seq = typeof through === "number" ? through : items.findLast(item => item.seq)?.seq;
     if (row?.summary.kind === "CONVERSATION_KIND_ROOM") return;
-    if (seq && (seq > readSeq || row?.summary.state?.marked_unread))
-      await this.#change({ kind: "read", seq });
+    // The user has left the thread, and only watches it.
+    if (row?.root && row.summary.state?.hidden) return;
+    if (seq && (seq > readSeq || row?.markedUnread)) await this.#change({ kind: "read", seq });
+    // A mention in a post marks its thread, which may have no reply yet.
+    else if (row?.root && row.markedUnread)
+      await this.#change({ kind: "state", update: { marked_unread: false } });
   };
 
   setDraft = (text: string, { replyTo }: { replyTo?: number } = {}) =>

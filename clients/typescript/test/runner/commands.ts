@@ -14,10 +14,12 @@ import { sendFiles } from "../../src/messenger/index.ts";
 /** A command as the driver sends it. For `send_file` the runner's process adds the file in Base64. */
 export type Command = Record<string, any>;
 
-function itemScreen({ id, seq, sender, kind, text, edited, reactions, content, delivery }: TimelineItem) {
+function itemScreen(item: TimelineItem) {
+  const { id, seq, sender, kind, text, edited, reactions, content, delivery, thread } = item;
   return {
     ...{ id, seq: seq ?? null, sender, kind, text, edited, reactions },
     attachments: (content?.attachments ?? []).map(one => Object.keys(one).find(key => key !== "fallback")),
+    reply_count: thread?.replyCount ?? 0,
     delivery: delivery.state,
     reason: delivery.state === "rejected" ? delivery.reason : "",
   };
@@ -51,7 +53,7 @@ export function commands(print: (line: string) => void, storeIn: (directory: str
     show(chat.status, ({ state, error }) => ({ view: "status", state, reason: error?.reason ?? "" }));
     show((list = chat.conversations()), ({ rows, unreadTotal, hasMore }) => ({
       view: "list",
-      rows: rows.map(({ picture, muted, markedUnread, activeAtMs, summary, ...row }) => row),
+      rows: rows.map(({ picture, muted, markedUnread, activeAtMs, root, summary, ...row }) => row),
       unread_total: unreadTotal,
       has_more: hasMore,
     }));
