@@ -1,4 +1,4 @@
-import type { Chat } from "@carillon/client";
+import { threadRoot, type Chat } from "@carillon/client";
 import { useConversations, useStatus } from "@carillon/client/react";
 import { ChatProvider, deferred, JoinDialog, useChat } from "@carillon/client/react/components";
 import { useEffect, useRef } from "react";
@@ -25,7 +25,7 @@ export function App({ chat }: { chat: Chat }) {
         <Sidebar selectedId={id} />
         <section aria-label={texts.conversation}>
           {id ? (
-            <ErrorBoundary key={id}>
+            <ErrorBoundary key={threadRoot(id)?.conversation ?? id}>
               <Conversation id={id} seq={seq} />
             </ErrorBoundary>
           ) : (

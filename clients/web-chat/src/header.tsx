@@ -32,7 +32,9 @@ export function Header({
   const chat = useChat();
   const texts = useTexts();
   const status = useStatus(chat);
-  const otherId = otherUser(id, chat.user);
+  // The user comes to an author's posts from a thread with comments.
+  const authorId = /^posts:(.*)/.exec(id)?.[1];
+  const otherId = otherUser(id, chat.user) ?? authorId;
   const other = useProfile(chat, otherId);
   const presence = usePresence(chat, otherId);
   const group = useConversation(chat, otherId ? undefined : id).value;
@@ -76,7 +78,7 @@ export function Header({
       {row && !isOutside && (
         <IconButton path={ICONS.pin} label={texts.pinnedMessages} onClick={() => setDialog("pins")} />
       )}
-      {(row || otherId) && (
+      {(row || otherId) && !authorId && (
         <IconButton path={ICONS.details} label={texts.details} onClick={() => setDialog("details")} />
       )}
       {dialog === "pins" && <PinsDialog id={id} onSelect={scrollTo} onClose={close} />}

@@ -3,6 +3,7 @@ import { parseInviteLink } from "@carillon/client/messenger";
 import { useMemo, useSyncExternalStore } from "react";
 
 export interface Route {
+  /** The open conversation, or the open thread, which shows beside its parent. */
   id?: string;
   /** The message to show. */
   seq?: number;

@@ -1,9 +1,11 @@
 // What users have written: all that the chat shows of it. Nothing becomes a link, and only uploads load.
+import { threadId } from "@carillon/client";
 import { MarkdownText, TextView, thumbnailOf, withoutMarks } from "@carillon/client/react/components";
 import { Eye, EyeOff, Paperclip } from "lucide-react";
 import { createContext, use, useState, type ComponentProps, type ReactNode } from "react";
 import { call, useCall } from "../api.ts";
 import type { Attachment, Content, Media, Message } from "../contract/v1.ts";
+import { to } from "../location.ts";
 import { Action } from "../ui/action.tsx";
 import { Badge, Time, UserLink } from "../ui/blocks.tsx";
 import { bytes, sentence, words } from "../ui/format.ts";
@@ -49,6 +51,7 @@ export const Written = ({
 /** A message with its sender and its position. */
 export function MessageView(props: { message: Message; actions?: ReactNode; children?: ReactNode }) {
   const { seq, sender_id, sent_at_ms, edited_at_ms, content, system, deletion } = props.message;
+  const { conversation_id = "", annotations } = props.message;
   const { size: _, ...change } = system ?? {};
   const [kind, details] = Object.entries(change)[0] ?? [];
   // The names of a system message's fields say enough, and a new kind needs no code here.
@@ -61,6 +64,11 @@ export function MessageView(props: { message: Message; actions?: ReactNode; chil
           seq {seq} · <Time ms={sent_at_ms} />
         </small>
         {edited_at_ms && <Badge>edited</Badge>}
+        {annotations?.thread && (
+          <a href={to.conversation(threadId(conversation_id, seq!))}>
+            Thread ({annotations.thread.reply_count ?? 0})
+          </a>
+        )}
         <div className="row">{props.actions}</div>
       </div>
       <MessageContext value={props.message}>
@@ -120,7 +128,7 @@ const Details = ({ title, lines }: { title: string; lines: string[] }) =>
   );
 
 export function AttachmentView({ attachment: { fallback, ...one } }: { attachment: Attachment }) {
-  const { image, file, audio, video, link, sticker, location, contact, forwarded } = one;
+  const { image, file, audio, video, link, sticker, location, contact, forwarded, repost } = one;
   const media = (image ?? file ?? audio ?? video ?? link?.image)?.media ?? (sticker && { url: sticker.url });
   const texts = [fallback, link?.url, link?.title, link?.description, location?.name, location?.address];
   const preview = (image ?? link?.image)?.preview_url;
@@ -137,6 +145,11 @@ export function AttachmentView({ attachment: { fallback, ...one } }: { attachmen
       </small>
       <Written>{[...new Set(texts.filter(Boolean))].join("\n")}</Written>
       {media && <Upload media={media} preview={preview} isPicture={!(file ?? audio ?? video)} />}
+      {repost?.conversation_id && (
+        <a href={to.message(repost.conversation_id, repost.seq)}>
+          The original: seq {repost.seq} of {repost.conversation_id}
+        </a>
+      )}
       {forwarded?.messages?.map(({ sender_id, content = {}, verified }, index) => (
         <div key={index}>
           <b>{sender_id}</b> {!verified && <Badge>unverified</Badge>}

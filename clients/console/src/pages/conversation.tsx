@@ -1,4 +1,5 @@
 // One conversation: who is in it, and what has happened?
+import { threadRoot } from "@carillon/client";
 import { Search, Users } from "lucide-react";
 import { now, useMay, usePages } from "../api.ts";
 import { MessageView, moderatorUploads, UploadsContext } from "../chat/content.tsx";
@@ -136,6 +137,7 @@ function Figures({ conversation: one = {}, last_entry_at_ms, outbox_lag }: Inspe
 
 function Settings({ id, conversation: one = {}, ...data }: InspectConversationResponse & { id: string }) {
   const may = useMay();
+  const root = threadRoot(id);
   const retention = [
     one.retention_days && plural(one.retention_days, "day"),
     one.retention_entries && `${count(one.retention_entries)} entries`,
@@ -144,6 +146,8 @@ function Settings({ id, conversation: one = {}, ...data }: InspectConversationRe
     <Card title="Settings">
       <Facts>
         {{
+          Parent: root && <a href={to.conversation(root.conversation)}>{root.conversation}</a>,
+          Root: root && <a href={to.message(root.conversation, root.seq)}>seq {root.seq}</a>,
           Created: one.created_at_ms && <Time ms={one.created_at_ms} />,
           Creator: one.creator_id && <UserLink id={one.creator_id} />,
           ...(isGroup(one) && {
@@ -155,6 +159,7 @@ function Settings({ id, conversation: one = {}, ...data }: InspectConversationRe
             "May mention all": named(one.mention_all_permission, 2),
             "May list members": named(one.list_members_permission, 2),
           }),
+          "May reply": one.reply_permission && named(one.reply_permission, 2),
           Support: named(one.support?.state, 2),
           Keeps: retention.filter(Boolean).join(", ") || "all entries",
           "First seq": (one.first_seq ?? 1) > 1 && count(one.first_seq),

@@ -1,7 +1,9 @@
 // What a user can do with a message: the commands, their toolbar, and their dialogs.
-import type { ReactNode } from "react";
+import { useMemo, useState, type ReactNode } from "react";
 import type { Chat, Timeline, TimelineItem } from "../../api.ts";
 import { hideMessages, pinMessage, unpinMessage, type Permissions } from "../../messenger/index.ts";
+import { usePermissions } from "../messenger.ts";
+import type { LiveTimeline } from "../views.ts";
 import { useEnvironment } from "./context.tsx";
 import { EmojiButton } from "./emoji.tsx";
 import { IconButton, ICONS } from "./icons.tsx";
@@ -17,6 +19,11 @@ export interface MessageCommands {
   react?(reaction: string): void;
   unreact?(reaction: string): void;
   reply?(): void;
+  /** Both open its thread: `showThread` if it has replies, `replyInThread` if the user may write one. */
+  showThread?(): void;
+  replyInThread?(): void;
+  /** Whether these replies are comments, as in a channel. */
+  hasComments?: boolean;
   edit?(): void;
   copy?(): void;
   pin?(): void;
@@ -50,13 +57,35 @@ export interface CommandSource extends Pick<
   jumpTo(seq: number): void;
   onReply: ((item: TimelineItem) => void) | undefined;
   onEdit: ((item: TimelineItem) => void) | undefined;
+  onThread: ((item: TimelineItem) => void) | undefined;
   openDialog(dialog: MessageDialog | undefined): void;
   /** Shows the error if the change fails. */
   attempt(change: Promise<unknown>): void;
 }
 
+type Handlers = Pick<CommandSource, "jumpTo"> &
+  Partial<Pick<CommandSource, "onReply" | "onEdit" | "onThread">>;
+
+/** Returns the source of a timeline's commands, their open dialog, and the error of the last one. */
+export function useCommands(timeline: LiveTimeline, { jumpTo, onReply, onEdit, onThread }: Handlers) {
+  const { chat } = useEnvironment();
+  const { id, react, unreact, delete: remove, retry, discard, stop } = timeline;
+  const permissions = usePermissions(chat, id);
+  const [error, setError] = useState<Error>();
+  const [dialog, openDialog] = useState<MessageDialog>();
+  const source = useMemo(
+    (): CommandSource => ({
+      ...{ chat, id, permissions, react, unreact, delete: remove, retry, discard, stop },
+      ...{ jumpTo, onReply, onEdit, onThread, openDialog },
+      attempt: change => void change.then(() => setError(undefined), setError),
+    }),
+    [chat, id, permissions, react, unreact, remove, retry, discard, stop, jumpTo, onReply, onEdit, onThread],
+  );
+  return { source, error, setError, dialog: dialog && <MessageDialogView {...dialog} source={source} /> };
+}
+
 export function commandsOf(item: TimelineItem, source: CommandSource): MessageCommands {
-  const { chat, id, jumpTo, attempt, onReply, onEdit } = source;
+  const { chat, id, jumpTo, attempt, onReply, onEdit, onThread } = source;
   const { seq, text, pinned } = item;
   const when = <Command,>(isAllowed: unknown, command: Command) => (isAllowed ? command : undefined);
   const open = (kind: MessageDialog["kind"]) => () => source.openDialog({ kind, item });
@@ -74,8 +103,11 @@ export function commandsOf(item: TimelineItem, source: CommandSource): MessageCo
     jumpTo,
     copy,
     react: when(may.react, reaction => attempt(source.react(seq, reaction))),
-    unreact: when(may.react, reaction => attempt(source.unreact(seq, reaction))),
+    unreact: when(may.unreact, reaction => attempt(source.unreact(seq, reaction))),
     reply: when(may.reply && onReply, () => onReply!(item)),
+    showThread: when(item.thread?.replyCount && onThread, () => onThread!(item)),
+    replyInThread: when(may.replyInThread && onThread, () => onThread!(item)),
+    hasComments: source.permissions.hasComments,
     edit: when(may.edit && onEdit, () => onEdit!(item)),
     pin: when(may.pin && !pinned, () => attempt(pinMessage(chat, id, seq))),
     unpin: when(may.pin && pinned, () => attempt(unpinMessage(chat, id, seq))),
@@ -103,6 +135,11 @@ export function DefaultMessageActions(
     onSelect ? [{ onSelect, label, path, danger }] : [];
   const items = [
     ...entry(reply, texts.reply, ICONS.reply),
+    ...entry(
+      commands.replyInThread,
+      commands.hasComments ? texts.comment : texts.replyInThread,
+      ICONS.thread,
+    ),
     ...entry(edit, texts.edit, ICONS.edit),
     ...entry(commands.copy, texts.copyText, ICONS.copy),
     ...entry(commands.forward, texts.forward, ICONS.forward),
@@ -133,7 +170,7 @@ export function DefaultMessageActions(
   );
 }
 
-export function MessageDialogView({ kind, item, source }: MessageDialog & { source: CommandSource }) {
+function MessageDialogView({ kind, item, source }: MessageDialog & { source: CommandSource }) {
   const { texts } = useEnvironment();
   const { chat, id } = source;
   const onClose = () => source.openDialog(undefined);

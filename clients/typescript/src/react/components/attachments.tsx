@@ -1,7 +1,8 @@
 import { createContext, useContext, useState, type ReactNode } from "react";
 import type { TimelineItem } from "../../api.ts";
-import type { Attachment, Content, ForwardedMessage, Media } from "../../contract.ts";
+import type { Attachment, Content, ForwardedMessage, Media, Repost } from "../../contract.ts";
 import { previewOf } from "../../messenger/index.ts";
+import { useOriginal } from "../messenger.ts";
 import { useMediaUrl } from "../views.ts";
 import { useEnvironment } from "./context.tsx";
 import { Icon, ICONS } from "./icons.tsx";
@@ -80,7 +81,7 @@ function AttachmentView({
   place,
 }: Omit<ContentProps, "content"> & { attachment: Attachment }) {
   const { texts } = useEnvironment();
-  const { file, audio, video, link, location, forwarded, fallback } = attachment;
+  const { file, audio, video, link, location, forwarded, repost, fallback } = attachment;
   const media = (audio ?? video)?.media;
   const playback = { place, itemId: item.id, media, fallback: <Download media={media} /> };
   if (file) return <Download media={file.media} />;
@@ -91,6 +92,7 @@ function AttachmentView({
   if (location)
     return <Card title={location.name || fallback} detail={location.address} path={ICONS.place} />;
   if (forwarded) return <ForwardedView {...forwarded} item={item} place={place} />;
+  if (repost) return <RepostView repost={repost} item={item} place={place} />;
   return <Card title={fallback || texts.attachment} />;
 }
 
@@ -123,6 +125,36 @@ function ForwardedView(
         <button type="button" className="carillon-link-button" onClick={() => setExpanded(true)}>
           {texts.showMore}
         </button>
+      )}
+    </div>
+  );
+}
+
+/** The original as it is now, with its author. A repost inside of it shows only its fallback text. */
+function RepostView({ repost, item, place }: Omit<ContentProps, "content"> & { repost: Repost }) {
+  const { chat, texts } = useEnvironment();
+  const fetched = useOriginal(chat, repost.original ? undefined : repost.conversation_id, repost.seq);
+  const { content, sender_id: author } = repost.original ?? fetched.value ?? {};
+  const [name] = useUserNames(chat, content && author ? [author] : []);
+  const attachments = content?.attachments?.map(one => (one.repost ? { fallback: one.fallback } : one));
+  const absent = fetched.loading
+    ? texts.loading
+    : fetched.error?.isTransient
+      ? texts.notLoaded
+      : texts.noOriginal;
+  return (
+    <div className="carillon-forwarded">
+      <small>
+        <Icon path={ICONS.repost} directed />
+        {texts.reposted}
+      </small>
+      {content ? (
+        <div className="carillon-bubble-content">
+          <bdi className="carillon-sender carillon-ellipsis">{name}</bdi>
+          <ContentView item={item} content={{ ...content, attachments }} place={place} />
+        </div>
+      ) : (
+        <span className="carillon-deleted">{absent}</span>
       )}
     </div>
   );

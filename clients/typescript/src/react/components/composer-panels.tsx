@@ -1,5 +1,6 @@
 // What the composer shows above its field, or in its place.
 import { useEffect, useState } from "react";
+import { threadRoot } from "../../ids.ts";
 import type { Permissions } from "../../messenger/index.ts";
 import { useTimeline, type LiveTimeline } from "../views.ts";
 import { Avatar } from "./avatar.tsx";
@@ -16,7 +17,7 @@ export function Denial({ id, sendDenied = "not_member", mutedUntilMs }: Permissi
   if (sendDenied === "invited") return <InvitationBar id={id} />;
   const reasons = {
     not_member: texts.deniedNotMember,
-    read_only: texts.deniedReadOnly,
+    read_only: threadRoot(id) ? texts.deniedReplies : texts.deniedReadOnly,
     muted: texts.deniedMuted(mutedUntilMs ? formats.moment(mutedUntilMs) : ""),
     blocked: texts.deniedBlocked,
     reserved: texts.error({ reason: "NOT_ALLOWED" }),

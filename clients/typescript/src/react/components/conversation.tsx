@@ -1,15 +1,20 @@
-import { useCallback, useRef, useState, type DragEvent, type ReactNode } from "react";
+import { useCallback, useEffect, useMemo, useRef, useState } from "react";
+import type { DragEvent, ReactNode, RefObject } from "react";
 import type { TimelineItem } from "../../api.ts";
+import { parentOf, threadId, threadRoot } from "../../ids.ts";
 import { useAllows } from "../messenger.ts";
 import { useStatus, useTimeline, type LiveTimeline } from "../views.ts";
 import { Composer, type ComposerHandle, type ComposerTarget } from "./composer.tsx";
 import { useEnvironment } from "./context.tsx";
 import { SupportRating } from "./screens.tsx";
+import { ThreadBar, ThreadFrame, ThreadRoot } from "./thread.tsx";
 import { TimelineView, type TimelineHandle } from "./timeline.tsx";
 
 export interface ConversationViewProps {
-  /** The conversation's id. `@bob` is the direct one with bob. */
+  /** The conversation's id. `@bob` is the direct one with bob. A thread's id shows its parent, too. */
   id: string;
+  /** Called with the next `id` when the user opens or closes a thread. Without it, the view keeps that state. */
+  onSelect?: (id: string) => void;
   /** The `seq` of a message to show and highlight, such as a search hit. */
   around?: number;
   /** Renders a header above the messages. `timeline.row` has the title and the picture. */
@@ -19,20 +24,115 @@ export interface ConversationViewProps {
   className?: string;
 }
 
-/** A timeline with its composer, with replies, edits, and files by drag and drop. Fills its parent's height. */
+/**
+ * A timeline with its composer, with replies, edits, and files by drag and drop. A thread opens in a panel
+ * beside it, or in its place if the space is narrow. Fills its parent's height.
+ */
 export function ConversationView(props: ConversationViewProps) {
-  return <OpenConversation key={props.id} {...props} />;
+  const { chat } = useEnvironment();
+  const id = useMemo(() => chat.timeline(props.id).id, [chat, props.id]);
+  return <WithThread key={parentOf(id)} {...props} id={id} />;
 }
 
-function OpenConversation({ id, around, renderHeader, autoFocus, className = "" }: ConversationViewProps) {
+/** Returns what is open: at first what the props name, and then what the user chooses. */
+function usePlace({ id, around }: ConversationViewProps) {
+  const given = { id, around, openId: id, threadAround: threadRoot(id) && around };
+  const [place, setPlace] = useState({ ...given, parentAround: threadRoot(id) ? undefined : around });
+  if (place.id !== id || place.around !== around) {
+    // The parent keeps its position while a thread opens or closes.
+    const stays = threadRoot(id) || (place.id !== id && !around);
+    setPlace({ ...given, parentAround: stays ? place.parentAround : around });
+  }
+  const open = useCallback(
+    (openId: string) => setPlace(now => ({ ...now, openId, threadAround: undefined })),
+    [],
+  );
+  return { ...place, open };
+}
+
+function WithThread(props: ConversationViewProps) {
+  const { renderHeader, autoFocus = true, className = "" } = props;
+  const { texts } = useEnvironment();
+  const { openId, parentAround, threadAround, open } = usePlace(props);
+  const parentId = parentOf(openId);
+  const root = threadRoot(openId);
+  const [focusesParent] = useState(autoFocus && !root);
+  const element = useRef<HTMLDivElement>(null);
+  const messages = useRef<TimelineHandle>(null);
+  const onSelect = useRef(props.onSelect);
+  useEffect(() => void (onSelect.current = props.onSelect));
+  /** The element that had the focus when the user opened the thread. */
+  const opener = useRef<HTMLElement>(null);
+  const select = useCallback((id: string) => (onSelect.current ?? open)(id), [open]);
+  const onThread = useCallback(
+    ({ seq }: TimelineItem) => {
+      opener.current = document.activeElement as HTMLElement;
+      select(threadId(parentId, seq!));
+    },
+    [parentId, select],
+  );
+  const close = () => {
+    opener.current ??= element.current;
+    select(parentId);
+  };
+  const jumpTo = useCallback((seq: number) => void messages.current?.scrollTo(seq), []);
+  useEffect(() => {
+    if (root || !opener.current) return;
+    opener.current.focus({ preventScroll: true });
+    // The opener may have left the page, as the item of a menu does.
+    if (!element.current!.contains(document.activeElement))
+      element.current!.querySelector<HTMLElement>("[role=log]")!.focus({ preventScroll: true });
+    opener.current = null;
+  }, [openId]);
+
+  return (
+    <div
+      ref={element}
+      className={`carillon carillon-split ${className}`}
+      dir={texts.dir}
+      data-thread={Boolean(root)}
+    >
+      <OpenConversation
+        {...{ renderHeader, onThread, messages }}
+        id={parentId}
+        around={parentAround}
+        autoFocus={focusesParent}
+      />
+      {root && (
+        <ThreadFrame key={openId} autoFocus={autoFocus || Boolean(opener.current)} onClose={close}>
+          <OpenConversation
+            id={openId}
+            around={threadAround}
+            autoFocus={autoFocus || Boolean(opener.current)}
+            renderHeader={timeline => (
+              <>
+                <ThreadBar timeline={timeline} onClose={close} />
+                <ThreadRoot {...root} jumpTo={jumpTo} />
+              </>
+            )}
+          />
+        </ThreadFrame>
+      )}
+    </div>
+  );
+}
+
+interface OpenConversationProps extends ConversationViewProps {
+  onThread?: (item: TimelineItem) => void;
+  messages?: RefObject<TimelineHandle | null>;
+}
+
+function OpenConversation(props: OpenConversationProps) {
+  const { id, around, renderHeader, autoFocus, onThread } = props;
   const { chat, texts } = useEnvironment();
   const timeline = useTimeline(chat, id, { around });
-  const messages = useRef<TimelineHandle>(null);
+  const ownMessages = useRef<TimelineHandle>(null);
+  const messages = props.messages ?? ownMessages;
   const composer = useRef<ComposerHandle>(null);
   const [target, setTarget] = useState<ComposerTarget>();
   const allows = useAllows(chat);
   const hasMedia = useStatus(chat).features.includes("media") && allows("CreateUpload");
-  const scrollTo = useCallback((seq?: number) => void messages.current?.scrollTo(seq), []);
+  const scrollTo = useCallback((seq?: number) => void messages.current?.scrollTo(seq), [messages]);
   const [dragging, setDragging] = useState(false);
   const onReply = useCallback((item: TimelineItem) => setTarget({ action: "reply", item }), [setTarget]);
   const onEdit = useCallback((item: TimelineItem) => setTarget({ action: "edit", item }), [setTarget]);
@@ -46,8 +146,7 @@ function OpenConversation({ id, around, renderHeader, autoFocus, className = "" 
 
   return (
     <div
-      className={`carillon carillon-conversation ${className}`}
-      dir={texts.dir}
+      className="carillon-conversation"
       onDragOver={onDrag}
       onDrop={onDrag}
       onDragLeave={event =>
@@ -55,7 +154,14 @@ function OpenConversation({ id, around, renderHeader, autoFocus, className = "" 
       }
     >
       {renderHeader?.(timeline, scrollTo)}
-      <TimelineView ref={messages} timeline={timeline} around={around} onReply={onReply} onEdit={onEdit} />
+      <TimelineView
+        ref={messages}
+        timeline={timeline}
+        around={around}
+        onReply={onReply}
+        onEdit={onEdit}
+        onThread={onThread}
+      />
       {id.startsWith("support:") && id.endsWith(`,${chat.user}`) && <SupportRating id={id} />}
       <Composer
         ref={composer}

@@ -17,6 +17,8 @@ export const ICONS = {
   send: "M12 19V5M6 11l6-6 6 6",
   sent: "M5 13l4 4 9-10",
   bubble: "M4 5h16v11h-9l-4 4v-4H4z",
+  thread: "M4 5h16v11h-9l-4 4v-4H4zM8 9h8M8 12h5",
+  repost: "M4 11V7h15M16 4l3 3-3 3M20 13v4H5M8 14l-3 3 3 3",
   disconnected: "M4 4l16 16M8 8a5 5 0 0 0-1 10h11M11 6a6 6 0 0 1 7 5 4 4 0 0 1 3 5",
   copy: "M9 9h11v11H9zM5 15H4V4h11v1",
   forward: "M14 5l6 6-6 6M20 11h-9q-7 0-7 8",

@@ -2,6 +2,7 @@
 import { useCallback, useEffect, useRef, useState } from "react";
 import type { Chat } from "../../api.ts";
 import type { Content } from "../../contract.ts";
+import { parentOf } from "../../ids.ts";
 import { useMembers } from "../index.ts";
 import type { LiveTimeline } from "../views.ts";
 import { useChat } from "./context.tsx";
@@ -94,7 +95,7 @@ export function useSuggestions(timeline: LiveTimeline, beforeCaret: string, mayL
   const chat = useChat();
   const start = mentionStarts(beforeCaret).at(-1);
   const word = start === undefined ? undefined : NAME.exec(beforeCaret.slice(start + 1))?.[0];
-  const id = word !== undefined && mayListMembers ? timeline.id : undefined;
+  const id = word !== undefined && mayListMembers ? parentOf(timeline.id) : undefined;
   // The first page answers at once in a small group, and the cluster searches a large one.
   const first = useMembers(chat, id);
   const found = useMembers(chat, word && first.hasMore ? id : undefined, { query: word });
@@ -121,7 +122,10 @@ export async function prepare(chat: Chat, id: string, text: string, known: Menti
     .flatMap(start => NAME_START.exec(text.slice(start + 1))?.[0] ?? []);
   const queries = chat.status.getSnapshot().state === "online" ? [...new Set(unknown)] : [];
   const lookups = queries.slice(0, LOOKUPS_MAX).map(async query => {
-    const { members = [], profiles = [] } = await chat.call("ListMembers", { conversation_id: id, query });
+    const { members = [], profiles = [] } = await chat.call("ListMembers", {
+      conversation_id: parentOf(id),
+      query,
+    });
     for (const { user_id: id = "" } of members) {
       users.push({ id, name: profiles.find(profile => profile.user_id === id)?.name || id });
     }

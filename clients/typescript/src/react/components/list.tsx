@@ -5,6 +5,7 @@ import {
   useEffect,
   useId,
   useLayoutEffect,
+  useMemo,
   useRef,
   useState,
   type KeyboardEvent,
@@ -15,6 +16,7 @@ import { Avatar } from "./avatar.tsx";
 import { useEnvironment } from "./context.tsx";
 import { Icon, ICONS, Sign } from "./icons.tsx";
 import { useDistinctName } from "./names.ts";
+import { nestThreads } from "./nesting.ts";
 import { Boundary, EmptyState } from "./parts.tsx";
 import { deletionText, useSystemText } from "./system.ts";
 import { useSummary } from "./text.tsx";
@@ -44,7 +46,8 @@ export function ConversationListView({
   className = "",
 }: ConversationListViewProps) {
   const { chat, texts } = useEnvironment();
-  const { rows, loading, hasMore, loadMore } = useConversations(chat, { archived });
+  const { rows: listed, loading, hasMore, loadMore } = useConversations(chat, { archived });
+  const { rows, nestedIds } = useMemo(() => nestThreads(listed), [listed]);
   const { state } = useStatus(chat);
   const scroller = useRef<HTMLDivElement>(null);
   const activeElementId = useId();
@@ -124,7 +127,7 @@ export function ConversationListView({
               data-active={index === activeIndex}
               onClick={() => select(rows[index]!)}
             >
-              <Row row={rows[index]!} selected={key === selectedId} />
+              <Row row={rows[index]!} selected={key === selectedId} nested={nestedIds.has(rows[index]!.id)} />
             </div>
           ))}
         </div>
@@ -163,6 +166,8 @@ function useSteadyRows(virtualizer: Virtualizer<HTMLDivElement, Element>, rows: 
 export interface ConversationRowProps {
   row: ConversationRow;
   selected: boolean;
+  /** The row is a thread, below the row of its parent. */
+  nested?: boolean;
 }
 
 const Row = memo(function Row(props: ConversationRowProps) {
@@ -175,14 +180,22 @@ const Row = memo(function Row(props: ConversationRowProps) {
 });
 
 /** The inside of a row: picture, title, time, preview and counts. The list handles clicks and keys. */
-export function DefaultConversationRow({ row }: ConversationRowProps) {
+export function DefaultConversationRow({ row, nested }: ConversationRowProps) {
   const { texts, formats } = useEnvironment();
   const preview = usePreview(row);
   const userId = row.summary.name ? undefined : row.summary.other_user?.user_id;
-  const title = useDistinctName(userId, row.title);
+  const name = useDistinctName(userId, row.title);
+  const rootText = useSummary(row.root?.preview ? row.summary.root?.content : undefined) || texts.thread;
+  const title = !row.root ? name : nested ? rootText : texts.threadTitle(name, rootText);
   return (
     <>
-      <Avatar name={row.title} userId={userId} picture={row.picture} />
+      {nested ? (
+        <Sign label={texts.threadIn(name)} className="carillon-row-thread">
+          <Icon path={ICONS.thread} />
+        </Sign>
+      ) : (
+        <Avatar name={row.title} userId={userId} picture={row.picture} />
+      )}
       <span className="carillon-row-lines">
         <span className="carillon-row-line">
           <bdi className="carillon-row-title carillon-ellipsis">{title}</bdi>

@@ -1,5 +1,6 @@
 import { memo, useMemo, type ReactNode } from "react";
 import type { TimelineItem } from "../../api.ts";
+import { useProfile } from "../views.ts";
 import {
   commandsOf,
   DefaultMessageActions,
@@ -14,6 +15,8 @@ import { useDistinctName } from "./names.ts";
 import { Boundary } from "./parts.tsx";
 import { deletionText, useSystemText } from "./system.ts";
 import { LinkButton, Summary } from "./text.tsx";
+
+const REPLIERS_SHOWN_MAX = 3;
 
 export interface MessageProps extends MessageActionsProps {
   /** The message starts a run of messages of one sender. */
@@ -79,6 +82,7 @@ export function DefaultMessage({ children, ...props }: MessageProps & { children
           </div>
         )}
         <Reactions item={item} commands={commands} />
+        <Replies item={item} commands={commands} />
         <PartialStatus item={item} commands={commands} />
         <Rejection item={item} commands={commands} />
       </div>
@@ -197,7 +201,7 @@ function Reactions({ item: { reactions }, commands: { react, unreact } }: Messag
           type="button"
           className="carillon-reaction"
           aria-pressed={own}
-          disabled={!react}
+          disabled={!(own ? unreact : react)}
           onClick={() => (own ? unreact : react)?.(reaction)}
         >
           {`${reaction} ${count}`}
@@ -205,6 +209,42 @@ function Reactions({ item: { reactions }, commands: { react, unreact } }: Messag
       ))}
     </div>
   );
+}
+
+/** The button that opens a message's thread. */
+function Replies({ item: { thread }, commands }: MessageActionsProps) {
+  const { texts, formats } = useEnvironment();
+  const { showThread, replyInThread, hasComments, reply } = commands;
+  // Comments are the only way for the readers of a channel to write, so each message offers them.
+  const open = showThread ?? (hasComments && !reply ? replyInThread : undefined);
+  if (!open) return null;
+  const { replyCount = 0, lastReplyAtMs = 0, replierIds = [] } = thread ?? {};
+  const count = hasComments ? texts.commentCount : texts.replyCount;
+  return (
+    <button type="button" className="carillon-replies" onClick={open}>
+      {replyCount ? (
+        <>
+          {replierIds.slice(0, REPLIERS_SHOWN_MAX).map(id => (
+            <Replier key={id} id={id} />
+          ))}
+          <bdi>{count(replyCount)}</bdi>
+          <time dir="auto" title={formats.moment(lastReplyAtMs)}>
+            {formats.recent(lastReplyAtMs)}
+          </time>
+        </>
+      ) : (
+        <>
+          <Icon path={ICONS.thread} />
+          <bdi>{texts.comment}</bdi>
+        </>
+      )}
+    </button>
+  );
+}
+
+function Replier({ id }: { id: string }) {
+  const profile = useProfile(useEnvironment().chat, id);
+  return <Avatar name={profile?.name || id} userId={id} picture={profile?.avatar_url} />;
 }
 
 function PartialStatus({ item: { partial }, commands: { stop } }: MessageActionsProps) {

@@ -68,7 +68,7 @@ export function useAttention(element: RefObject<HTMLElement | null>) {
 
 /** Moves the read position to the last message that the user sees. */
 export function useMarkRead(
-  { row, readSeq, markRead }: LiveTimeline,
+  { row, readSeq, markRead, items, loading }: LiveTimeline,
   seenSeq = 0,
   onError: (error: Error) => void,
 ) {
@@ -76,7 +76,9 @@ export function useMarkRead(
   const [wasMarked, setWasMarked] = useState<boolean>();
   const isMarked = row?.summary.state?.marked_unread ?? false;
   if (row && (wasMarked === undefined || (wasMarked && !isMarked))) setWasMarked(isMarked);
-  const isDue = row !== undefined && seenSeq > (wasMarked ? 0 : readSeq);
+  // A mention in a post marks a thread that may have no message to see.
+  const isEmptyThread = Boolean(row?.root) && !loading && !items.length;
+  const isDue = row !== undefined && (wasMarked ? seenSeq > 0 || isEmptyThread : seenSeq > readSeq);
   const seen = useRef(seenSeq);
   useEffect(() => void (seen.current = seenSeq));
   // The timer does not restart for each message, or a busy conversation would never count as read.

@@ -1,8 +1,9 @@
-import { memo, useEffect, useImperativeHandle, useMemo, useState, type KeyboardEvent, type Ref } from "react";
+import { memo, useEffect, useImperativeHandle, useState, type KeyboardEvent, type Ref } from "react";
 import type { TimelineItem } from "../../api.ts";
-import { useMembers, usePermissions } from "../index.ts";
+import { parentOf } from "../../ids.ts";
+import { useMembers } from "../index.ts";
 import { useStatus, type LiveTimeline } from "../views.ts";
-import { MessageDialogView, type CommandSource, type MessageDialog } from "./actions.tsx";
+import { useCommands } from "./actions.tsx";
 import { ViewerHost } from "./attachments.tsx";
 import { useEnvironment } from "./context.tsx";
 import { daysBetween } from "./formats.ts";
@@ -32,6 +33,8 @@ export interface TimelineViewProps {
   /** Without these functions, messages have no such buttons. */
   onReply?: (item: TimelineItem) => void;
   onEdit?: (item: TimelineItem) => void;
+  /** Called with the message whose thread the user opens. */
+  onThread?: (item: TimelineItem) => void;
   className?: string;
   ref?: Ref<TimelineHandle>;
 }
@@ -54,30 +57,24 @@ export function TimelineView(props: TimelineViewProps) {
   );
 }
 
-function OpenTimeline({ timeline, around, onReply, onEdit, ref }: TimelineViewProps) {
+function OpenTimeline({ timeline, around, onReply, onEdit, onThread, ref }: TimelineViewProps) {
   const { chat, texts, formats } = useEnvironment();
   const { id, items, receipts, typing, loading, hasOlder, row, readSeq } = timeline;
-  const [changeError, setChangeError] = useState<Error>();
-  const [dialog, openDialog] = useState<MessageDialog>();
   /** The message that had the focus last. It stays rendered, because its menu may be open. */
   const [currentId, setCurrentId] = useState<string>();
   const scrolling = useScrolling(timeline, around, currentId);
   const { scroller, virtualizer, scrollTo, firstUnread, topItem } = scrolling;
-  useMarkRead(timeline, scrolling.seenSeq, setChangeError);
+  const { source, dialog, ...change } = useCommands(timeline, {
+    jumpTo: scrollTo,
+    onReply,
+    onEdit,
+    onThread,
+  });
+  const { permissions } = source;
+  useMarkRead(timeline, scrolling.seenSeq, change.setError);
   useImperativeHandle(ref, () => ({ scrollTo }), [scrollTo]);
   const typingNames = useNameList(typing);
-  const permissions = usePermissions(chat, id);
   const { state } = useStatus(chat);
-
-  const { react, unreact, delete: remove, retry, discard, stop } = timeline;
-  const source = useMemo(
-    (): CommandSource => ({
-      ...{ chat, id, permissions, react, unreact, delete: remove, retry, discard, stop },
-      ...{ jumpTo: scrollTo, onReply, onEdit, openDialog },
-      attempt: change => void change.then(() => setChangeError(undefined), setChangeError),
-    }),
-    [chat, id, permissions, react, unreact, remove, retry, discard, stop, scrollTo, onReply, onEdit],
-  );
 
   function renderItem(index: number) {
     const [item, previous] = [items[index]!, items[index - 1]];
@@ -95,7 +92,7 @@ function OpenTimeline({ timeline, around, onReply, onEdit, ref }: TimelineViewPr
           item={item}
           source={source}
           first={!continuesRun || startsDay || index === firstUnread}
-          withSender={!id.startsWith("direct:")}
+          withSender={!parentOf(id).startsWith("direct:")}
           readCount={readers.length}
           highlighted={item.seq !== undefined && item.seq === scrolling.highlightedSeq}
         />
@@ -112,7 +109,7 @@ function OpenTimeline({ timeline, around, onReply, onEdit, ref }: TimelineViewPr
   const isWaiting = timeline.error?.isTransient;
   // The composer's place tells an invited user why there are no messages.
   const isInvited = permissions.sendDenied === "invited";
-  const error = changeError ?? (isWaiting || isInvited ? undefined : timeline.error);
+  const error = change.error ?? (isWaiting || isInvited ? undefined : timeline.error);
   const mentionSeq = (row?.mentions && row.summary.state?.next_mention_seq) || 0;
   return (
     <>
@@ -175,7 +172,7 @@ function OpenTimeline({ timeline, around, onReply, onEdit, ref }: TimelineViewPr
         groupId={permissions.listMembers && row?.summary.kind === "CONVERSATION_KIND_GROUP" ? id : undefined}
       />
       <Announcement timeline={timeline} />
-      {dialog && <MessageDialogView {...dialog} source={source} />}
+      {dialog}
     </>
   );
 }

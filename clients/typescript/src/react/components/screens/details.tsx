@@ -165,6 +165,8 @@ function GroupSettings({ id, group }: { id: string; group: Conversation }) {
   const { chat, texts, formats } = useEnvironment();
   const update = (update: ConversationUpdate) => updateConversation(chat, id, update);
   const { name, announcement, avatar_url, slow_mode_s = 0, join_rule = "JOIN_RULE_INVITE" } = group;
+  const hasThreads = useStatus(chat).features.includes("threads");
+  const isChannel = group.kind === "CONVERSATION_KIND_CHANNEL";
   // The fields keep their first values, so an untouched one must not undo another admin's change.
   const saved = useRef({ name, announcement });
   async function save(fields: FormData) {
@@ -220,6 +222,9 @@ function GroupSettings({ id, group }: { id: string; group: Conversation }) {
       </div>
       <Section title={texts.onlyAdmins}>
         {onlyAdmins(texts.maySend, "send_permission")}
+        {hasThreads &&
+          group.reply_permission &&
+          onlyAdmins(isChannel ? texts.mayComment : texts.mayReply, "reply_permission")}
         {onlyAdmins(texts.addMembers, "add_members_permission")}
         {onlyAdmins(texts.mayMentionAll, "mention_all_permission")}
         {onlyAdmins(texts.mayListMembers, "list_members_permission")}

@@ -75,7 +75,9 @@ export function ForwardDialog({ items, onClose }: ForwardDialogProps) {
     title: group.name || other?.name || other?.user_id || id,
     picture: group.avatar_url || other?.avatar_url,
   }));
-  const source = query.trim() ? { ...found, items: matches } : { ...found, ...list, items: list.rows };
+  const source = query.trim()
+    ? { ...found, items: matches }
+    : { ...found, ...list, items: list.rows.filter(row => !row.root) };
   const pages = {
     ...source,
     items: source.items.slice(0, count) as typeof matches,

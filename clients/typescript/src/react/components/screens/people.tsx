@@ -24,7 +24,7 @@ function useCandidates(query: string) {
   const { chat } = useEnvironment();
   const allows = useAllows(chat);
   const contacts = useContacts(chat, "contacts");
-  const { rows } = useConversations(chat);
+  const rows = useConversations(chat).rows.filter(row => !row.root);
   const conversations = useConversationSearch(chat, query);
   const profiles = useProfileSearch(chat, allows("SearchProfiles") ? query : "");
   const loading = query ? profiles.loading || conversations.loading : contacts.loading;

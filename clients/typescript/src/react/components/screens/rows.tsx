@@ -1,6 +1,7 @@
 // Lists of people, conversations and messages.
 import type { ReactNode } from "react";
 import type { Profile } from "../../../contract.ts";
+import { parentOf } from "../../../ids.ts";
 import { useConversation, useProfile, useStatus, type Pages } from "../../index.ts";
 import { Avatar } from "../avatar.tsx";
 import { useEnvironment } from "../context.tsx";
@@ -98,10 +99,11 @@ export function Person({ user, ...row }: { user: User } & Omit<RowProps, "title"
   return <Row title={nameOf(user)} userId={user.user_id} picture={user.profile?.avatar_url} {...row} />;
 }
 
-/** The name and the picture of any conversation, also of one that the list has not loaded. */
-export function useTitle(id: string) {
+/** The name and the picture of any conversation, also of one that the list has not loaded. A thread has its parent's. */
+export function useTitle(conversationId: string) {
   const { chat, texts } = useEnvironment();
-  const otherId = otherUser(id, chat.user);
+  const id = parentOf(conversationId);
+  const otherId = otherUser(id, chat.user) ?? /^posts:(.*)/.exec(id)?.[1];
   const profile = useProfile(chat, otherId);
   const group = useConversation(chat, otherId ? undefined : id);
   const { name, avatar_url } = profile ?? group.value ?? {};

@@ -63,6 +63,23 @@ export const conversation: typeof english = {
   delete: "حذف",
   confirmDelete: "حذف لدى الجميع",
 
+  replyInThread: "الرد في سلسلة",
+  replyCount: n => count(n, { one: "رد واحد", two: "ردان", few: "# ردود", many: "# ردًا", other: "# رد" }),
+  thread: "سلسلة ردود",
+  threadIn: parent => `سلسلة ردود في ${parent}`,
+  threadTitle: (parent, root) => `${parent}: ${root}`,
+  threadRoot: "الرسالة الأولى في السلسلة",
+  followThread: "متابعة",
+  unfollowThread: "إلغاء المتابعة",
+  closeThread: "إغلاق السلسلة",
+  comment: "تعليق",
+  comments: "التعليقات",
+  commentCount: n =>
+    count(n, { one: "تعليق واحد", two: "تعليقان", few: "# تعليقات", many: "# تعليقًا", other: "# تعليق" }),
+  deniedReplies: "الردود متوقفة هنا.",
+  reposted: "إعادة نشر",
+  noOriginal: "لم يعد هذا المنشور متاحًا",
+
   reportMessage: "الإبلاغ عن الرسالة",
   reportUser: "الإبلاغ عن المستخدم",
   reportConversation: "الإبلاغ عن المحادثة",

@@ -83,6 +83,8 @@ export const screens: typeof english = {
   off: "متوقف",
   onlyAdmins: "للمشرفين فقط",
   maySend: "إرسال الرسائل",
+  mayReply: "الرد في السلاسل",
+  mayComment: "كتابة التعليقات",
   mayMentionAll: "الإشارة إلى الجميع",
   mayListMembers: "رؤية الأعضاء",
 

@@ -75,6 +75,8 @@ export const screens = {
   off: "Off",
   onlyAdmins: "Only admins can",
   maySend: "Send messages",
+  mayReply: "Reply in threads",
+  mayComment: "Write comments",
   mayMentionAll: "Mention everyone",
   mayListMembers: "See the members",
 

@@ -72,6 +72,8 @@ export const screens: typeof english = {
   off: "关闭",
   onlyAdmins: "仅管理员可以",
   maySend: "发送消息",
+  mayReply: "在话题中回复",
+  mayComment: "发表评论",
   mayMentionAll: "提及所有人",
   mayListMembers: "查看成员",
 

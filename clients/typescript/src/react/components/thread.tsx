@@ -1,0 +1,90 @@
+// The panel of a thread: its frame, and what it shows above the replies.
+import { useEffect, useLayoutEffect, useRef, useState, type ReactNode } from "react";
+import { joinConversation, leaveConversation } from "../../messenger/index.ts";
+import { usePermissions } from "../messenger.ts";
+import { useTimeline, type LiveTimeline } from "../views.ts";
+import { useCommands } from "./actions.tsx";
+import { useEnvironment } from "./context.tsx";
+import { useEscape } from "./hooks.ts";
+import { IconButton, ICONS } from "./icons.tsx";
+import { Item } from "./message.tsx";
+
+/** The elements that close something of their own with Escape. */
+const TAKES_ESCAPE =
+  "textarea:is([aria-controls], [aria-describedby]), [aria-expanded=true], [role=menu], [role=dialog], dialog";
+
+interface PanelProps {
+  autoFocus: boolean;
+  onClose(): void;
+  children: ReactNode;
+}
+
+/** The frame of a thread. It takes the focus, which its composer may take in turn, and closes with Escape. */
+export function ThreadFrame({ autoFocus, onClose, children }: PanelProps) {
+  const { texts } = useEnvironment();
+  const panel = useRef<HTMLElement>(null);
+  useLayoutEffect(() => void (autoFocus && panel.current!.focus({ preventScroll: true })), []);
+  useEscape(focused => {
+    const isInside = (node: Node | null) => panel.current?.contains(node);
+    if (focused instanceof Element && isInside(focused) && !isInside(focused.closest(TAKES_ESCAPE)))
+      return onClose;
+  });
+  return (
+    <section ref={panel} className="carillon-thread" aria-label={texts.thread} tabIndex={-1}>
+      {children}
+    </section>
+  );
+}
+
+/** The title, and the buttons to follow and to close. */
+export function ThreadBar({ timeline: { id, row }, onClose }: { timeline: LiveTimeline; onClose(): void }) {
+  const { chat, texts } = useEnvironment();
+  const may = usePermissions(chat, id);
+  const [error, setError] = useState<Error>();
+  const follows = Boolean(row && !row.summary.state?.hidden);
+  const toggle = () =>
+    (follows ? leaveConversation : joinConversation)(chat, id).then(() => setError(undefined), setError);
+  return (
+    <>
+      <div className="carillon-thread-bar">
+        <b className="carillon-ellipsis">{may.hasComments ? texts.comments : texts.thread}</b>
+        {(follows ? may.leave : may.follow) && (
+          <button type="button" className="carillon-link-button" onClick={toggle}>
+            {follows ? texts.unfollowThread : texts.followThread}
+          </button>
+        )}
+        <IconButton path={ICONS.close} label={texts.closeThread} onClick={onClose} />
+      </div>
+      {error && (
+        <p className="carillon-error" role="alert">
+          {texts.error(error)}
+        </p>
+      )}
+    </>
+  );
+}
+
+/** The root, from a timeline of the parent. So it is live, has its commands, and shows without a network. */
+export function ThreadRoot(props: { conversation: string; seq: number; jumpTo(seq: number): void }) {
+  const { conversation, seq, jumpTo } = props;
+  const { chat, texts } = useEnvironment();
+  const parent = useTimeline(chat, conversation, { around: seq });
+  useEffect(() => parent.keep(seq), [parent.keep, seq]);
+  const { source, dialog, error } = useCommands(parent, { jumpTo });
+  const item = parent.items.find(one => one.seq === seq);
+  return (
+    <div className="carillon-thread-root" role="group" aria-label={texts.threadRoot} tabIndex={0}>
+      {error && (
+        <p className="carillon-error" role="alert">
+          {texts.error(error)}
+        </p>
+      )}
+      {item ? (
+        <Item item={item} source={source} first withSender readCount={0} highlighted={false} />
+      ) : (
+        <div className="carillon-system">{parent.loading ? texts.loading : texts.unavailableMessage}</div>
+      )}
+      {dialog}
+    </div>
+  );
+}
