@@ -6,7 +6,7 @@ help:
 	@echo 'make run    start a three-node cluster on this machine, with a demo chat; OPTIMIZE=1 builds faster nodes'
 	@echo 'make run-kubernetes    the same on Kubernetes: kind, k3d, minikube, or a test bed on this machine'
 	@echo 'make clean-kubernetes  remove what make run-kubernetes made'
-	@echo 'make example NAME=live-room  run an example app: assistant, marketplace or live-room'
+	@echo 'make example NAME=live-room  run an example app: assistant, marketplace, live-room or social'
 	@echo 'make build  build all programs and tests'
 	@echo 'make test   run the tests of the server that need no Kubernetes; TESTS=power selects some'
 	@echo 'make test-clients  test the SDKs, and play their scenarios; SUITE=short for Rust and Node.js'
