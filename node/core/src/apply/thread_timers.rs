@@ -223,7 +223,15 @@ pub(super) fn plan_row(
     conversation: &ConversationId,
     row: &mut ConversationRow,
 ) {
-    if conversation.is_thread() && row.expires_at == TimestampMs(0) {
+    if !conversation.is_thread() {
+        return;
+    }
+    if !row.is_listed() {
+        // Devices that are offline must find the change, so the row stays for the whole time.
+        let timer = Timer::ExpireRow(user.clone(), conversation.clone());
+        view.delete(&timer.key(row.expires_at));
+        set_row_timer(view, cx, user, conversation, row, cx.at.later(ROW_KEPT_MS));
+    } else if row.expires_at == TimestampMs(0) {
         // An old row does not vanish while its user reads it.
         let at = row_end(row).max(cx.at.later(DAY_MS));
         set_row_timer(view, cx, user, conversation, row, at);
@@ -292,6 +300,10 @@ pub(super) fn expire_row(
                 inbox_seq: row.changed,
                 state,
             });
+    } else if let Some(until) = chosen.notifications.and_then(|setting| setting.until)
+        && until > cx.at
+    {
+        set_row_timer(view, cx, &user, &thread, &mut row, until);
     }
     cx.save(view, &key, &row);
 }
