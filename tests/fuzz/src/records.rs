@@ -42,7 +42,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     InviteCodeRecord OwnerRecord
     OwnReactions ReaderRecord Relation RevisionRecord ScheduledRecord SeqBlock ShardClock
     SupportRecord UserRecord UserSettings WebhookRecord ContactedRecord
-    GroupCount
+    GroupCount ThreadRecord JoinedThread
     ReportRecord ReportedMessageRecord ReporterRecord StatementRecord
     FileRecord ReferenceRecord SegmentUse
     RoleRecord SourceShard PushDevices PushTargetRecord TokenOwners NotificationRecord

@@ -115,6 +115,10 @@ fn conversation_keys_keep_their_stored_bytes() {
     let post = keys.feed_messages().key((crate::MessageId(9), seq));
     check(&post, 101, "team\0#\x09#\x07");
     check(&keys.members_marker(), 54, "team\0");
+    check(&keys.threads().key(seq), 130, "team\0#\x07");
+    check(&keys.joined_threads(&al).key(seq), 131, "team\0al\0#\x07");
+    let thread = group("thread:7,team");
+    check(&ConversationKeys::new(&thread).head(), 2, "thread:7,team\0");
     let slot = SlotKeys(team.slot());
     check(&slot.active().key((7, team.clone())), 120, "\0\0\0\x07team");
     check(&slot.last_erasure(), 121, "");
@@ -231,6 +235,47 @@ fn shard_keys_keep_their_stored_bytes() {
 }
 
 #[test]
+fn timers_of_threads_keep_their_stored_bytes() {
+    let (team, thread, al) = (group("team"), group("thread:7,team"), user("al"));
+    let check = |user| Timer::CheckThreads(team.clone(), Seq(7), user);
+    for (timer, rest) in [
+        (check(None), "\x11team\0#\x07"),
+        (check(Some(al.clone())), "\x11team\0#\x07al"),
+        (Timer::AddMentioned(thread.clone()), "\x12thread:7,team"),
+        (Timer::ExpireRow(al, thread), "\x13al\0thread:7,team"),
+    ] {
+        let (slot, at) = (timer.slot(), TimestampMs(9));
+        let key = timer.clone().key(at);
+        assert_layout(&key, slot, 55, &format!("\x04#\x09\x05{rest}"));
+        let jobs = SlotKeys(slot).jobs(Priority::Timer);
+        assert_eq!(jobs.parse(&key), Ok((at, Job::Timer(timer))));
+    }
+}
+
+#[test]
+fn thread_has_one_id_in_the_slot_of_its_parent() {
+    for parent in ["team", "direct:al,bo", "posts:al", "posts:thread:1"].map(group) {
+        let thread = ConversationId::thread(&parent, Seq(42)).expect("a thread");
+        assert_eq!(thread, group(&format!("thread:42,{parent}")));
+        assert_eq!(thread.slot(), parent.slot());
+        assert_eq!(thread.root(), Some((parent, Seq(42))));
+    }
+    let roots = ["", "0", "01", "+1", "-1", "1a", "10000000000000000"];
+    let parents = [
+        "",
+        "thread:1,team",
+        "support:team,al",
+        "broadcast:all",
+        "direct:bo,al",
+    ];
+    let roots = roots.map(|root| format!("thread:{root},team"));
+    let parents = parents.map(|parent| format!("thread:1,{parent}"));
+    for id in roots.iter().chain(&parents) {
+        assert!(ConversationId::copied(id).is_err(), "{id}");
+    }
+}
+
+#[test]
 fn report_keys_keep_their_stored_bytes() {
     let (slot, number, at, al) = (Slot(5), MessageId(7), TimestampMs(9), user("al"));
     let (keys, report) = (SlotKeys(slot), ReportId { number, slot });
@@ -289,15 +334,16 @@ fn file_keys_keep_their_stored_bytes() {
 fn longest_keys_fit() {
     let (a, b) = (user(&"a".repeat(128)), user(&"b".repeat(128)));
     let direct = ConversationId::direct(&a, &b);
+    let thread = ConversationId::thread(&direct, Seq(10_u64.pow(16) - 1)).expect("a thread");
     let message = ClientMessageId::copied(&"m".repeat(64)).expect("valid");
-    let keys = ConversationKeys::new(&direct);
+    let keys = ConversationKeys::new(&thread);
     assert!(keys.dedups(&a).key(&message).len() <= KEY_BYTES_MAX);
     let reaction = Reaction::parse("r".repeat(REACTION_BYTES_MAX)).expect("valid");
     assert_eq!(
         keys.reactions(Seq(1), &reaction).key(&a).len(),
         KEY_BYTES_MAX
     );
-    assert!(UserKeys::new(&a).rows().key(&direct).len() <= KEY_BYTES_MAX);
+    assert!(UserKeys::new(&a).rows().key(&thread).len() <= KEY_BYTES_MAX);
     assert!(keys.members().after(Some(&b)).from.len() <= KEY_BYTES_MAX);
 }
 
@@ -397,6 +443,8 @@ fn only_small_and_often_read_kinds_are_cached() {
         ROLE,
         FOLLOW,
         LAST_COMMANDS,
+        THREAD,
+        JOINED_THREAD,
     ];
     assert_eq!(cached, expected);
     assert!(!is_cached(&[0, 0]));

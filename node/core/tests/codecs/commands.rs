@@ -50,6 +50,7 @@ fn any_settings() -> impl Strategy<Value = SettingsChange> {
     let later = (
         prop::option::of(any_group_permission()),
         prop::option::of(any_group_permission()),
+        prop::option::of(any_group_permission()),
     );
     (words, rules, later, any::<[Option<u32>; 4]>()).prop_map(|(words, rules, later, numbers)| {
         let (name, avatar_url, announcement, attributes) = words;
@@ -60,7 +61,7 @@ fn any_settings() -> impl Strategy<Value = SettingsChange> {
             retention_entries,
             slow_mode_s,
         ] = numbers;
-        let (mention_all_permission, list_members_permission) = later;
+        let (mention_all_permission, list_members_permission, reply_permission) = later;
         SettingsChange {
             name,
             avatar_url,
@@ -76,6 +77,7 @@ fn any_settings() -> impl Strategy<Value = SettingsChange> {
             slow_mode_s,
             mention_all_permission,
             list_members_permission,
+            reply_permission,
         }
     })
 }
@@ -106,6 +108,14 @@ fn any_timed_command() -> impl Strategy<Value = Command> {
         (any_user(), any_client_message_id()).prop_map(|(user, id)| Timer::Send(user, id)),
         (any_user(), any::<u64>()).prop_map(|(of, seq)| Timer::ExpireInbox(of, InboxSeq(seq))),
         (any_conversation(), any::<u64>()).prop_map(|(of, seq)| Timer::PruneDedups(of, Seq(seq))),
+        (
+            any_conversation(),
+            any::<u64>(),
+            prop::option::of(any_user())
+        )
+            .prop_map(|(of, seq, user)| Timer::CheckThreads(of, Seq(seq), user)),
+        any_conversation().prop_map(Timer::AddMentioned),
+        (any_user(), any_conversation()).prop_map(|(user, of)| Timer::ExpireRow(user, of)),
     ];
     let support = prop_oneof![
         prop::option::of(any_user()).prop_map(SupportChange::Assign),
@@ -705,6 +715,12 @@ pub fn any_command() -> impl Strategy<Value = Command> {
                 }
             ),
         any_deliver_run(),
+        (any_conversation(), any_user()).prop_map(|(conversation, root_sender)| {
+            Command::from(BeginThread {
+                conversation,
+                root_sender,
+            })
+        }),
         any_own_command(),
         any_contact_command(),
         any_device_command(),

@@ -54,6 +54,19 @@ proptest! {
     }
 
     #[test]
+    fn commands_with_a_thread_id_or_a_reply_permission_need_version_2(command in any_command()) {
+        // Random texts practically never contain these.
+        let text = format!("{command:?}");
+        let is_new = ["BeginThread(", "reply_permission: Some(", "thread:"].map(|new| text.contains(new));
+        let expected = match command {
+            Command::NextVersion(_) => ClusterVersion::MAX.next(),
+            _ if is_new.contains(&true) => ClusterVersion::V2,
+            _ => ClusterVersion::V1,
+        };
+        prop_assert_eq!(required_version(&command.encoded()), expected);
+    }
+
+    #[test]
     fn borrowed_commands_are_encoded_like_owned_ones(command in any_command()) {
         let encoded = match &command {
             Command::SendMessage(message) => SendMessageRef {
@@ -171,6 +184,8 @@ proptest! {
             active_week: summary.member_count,
             writers: u128::from(numbers[3]) << 40,
             offload_at: Some(TimestampMs(numbers[3] as i64)),
+            has_threads: at % 17 == 0,
+            access_epoch: summary.join_requests,
         })?;
         round_trip(&JoinRecord {
             at: TimestampMs(at),
@@ -230,7 +245,16 @@ proptest! {
             revision: Revision(numbers[5]),
         }));
         let (revision, record_revision) = (Revision(numbers[4]), Revision(numbers[5] % 3));
-        round_trip(&MessageAnnotations { revision, record_revision, pinned: flags[0], reactions })?;
+        let thread = flags[1].then(|| ThreadSummary {
+            reply_count: numbers[0] as u32,
+            last_reply_at: TimestampMs(at),
+            repliers: vec![sender.clone()],
+        });
+        let pinned = flags[0];
+        round_trip(&MessageAnnotations { revision, record_revision, pinned, reactions, thread })?;
+        let root_sender = on_level.then(|| sender.clone());
+        round_trip(&ThreadRecord { root_sender, has_replies: flags[0] })?;
+        round_trip(&JoinedThread { parent_joined_seq: Seq(numbers[0]) })?;
         round_trip(&RevisionRecord { seq: Seq(numbers[0]) })?;
         round_trip(&EditRecord { until: TimestampMs(at), content: content.clone() })?;
         round_trip(&MessageRecord {

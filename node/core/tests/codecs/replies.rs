@@ -60,6 +60,7 @@ pub fn any_reply() -> impl Strategy<Value = Reply> {
         Just(CommandError::InsufficientRole),
         any::<(u32, u32)>().prop_map(|(max, actual)| CommandError::MembersLimit { max, actual }),
         Just(CommandError::NotAGroup),
+        Just(CommandError::NoThreads),
         any::<u64>().prop_map(|end| CommandError::SeqBeyondEnd { end: Seq(end) }),
         Just(CommandError::NotDeliveredYet),
         any::<(u32, u32)>().prop_map(|(max, actual)| CommandError::AttributesLimit { max, actual }),

@@ -44,7 +44,15 @@ pub fn any_conversation() -> impl Strategy<Value = ConversationId> {
     let support = (any_group(), any_user()).prop_map(|(team, customer)| {
         ConversationId::support(&team, &customer).expect("the team is a group")
     });
-    prop_oneof![any_group(), direct, support]
+    let parent = prop_oneof![
+        any_group(),
+        (any_user(), any_user()).prop_map(|(a, b)| ConversationId::direct(&a, &b)),
+        any_user().prop_map(|author| ConversationId::posts(&author)),
+    ];
+    let thread = (parent, 1..1_u64 << 53).prop_map(|(parent, root)| {
+        ConversationId::thread(&parent, Seq(root)).expect("the parent can have threads")
+    });
+    prop_oneof![any_group(), direct, support, thread]
 }
 
 pub fn any_users() -> impl Strategy<Value = Vec<UserId>> {
@@ -145,6 +153,7 @@ pub fn any_rules() -> impl Strategy<Value = GroupRules> {
             slow_mode_s,
             mention_all_permission: mention_all,
             list_members_permission: list_members,
+            reply_permission: (days % 2 == 0).then_some(mention_all),
         },
     )
 }
@@ -361,6 +370,7 @@ fn any_row() -> impl Strategy<Value = ConversationRow> {
                     hidden_through: Seq(hidden_through),
                 },
                 is_invited: false,
+                expires_at: TimestampMs(last_at % 2 * last_at),
             }
         })
 }

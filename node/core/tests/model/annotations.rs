@@ -40,7 +40,16 @@ impl Driver {
             reactor: None,
         });
         let timeline = self.chat.conversations.get(&of);
+        // Users can take back their own reactions while the conversation exists.
+        let takes_back = timeline.is_some_and(|timeline| {
+            let exists = (Seq(1)..=timeline.end()).contains(&seq) && !timeline.members().is_empty();
+            let is_own = |(one, users): &(Reaction, BTreeSet<UserId>)| {
+                Some(one) == reaction.as_ref() && users.contains(&actor)
+            };
+            !is_set && exists && timeline.entry(seq).reactions.iter().any(is_own)
+        });
         let error = match timeline {
+            _ if takes_back => None,
             None => Some(CommandError::ConversationNotFound),
             Some(timeline) => {
                 self.expected_annotation_error(timeline, &of, &actor, seq, reaction.is_none())
@@ -50,7 +59,7 @@ impl Driver {
             assert_eq!(effects.reply, Reply::Rejected(error));
             return;
         }
-        let is_shadow_blocked = self.shadow_blocked(&of, &actor) == Ok(true);
+        let is_shadow_blocked = !takes_back && self.shadow_blocked(&of, &actor) == Ok(true);
         let timeline = self.chat.conversation_mut(&of);
         let entry = timeline.entry_mut(seq);
         let is_changed = match &reaction {

@@ -1,6 +1,5 @@
 //! Checks after each step, and at the end of a run.
 
-use carillon_core::batch_context::BatchContext;
 use carillon_core::command::encode_batch;
 use carillon_core::keys::UserKeys;
 use carillon_core::memory::MemoryView;
@@ -186,10 +185,11 @@ impl Driver {
             let (now, later) = rest.split_at(size);
             rest = later;
             let commands: Vec<_> = now.iter().map(|(_, command, _)| command.clone()).collect();
-            let batch = BatchReader::new(encode_batch(BatchContext::default(), *at, &commands))
+            let batch = BatchReader::new(encode_batch(crate::newest_batch(), *at, &commands))
                 .expect("a valid batch");
             assert_eq!((batch.at(), batch.remaining()), (*at, size));
-            let mut cx = ApplyContext::new(SHARD, SlotRange::ALL, batch.at(), &mut clock);
+            let mut cx = ApplyContext::new(SHARD, SlotRange::ALL, batch.at(), &mut clock)
+                .with_batch_context(batch.batch_context());
             for (command, (_, _, effects)) in batch.zip(now) {
                 let command = command.expect("a valid command");
                 assert_eq!(apply(&mut view, &mut cx, command), *effects);

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use carillon_core::batch_context::BatchContext;
 use carillon_core::budget::Expense;
 use carillon_core::command::{
     AddMembers, AdvanceOutbox, ChangeGroup, ChangeUserSettings, CreateGroup, DeclineInvitation,
@@ -159,8 +158,9 @@ impl Model {
         let end = self.end();
         let command = command.into();
         let shard = baseline::Shard::whole(ShardId(1), self.clock);
-        baseline::record(&self.view, shard, (BatchContext::default(), now), &command);
-        let mut cx = ApplyContext::new(ShardId(1), SlotRange::ALL, now, &mut self.clock);
+        baseline::record(&self.view, shard, (crate::newest_batch(), now), &command);
+        let mut cx = ApplyContext::new(ShardId(1), SlotRange::ALL, now, &mut self.clock)
+            .with_batch_context(crate::newest_batch());
         let effects = apply(&mut self.view, &mut cx, command);
         let reported = match effects.side_effect {
             Some(SideEffect::Stored { .. }) => 1,

@@ -8,7 +8,6 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{AckCursor, Deliver, SendMessage};
 use carillon_core::consent::Who;
 use carillon_core::contacts::ContactStatus;
@@ -161,7 +160,8 @@ impl Driver {
             && let Some(mut older) = self.older_states.pop_front()
         {
             let mut clock = self.clock;
-            let mut cx = ApplyContext::new(SHARD, SlotRange::ALL, self.now, &mut clock);
+            let mut cx = ApplyContext::new(SHARD, SlotRange::ALL, self.now, &mut clock)
+                .with_batch_context(crate::newest_batch());
             apply(&mut older, &mut cx, command.clone());
         }
         self.latest = self.latest.max(self.now);
@@ -169,10 +169,11 @@ impl Driver {
         baseline::record(
             &self.view,
             shard,
-            (BatchContext::default(), self.now),
+            (crate::newest_batch(), self.now),
             command,
         );
-        let mut cx = ApplyContext::new(SHARD, SlotRange::ALL, self.now, &mut self.clock);
+        let mut cx = ApplyContext::new(SHARD, SlotRange::ALL, self.now, &mut self.clock)
+            .with_batch_context(crate::newest_batch());
         let effects = apply(&mut self.view, &mut cx, decoded);
         for (key, _) in self.view.iter() {
             if keys::kind_of(key) == Some(keys::JOB) && before.get(key).is_none() {

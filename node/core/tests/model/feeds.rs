@@ -12,7 +12,6 @@ use carillon_core::command::{
     UpdateContact, UpdateFollow,
 };
 use carillon_core::contacts::{BlockMode, ContactChange, ContactState, ContactStatus};
-use carillon_core::delivery::DeliveryInfo;
 use carillon_core::feeds::FollowersChange;
 use carillon_core::keys::{self, ConversationKeys, UserKeys};
 use carillon_core::memory::MemoryView;
@@ -157,7 +156,7 @@ impl World {
             self.now(),
             BatchContext {
                 push_delay_ms: Some(1),
-                ..BatchContext::default()
+                ..crate::newest_batch()
             },
         );
         let command = command.into();
@@ -333,6 +332,7 @@ impl World {
                 let rules = FollowersChange::Rules {
                     join_rule: Some(rule),
                     large_group_threshold: Some(threshold),
+                    reply_permission: None,
                 };
                 assert!(self.change(author, rules));
                 set(&mut self.needs_approval, author, rule != JoinRule::Public);
@@ -391,10 +391,7 @@ impl World {
                 at: message.at,
                 sender: message.sender.clone(),
                 countable: message.countable,
-                delivery_info: DeliveryInfo {
-                    feed: read::feed_delivery(&self.view, &of, &message),
-                    ..DeliveryInfo::of(&message)
-                },
+                delivery_info: read::delivery_info(&self.view, &of, &message),
                 leaving: leaving.map(|(user, _)| user.clone()).collect(),
                 users: recipients.iter().map(|(user, _)| user.clone()).collect(),
             });
@@ -494,7 +491,12 @@ impl World {
         let rows = UserKeys::new(&id).rows().all().ids(&self.view, usize::MAX);
         assert!(!rows.iter().any(ConversationId::is_posts), "{rows:?}");
         let marker = ConversationKeys::new(&posts).members_marker();
-        assert!(marker.get(&self.view).is_none(), "posts notify no user");
+        let news = marker.get(&self.view).map(|one| [one.current, one.next]);
+        let mut news = news.into_iter().flatten();
+        assert!(
+            news.all(|one| one.messages.is_none()),
+            "posts notify no user"
+        );
     }
 }
 
@@ -628,7 +630,10 @@ fn followers_learn_of_a_ban_and_of_a_moderated_post() {
 
 #[test]
 fn import_creates_posts_of_their_author_only() {
-    let mut world = World::default();
+    let mut world = World {
+        commands: 80,
+        ..World::default()
+    };
     let post = |sender: u16| ImportMessage {
         conversation: conversation(1),
         seq: Seq(1),
@@ -645,9 +650,14 @@ fn import_creates_posts_of_their_author_only() {
     let Reply::Sent(sent) = world.accept(post(1)) else {
         panic!("the import has another reply");
     };
-    world.messages.push((sent.message_id, 1, sent.seq));
+    // Feeds know an imported post by an id of its original time.
+    let posts = conversation(1);
+    let indexed = ConversationKeys::new(&posts).feed_messages().all();
+    let (id, _) = indexed.ids(&world.view, 1)[0];
+    assert!(id < sent.message_id);
+    world.messages.push((id, 1, sent.seq));
     world.follow((0, 1));
     for reader in [0, 1] {
-        assert_eq!(world.page(reader, None, 10).0, [sent.message_id]);
+        assert_eq!(world.page(reader, None, 10).0, [id]);
     }
 }

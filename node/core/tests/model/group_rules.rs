@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{
     AddMembers, AdvanceOutbox, ChangeGroup, CreateGroup, EndGrants, JoinGroup, ModerateGroup,
     RemoveMembers, SendMessage, SetInviteCode,
@@ -124,8 +123,9 @@ impl Model {
         let (before, end, now) = (self.view.clone(), self.end(), self.time(0));
         let command = command.into();
         let shard = baseline::Shard::whole(ShardId(1), self.clock);
-        baseline::record(&self.view, shard, (BatchContext::default(), now), &command);
-        let mut cx = ApplyContext::new(ShardId(1), SlotRange::ALL, now, &mut self.clock);
+        baseline::record(&self.view, shard, (crate::newest_batch(), now), &command);
+        let mut cx = ApplyContext::new(ShardId(1), SlotRange::ALL, now, &mut self.clock)
+            .with_batch_context(crate::newest_batch());
         let effects = apply(&mut self.view, &mut cx, command);
         let reported = match effects.side_effect {
             Some(SideEffect::Stored { .. }) => 1,

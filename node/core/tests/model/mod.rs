@@ -2,7 +2,8 @@
 //! few users in a few conversations, and compares both after every command. A simulated fan-out
 //! crashes, restarts from the outbox and repeats deliveries. Simulated devices apply the changes of
 //! messages and of conversation lists. A busy group has its own test, and so have support
-//! conversations, rooms and broadcasts, consent, the rules of groups, feeds, and notifications.
+//! conversations, rooms and broadcasts, consent, the rules of groups, feeds, threads, and
+//! notifications.
 //!
 //! If a test fails, proptest prints the smallest failing case and its seed.
 
@@ -23,6 +24,7 @@ mod oracle;
 mod pages;
 mod rooms_and_broadcasts;
 mod support;
+mod threads;
 mod timers;
 
 use std::ops::Range;

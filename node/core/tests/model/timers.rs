@@ -34,6 +34,9 @@ impl Driver {
                     | Timer::Send(..)
                     | Timer::ExpireInbox(..)
                     | Timer::PurgeReactions(..)
+                    | Timer::CheckThreads(..)
+                    | Timer::AddMentioned(_)
+                    | Timer::ExpireRow(..)
                     | Timer::File(_) => {
                         panic!("no operation sets this timer: {command:?}")
                     }

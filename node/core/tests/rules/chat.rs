@@ -11,7 +11,6 @@ use carillon_core::command::{
 };
 use carillon_core::consent::Who;
 use carillon_core::conversation_state::{ConversationStateChange, ReadMarker};
-use carillon_core::delivery::DeliveryInfo;
 use carillon_core::memory::MemoryView;
 use carillon_core::read::{
     self, LargeGroupSummaries, RowCursor, RowFilter, RowsPage, RowsQuery, inbox_page,
@@ -21,6 +20,7 @@ use carillon_core::records::{ConversationKind, InboxEntry, ShardClock};
 use carillon_core::reply::{MessageChanged, MessageSent};
 use carillon_core::settings::{GroupChange, SettingsChange};
 use carillon_core::tenants::Tenancy;
+use carillon_core::version::ClusterVersion;
 use carillon_core::view::{ReadView, ScanCallback};
 use carillon_core::webhooks::WebhookPolicy;
 use carillon_core::*;
@@ -60,6 +60,8 @@ pub struct Chat {
     pub view: MemoryView,
     pub clock: ShardClock,
     pub now: TimestampMs,
+    /// A test can raise it, as an upgrade does.
+    pub cluster_version: ClusterVersion,
     /// The enabled webhooks.
     pub webhooks: WebhookPolicy,
     pub inbox_ttl_s: u32,
@@ -73,6 +75,7 @@ impl Chat {
             view: MemoryView::new(),
             clock: ShardClock::default(),
             now: START,
+            cluster_version: ClusterVersion::MAX,
             webhooks: WebhookPolicy::NONE,
             inbox_ttl_s: 0,
             push_delay_ms: None,
@@ -87,11 +90,11 @@ impl Chat {
     /// Applies a command, and counts its reads and writes.
     pub fn apply_counted(&mut self, command: impl Into<Command>) -> (Effects, Cost) {
         let batch_context = BatchContext {
+            cluster_version: self.cluster_version,
             webhooks: self.webhooks,
             inbox_ttl_s: self.inbox_ttl_s,
             push_delay_ms: self.push_delay_ms,
             tenancy: self.tenancy,
-            ..BatchContext::default()
         };
         let command = command.into();
         let shard = baseline::Shard::whole(ShardId(1), self.clock);
@@ -187,7 +190,7 @@ impl Chat {
         for seq in (delivered.0 + 1..=end.0).map(Seq) {
             let message =
                 read::unrestricted::message(&self.view, &of, seq).expect("the message is stored");
-            let delivery_info = DeliveryInfo::of(&message);
+            let delivery_info = read::delivery_info(&self.view, &of, &message);
             let recipients = recipients(&self.view, &of, seq);
             let leaving = recipients.iter().filter(|(_, leaves)| *leaves);
             self.apply(Deliver {

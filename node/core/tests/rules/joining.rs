@@ -312,6 +312,7 @@ fn unanswered_request_to_follow_expires_like_a_withdrawn_one() {
     let rules = feeds::FollowersChange::Rules {
         join_rule: Some(JoinRule::OnRequest),
         large_group_threshold: None,
+        reply_permission: None,
     };
     let [mut expired, mut withdrawn] = [Chat::new(), Chat::new()];
     let change = |chat: &mut Chat, change| {
@@ -356,6 +357,7 @@ fn requests_of_strangers_neither_prevent_nor_displace_another_request() {
     let rules = feeds::FollowersChange::Rules {
         join_rule: Some(JoinRule::OnRequest),
         large_group_threshold: None,
+        reply_permission: None,
     };
     follow(&mut chat, rules);
     for number in 0..1_002 {

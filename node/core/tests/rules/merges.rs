@@ -1,7 +1,6 @@
 //! Merges of a shard into its left neighbour. A shard that is prepared for a merge changes nothing.
 //! After the merge, the neighbour continues with its conversations and inboxes.
 
-use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{
     AckCursor, AddMembers, AdvanceOutbox, Checksum, CommitMerge, CreateGroup, Deliver,
     PrepareMerge, RemoveMembers, RollbackMerge, Split,
@@ -77,10 +76,11 @@ impl Pair {
         baseline::record(
             &self.view,
             before,
-            (BatchContext::default(), self.now),
+            (crate::newest_batch(), self.now),
             &command,
         );
         let mut cx = ApplyContext::new(shard.id, shard.slots, self.now, &mut shard.clock)
+            .with_batch_context(crate::newest_batch())
             .with_merge_state(shard.merges);
         let effects = apply(&mut self.view, &mut cx, command);
         shard.merges = cx.merge_state();

@@ -1,7 +1,6 @@
 //! Splits: both shards continue with the previous state, and reject commands for slots of the other
 //! one.
 
-use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{AddMembers, AdvanceOutbox, Deliver, DeliverRun, Split};
 use carillon_core::records::{Record, ShardClock};
 use carillon_core::reply::MessageSent;
@@ -55,10 +54,11 @@ fn apply_within(
     baseline::record(
         &chat.view,
         before,
-        (BatchContext::default(), chat.now),
+        (crate::newest_batch(), chat.now),
         &command,
     );
-    let mut cx = ApplyContext::new(ShardId(shard), slots, chat.now, &mut chat.clock);
+    let mut cx = ApplyContext::new(ShardId(shard), slots, chat.now, &mut chat.clock)
+        .with_batch_context(crate::newest_batch());
     apply(&mut chat.view, &mut cx, command)
 }
 

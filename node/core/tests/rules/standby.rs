@@ -75,7 +75,7 @@ impl Source {
             index,
         } = shard.position;
         let key = SlotKeys(slots.first).staged(id.0).key(index);
-        let entry = encode_batch(BatchContext::default(), START, &[command.encoded()]);
+        let entry = encode_batch(crate::newest_batch(), START, &[command.encoded()]);
         self.archived.push((Bytes::copy_from_slice(&key), entry));
         let recorded = baseline::Shard {
             id,
@@ -86,11 +86,12 @@ impl Source {
         baseline::record(
             &self.view,
             recorded,
-            (BatchContext::default(), START),
+            (crate::newest_batch(), START),
             &command,
         );
-        let mut cx =
-            ApplyContext::new(id, slots, START, &mut shard.clock).with_merge_state(shard.merges);
+        let mut cx = ApplyContext::new(id, slots, START, &mut shard.clock)
+            .with_merge_state(shard.merges)
+            .with_batch_context(crate::newest_batch());
         let effects = apply(&mut self.view, &mut cx, command);
         shard.merges = cx.merge_state();
         match effects.side_effect {

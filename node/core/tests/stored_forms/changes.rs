@@ -38,6 +38,7 @@ pub const RULES: GroupRules = GroupRules {
     slow_mode_s: 0,
     mention_all_permission: GroupPermission::Everyone,
     list_members_permission: GroupPermission::Everyone,
+    reply_permission: None,
 };
 
 pub const NOTIFICATIONS: NotificationSetting = NotificationSetting {
@@ -87,6 +88,7 @@ fn add_group_settings(forms: &mut Forms) {
         slow_mode_s: 60,
         mention_all_permission: GroupPermission::Admins,
         list_members_permission: GroupPermission::Everyone,
+        reply_permission: None,
     };
     forms.add(&rules);
     forms.add(&GroupRules {
@@ -109,6 +111,7 @@ fn add_group_settings(forms: &mut Forms) {
         slow_mode_s: Some(60),
         mention_all_permission: Some(GroupPermission::Admins),
         list_members_permission: Some(GroupPermission::Everyone),
+        reply_permission: None,
     };
     forms.add_variants(&[
         GroupChange::Settings(settings.clone()),
@@ -243,6 +246,9 @@ fn add_states(forms: &mut Forms) {
         Timer::ExpireInbox(id("ann"), InboxSeq(300)),
         Timer::PruneDedups(id("team"), Seq(300)),
         Timer::PurgeReactions(id("team"), Seq(300)),
+        Timer::CheckThreads(id("team"), Seq(300), Some(id("ann"))),
+        Timer::AddMentioned(id("thread:42,posts:ann")),
+        Timer::ExpireRow(id("ann"), id("thread:42,team")),
     ]);
     forms.add_variants(&[
         NotificationLevel::None,
@@ -258,6 +264,7 @@ fn add_states(forms: &mut Forms) {
         ConversationKind::Support,
         ConversationKind::Broadcast,
         ConversationKind::Posts,
+        ConversationKind::Thread,
     ]);
     forms.add_variants(&[Role::Member, Role::Owner, Role::Admin]);
     forms.add_variants(&[GroupPermission::Everyone, GroupPermission::Admins]);

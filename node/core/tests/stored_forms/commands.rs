@@ -42,6 +42,7 @@ pub fn add(forms: &mut Forms) {
         shard_commands(),
         crate::stored_forms::audit::commands(),
         crate::stored_forms::push::commands(),
+        crate::stored_forms::threads::commands(),
     ];
     forms.add_variants(&commands.concat());
     let from = || "key".into();

@@ -45,6 +45,7 @@ pub fn add(forms: &mut Forms) {
         FollowersChange::Rules {
             join_rule: Some(JoinRule::OnRequest),
             large_group_threshold: Some(300),
+            reply_permission: None,
         },
         FollowersChange::Account,
     ]);

@@ -14,6 +14,7 @@ mod push;
 mod records;
 mod replies;
 mod reports;
+mod threads;
 
 use std::str::FromStr;
 
@@ -52,6 +53,7 @@ fn binary_forms_are_unchanged() {
     feeds::add(&mut forms);
     reports::add(&mut forms);
     push::add(&mut forms);
+    threads::add(&mut forms);
     forms.compare();
 }
 

@@ -226,6 +226,7 @@ fn add_variants(forms: &mut Forms) {
         RequestKind::Invitation,
         RequestKind::Support,
         RequestKind::Join,
+        RequestKind::Mention,
     ]);
     forms.add_variants(&[
         NotificationKind::Message,

@@ -131,6 +131,8 @@ fn add_conversation_records(forms: &mut Forms) {
         active_week: 314,
         writers: 315,
         offload_at: Some(TimestampMs(314)),
+        has_threads: false,
+        access_epoch: 0,
     };
     add_with_flags(
         forms,
@@ -142,6 +144,7 @@ fn add_conversation_records(forms: &mut Forms) {
             |head| &mut head.is_broadcast,
             |head| &mut head.is_channel,
             |head| &mut head.has_withheld,
+            |head| &mut head.has_threads,
         ],
     );
     let mut rules = RULES;
@@ -233,6 +236,7 @@ fn add_message_records(forms: &mut Forms) {
         record_revision: Revision(299),
         pinned: true,
         reactions: vec![(reaction.clone(), 3)],
+        thread: None,
     });
     forms.add(&OwnReactions {
         reactions: vec![reaction],
@@ -327,6 +331,7 @@ fn add_inbox_records(forms: &mut Forms) {
         timeline_only_through: Seq(311),
         preferences,
         is_invited: false,
+        expires_at: TimestampMs(0),
     });
     forms.add(&draft());
     forms.add(&InboxHead {

@@ -127,6 +127,7 @@ fn errors() -> Vec<CommandError> {
         CommandError::InsufficientRole,
         CommandError::MembersLimit { max, actual },
         CommandError::NotAGroup,
+        CommandError::NoThreads,
         CommandError::SeqBeyondEnd { end: Seq(300) },
         CommandError::NotDeliveredYet,
         CommandError::AttributesLimit { max, actual },

@@ -60,7 +60,7 @@ fn assert_no_miss(world: &World, prefetched: &[Vec<u8>], command: impl Into<Comm
     };
     let batch = BatchContext {
         push_delay_ms: Some(DELAYS.delay_ms),
-        ..BatchContext::default()
+        ..crate::newest_batch()
     };
     let mut clock = ShardClock::default();
     let cx = ApplyContext::new(ShardId(1), world.slots, world.now, &mut clock);

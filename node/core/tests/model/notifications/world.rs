@@ -101,7 +101,7 @@ impl World {
     pub fn apply(&mut self, command: impl Into<Command>) -> Reply {
         let batch = BatchContext {
             push_delay_ms: Some(DELAYS.delay_ms),
-            ..BatchContext::default()
+            ..crate::newest_batch()
         };
         let command: Command = command.into();
         let shard = baseline::Shard {
