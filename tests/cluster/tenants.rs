@@ -17,8 +17,8 @@ use carillon_proto::v1::{self, server_frame};
 use carillon_tests::bucket::{BUCKET, Bucket};
 use carillon_tests::harness::{Cluster, ClusterCredentials, ClusterOptions};
 use carillon_tests::push::DeviceKeys;
-use carillon_tests::rpc;
 use carillon_tests::session::Session;
+use carillon_tests::{eventually, rpc};
 use futures_util::future::try_join_all;
 use prost::Message as _;
 use serde_json::json;
@@ -30,6 +30,8 @@ use super::tiers::api;
 
 const SEPARATOR: &str = "CARILLON_NODE__CLUSTER__TENANT_SEPARATOR";
 const EVE: &str = "evil.eve";
+/// Time limit until the search index has a post.
+const INDEXED_LIMIT: Duration = Duration::from_secs(20);
 const TENANTS: usize = 2_000;
 const TENANTS_CONCURRENT_MAX: usize = 50;
 const EXIT_LIMIT: Duration = Duration::from_secs(30);
@@ -224,6 +226,25 @@ async fn check_names(cluster: &Cluster, tenant: &str) -> Result<()> {
     Ok(())
 }
 
+/// Checks that a search of posts finds and counts only those of the caller's tenant.
+async fn check_posts(cluster: &Cluster) -> Result<()> {
+    let request: v1::SearchRequest = from_value(json!({"query": "#launch", "posts": true}))?;
+    for tenant in ["acme", "evil"] {
+        let (author, reader) = (format!("{tenant}.lee"), format!("{tenant}.ann"));
+        let (posts, reader) = (format!("posts:{author}"), api(cluster, &reader)?);
+        let post = rpc::send_request(&posts, "p1", rpc::text("#launch"));
+        api(cluster, &author)?.call(post).await?;
+        eventually(INDEXED_LIMIT, async || {
+            let page = reader.call(request.clone()).await?;
+            let ids = Vec::from_iter(page.conversations.iter().map(|one| &one.conversation_id));
+            ensure!(ids == [&posts] && page.total == 1, "{page:?}");
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
 /// Checks that an avatar and the file of a public post stay in their tenant until a broadcast.
 async fn check_files(cluster: &Cluster) -> Result<()> {
     let (kim, eve) = (api(cluster, "acme.kim")?, api(cluster, EVE)?);
@@ -335,7 +356,7 @@ async fn no_call_frame_or_search_reaches_another_tenant() -> Result<()> {
     let with_media = ClusterOptions {
         has_media: true,
         extra_config: format!(
-            "\n[push]\n[webhooks]\nurl = \"http://127.0.0.1:1/\"\nsecret_file = {:?}\n\
+            "\n[search]\n[push]\n[webhooks]\nurl = \"http://127.0.0.1:1/\"\nsecret_file = {:?}\n\
              events = [\"notification_created\"]\n",
             secret.path()
         ),
@@ -371,6 +392,7 @@ async fn no_call_frame_or_search_reaches_another_tenant() -> Result<()> {
     check_app(&cluster).await?;
     check_broadcast_sender(&cluster).await?;
     check_files(&cluster).await?;
+    check_posts(&cluster).await?;
     check_push_tokens(&cluster).await?;
 
     for first in (0..TENANTS).step_by(TENANTS_CONCURRENT_MAX) {
