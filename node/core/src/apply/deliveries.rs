@@ -20,9 +20,11 @@ use crate::feeds::FeedDelivery;
 use crate::ids::{ConversationId, InboxSeq, Seq, TimestampMs, UserId};
 use crate::inbox::{self, PAGE_ENTRIES};
 use crate::keys::{BlockKind, UserKeys};
+use crate::read::{self, is_blocked};
 use crate::records::{ALL_TIMELINE_ONLY, ConversationRow, InboxRecord, SKIP_STRIDES, Skips};
 use crate::settings::GroupSize;
 use crate::user_settings::NotificationLevel;
+use crate::users::Account;
 use crate::view::View;
 
 /// The part of a notification's delay that may have passed before its run is applied, in milliseconds.
@@ -62,7 +64,12 @@ impl Apply for Deliver {
             let joins = is_thread && !self.countable && self.delivery_info.mentions.include(&user);
             let is_unrelated = match invitation {
                 // A member may have no row. A departure leaves one, which rejects late deliveries.
-                _ if is_thread => was_outside && !(self.countable || joins || is_outside),
+                _ if is_thread => {
+                    let begins = (self.countable || joins)
+                        && was_outside
+                        && accepts_row(view, &user, &record.conversation, &self.sender);
+                    was_outside && !begins && !is_outside
+                }
                 Some(InvitationChange::Begin) => false,
                 Some(InvitationChange::End) => !row.is_invited,
                 // Any user can create a room and ban all others from it.
@@ -300,6 +307,15 @@ impl DeliverRun {
         }
         Ok(())
     }
+}
+
+/// Whether an entry of this sender may give a user a row of a thread. The thread's shard does not
+/// know of a deleted account, and any reader of public posts can mention a user who blocks them.
+fn accepts_row(view: &impl View, user: &UserId, thread: &ConversationId, sender: &UserId) -> bool {
+    let author = thread.parent_or_self().author();
+    let is_unwanted =
+        author.is_some_and(|author| author != *user) && is_blocked(view, user, sender);
+    !is_unwanted && !matches!(read::user(view, user).account, Account::Deleted { .. })
 }
 
 /// An inbox entry before [`link`].
