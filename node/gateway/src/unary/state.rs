@@ -144,7 +144,7 @@ impl Call {
                     ..Default::default()
                 })
             }
-            row => self.complete_row(&conversation, &row?).await,
+            row => self.complete_row(&conversation, &*row?).await,
         }
     }
 
