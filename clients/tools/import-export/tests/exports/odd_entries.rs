@@ -549,7 +549,7 @@ fn messages_are_sorted_and_found_when_they_exceed_the_memory_for_sorting() {
         let message = sorted.message(long, index).expect("a message");
         assert_eq!(message.id, index.to_string());
         assert_eq!(
-            sorted.index_of(long, &message.id).expect("an index"),
+            sorted.flat(long).index_of(&message.id).expect("an index"),
             Some(index)
         );
     }
