@@ -773,7 +773,8 @@ mod tests {
         assert!(notes.is_direct() && notes.is_notes());
         let longest = UserId::copied(&"a".repeat(USER_ID_BYTES_MAX)).expect("valid");
         let other = UserId::copied(&"b".repeat(USER_ID_BYTES_MAX)).expect("valid");
-        let id = ConversationId::direct(&longest, &other);
+        let direct = ConversationId::direct(&longest, &other);
+        let id = ConversationId::thread(&direct, Seq(10_u64.pow(16) - 1)).expect("a thread");
         assert_eq!(id.as_bytes().len(), CONVERSATION_ID_BYTES_MAX);
         assert!(ConversationId::parse(id.to_bytes()).is_ok());
     }

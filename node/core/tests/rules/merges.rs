@@ -49,7 +49,10 @@ impl Pair {
         let shard = |id, slots| Shard {
             id,
             slots,
-            clock: ShardClock::default(),
+            clock: ShardClock {
+                cluster_version: version::ClusterVersion::MAX,
+                ..ShardClock::default()
+            },
             merges: MergeState::default(),
         };
         Pair {

@@ -85,10 +85,9 @@ fn allow_comments() -> FollowersChange {
     rules(JoinRule::Public, Some(GroupPermission::Everyone))
 }
 
-/// The author blocks a user.
-fn block(chat: &mut Chat, who: &str) {
+fn block(chat: &mut Chat, blocker: &str, who: &str) {
     chat.apply(UpdateContact {
-        user: user("al"),
+        user: user(blocker),
         contact: user(who),
         change: ContactChange::Status(ContactStatus {
             version: MessageId(1),
@@ -112,7 +111,7 @@ fn every_reader_reacts_from_version_2_on() {
     for (version, expected) in [(V1, outsider.clone()), (MAX, changed(1))] {
         let mut chat = posted(version);
         assert_eq!(chat.react(POSTS, "di", 1, "+"), expected);
-        block(&mut chat, "bo");
+        block(&mut chat, "al", "bo");
         assert_eq!(chat.react(POSTS, "bo", 1, "+"), outsider);
         change(&mut chat, rules(JoinRule::OnRequest, None));
         assert_eq!(chat.react(POSTS, "di", 1, "-"), outsider);
@@ -126,7 +125,7 @@ fn user_without_access_takes_back_a_reaction_from_version_2_on() {
         let mut chat = posted(V1);
         assert_eq!(chat.react(POSTS, "bo", 1, "+"), changed(1));
         change(&mut chat, FollowersChange::Unfollow(user("bo")));
-        block(&mut chat, "bo");
+        block(&mut chat, "al", "bo");
         chat.cluster_version = version;
         let take_back = AnnotateMessage {
             is_set: false,
@@ -173,7 +172,7 @@ fn comment_notifies_the_author_and_a_block_leaves_only_its_deletion() {
     chat.sent(COMMENTS, "al", "answer");
     settle(&mut chat);
     assert_eq!(badge(&chat, "bo"), 1);
-    block(&mut chat, "bo");
+    block(&mut chat, "al", "bo");
     assert!(!may_read(&chat, COMMENTS, "bo"));
     assert_eq!(shown(&chat, COMMENTS, "bo"), None);
     let outsider = rejected(CommandError::NotAMember);
@@ -192,10 +191,28 @@ fn comment_notifies_the_author_and_a_block_leaves_only_its_deletion() {
 }
 
 #[test]
+fn comment_gives_no_row_to_a_deleted_user_or_one_who_blocks_its_sender() {
+    let mut chat = posted(MAX);
+    change(&mut chat, allow_comments());
+    block(&mut chat, "cy", "bo");
+    chat.apply(command::ChangeAccount {
+        user: user("di"),
+        change: carillon_core::users::AccountChange::Delete,
+    });
+    mention(&mut chat, COMMENTS, "bo", &["cy", "di"]);
+    settle(&mut chat);
+    let rows = |chat: &Chat| ["cy", "di"].map(|of| counts(chat, COMMENTS, of));
+    assert_eq!(rows(&chat), [None, None]);
+    chat.sent(COMMENTS, "al", "answer");
+    settle(&mut chat);
+    assert_eq!(rows(&chat), [Some((1, 0)), None]);
+}
+
+#[test]
 fn mention_in_a_post_notifies_its_readers_from_version_2_on() {
     for version in [V1, MAX] {
         let (mut chat, is_new) = (posted(version), version == MAX);
-        block(&mut chat, "bo");
+        block(&mut chat, "al", "bo");
         let seq = mention(&mut chat, POSTS, "al", &["al", "bo", "di"]);
         let thread = format!("thread:{seq},{POSTS}");
         settle(&mut chat);
