@@ -212,7 +212,24 @@ async fn users_reply_to_old_messages_once_version_2_is_finalized() -> Result<()>
         conversation_id: "team".to_owned(),
         update: Some(rpc::open_replies()),
     };
+    let of_posts = v1::SearchRequest {
+        query: "early".to_owned(),
+        posts: true,
+        ..Default::default()
+    };
+    let mut repost = rpc::text("early");
+    repost.attachments.push(v1::Attachment {
+        fallback: "Repost".to_owned(),
+        kind: Some(v1::attachment::Kind::Repost(v1::Repost {
+            conversation_id: "posts:ann".to_owned(),
+            seq: 1,
+            original: None,
+        })),
+    });
+    let repost = rpc::send_request("posts:ben", "early", repost);
     for early in [
+        ben.call(of_posts).await.err(),
+        ben.call(repost).await.err(),
         ben.send("thread:2,team", text("early")).await.err(),
         ben.list_messages("thread:2,team", Range::after(0))
             .await
