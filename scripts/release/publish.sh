@@ -83,9 +83,11 @@ elif [ "$(echo "$dist"/SHA256SUMS-*)" = "$dist/SHA256SUMS-$(uname -m)" ]; then
     architectures=("$(uname -m)")
 fi
 chart=$work/carillon
-cp -r "$root/charts/carillon" "$chart"
+# Step 3 replaces this archive. A second run sets the same values in it again.
+tar -C "$work" -xf "$dist/carillon-$version.tgz" ||
+    fail "the chart's archive in $dist is missing or damaged" "run make dist"
 [ "$(yq '.version + " " + .appVersion' "$chart/Chart.yaml")" = "$version $version" ] ||
-    fail "the chart does not have the version $version" "run make version VERSION=$version"
+    fail "the chart does not have the version $version" "run make dist"
 for architecture in "${architectures[@]}"; do
     (cd "$dist" && sha256sum --check --quiet "SHA256SUMS-$architecture") ||
         fail "the files for $architecture are missing or damaged" "run make dist on $architecture"

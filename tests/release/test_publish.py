@@ -59,7 +59,7 @@ def write_checksums(dist):
 
 
 def build_dist(dist, programs):
-    """Builds the images and SBOMs of `make dist`. A stand-in for uname selects the architecture."""
+    """Builds the images, the SBOMs and the chart of `make dist`. A stand-in for uname selects the architecture."""
     dist.mkdir()
     programs.mkdir()
     for program in ("carillon", "carillon-node", "carillon-operator"):
@@ -75,6 +75,9 @@ def build_dist(dist, programs):
             sbom = {"bomFormat": "CycloneDX", "specVersion": "1.5", "metadata": {"component": component}}
             Path(f"{file}.cdx.json").write_text(json.dumps(sbom))
     write_checksums(dist)
+    chart = shutil.copytree(ROOT / "charts/carillon", programs / "chart")
+    shutil.copy(ROOT / "LICENSE", chart)
+    run("helm", "package", chart, "--destination", dist)
 
 
 def start_registry(work, add_cleanup):
@@ -114,8 +117,8 @@ class Release(unittest.TestCase):
         cls.install = cls.csv["spec"]["install"]["spec"]
 
     @classmethod
-    def publish(cls, dist):
-        run("scripts/release/publish.sh", dist, cls.registry, CARILLON_SIGNING_KEY=cls.work / "cosign.key")
+    def publish(cls, dist, registry=None):
+        run("scripts/release/publish.sh", dist, registry or cls.registry, CARILLON_SIGNING_KEY=cls.work / "cosign.key")
 
     @classmethod
     def tag(cls, repository):
@@ -183,6 +186,18 @@ class Release(unittest.TestCase):
 
     def test_chart_pins_the_images(self):
         self.assert_pinned(self.render_published_chart())
+
+    def test_chart_has_the_licence_that_only_its_archive_has(self):
+        chart = (f"oci://{self.registry}/charts/carillon", "--version", VERSION, "--plain-http")
+        run("helm", "pull", *chart, "--untar", "--untardir", self.work / "pulled")
+        self.assertEqual((self.work / "pulled/carillon/LICENSE").read_text(), (ROOT / "LICENSE").read_text())
+
+    def test_second_run_keeps_the_values_of_the_chart(self):
+        dist = self.copy_dist()
+        name = f"carillon-{VERSION}.tgz"
+        self.publish(dist, f"{self.registry}/again")
+        first, second = (run("helm", "show", "values", directory / name) for directory in (self.dist, dist))
+        self.assertEqual(second.replace(f"{self.registry}/again", self.registry), first)
 
     def test_chart_uses_tags_when_the_digests_are_cleared(self):
         deployment = self.render_published_chart("--set=image.digest=,nodeImage.digests=null")
