@@ -10,7 +10,7 @@ cd "$(dirname "$0")/../.."
 programs_dir=$(realpath -m "${CARILLON_IMAGE_BIN_DIR:-$CARGO_TARGET_DIR/release}")
 
 USER_ID=65532
-version=$(sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' Cargo.toml)
+version=$(scripts/release/version.py)
 what=${1:?usage: scripts/release/build-image.sh node|operator [NAME:TAG [FILE.tar [VARIABLE=VALUE]...]]}
 packing=()
 case $what in

@@ -65,8 +65,8 @@ def call(port, method, user, **request):
 
 
 def debian():
-    """Returns a directory with a minimal Debian that has systemd and an SSH server."""
-    packages = "ca-certificates,dbus,openssh-server,openssl,sudo,systemd-sysv"
+    """Returns a directory with a minimal Debian that has systemd, an SSH server, and Python for build-image.sh."""
+    packages = "ca-certificates,dbus,openssh-server,openssl,python3,sudo,systemd-sysv"
     base = CACHE / "debian/bookworm"
     marker = base.with_suffix(".packages")
     if not marker.exists() or marker.read_text() != packages:
