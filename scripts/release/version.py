@@ -35,7 +35,8 @@ PLACES = [
     (["clients/*/pom.xml"], r"<artifactId>carillon(?:-backend)?</artifactId>\s+<version>@<"),
     (["clients/backend/python/pyproject.toml"], r'^version = "@"'),
     (["clients/typescript/src/connection/connection.ts"], r'"carillon-js/@"'),
-    (["README.md"], r"@(?:,| is) not released yet"),
+    # The row of the comparison stays after the first release. The sentence of the status does not.
+    (["README.md"], r"(?:^\| Since; version \| \d+; |^Version )@"),
     (PAGES, r"carillon[a-z_-]*[-:_]@"),  # files, images and Maven coordinates
     (PAGES, r"^(?:  version: |VERSION=)@$"),
     (PAGES, r"^chat .* @ +True"),  # the output of kubectl get
