@@ -66,7 +66,9 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
   });
   const { call, suspend, resume, setActive, close } = device;
   const fullId = (id: string) =>
-    checked(id.startsWith("@") ? direct(user, id.slice(1)) : id, CONVERSATION_ID);
+    device.listedIds.has(id)
+      ? id
+      : checked(id.startsWith("@") ? direct(user, id.slice(1)) : id, CONVERSATION_ID);
   return {
     user,
     device: device.id,

@@ -51,6 +51,8 @@ export interface Context {
   readonly user: string;
   readonly limits: Limits;
   readonly status: Status;
+  /** The ids that lists have shown. A newer cluster may list a kind that this SDK does not know. */
+  readonly listedIds: Set<string>;
   call: Call;
   read<Result>(work: (records: Records) => Promise<Result>): Promise<Result>;
   /** Runs a transaction, and then signals its changes. */

@@ -39,6 +39,7 @@ export class Device implements Context {
   readonly user: string;
   readonly limits: Limits;
   status: Status = { state: "connecting", features: [] };
+  readonly listedIds = new Set<string>();
   readonly store: Store;
   readonly #record: DeviceRecord;
   readonly #options: ConnectionOptions;

@@ -111,9 +111,13 @@ impl Engine {
         id: String,
         around: Option<u64>,
     ) -> Result<Reader<TimelineItem, TimelineState>> {
-        ids::check_conversation(&id)?;
+        let row = self.store.row(&id)?;
+        // A newer cluster may list a kind of conversation that this SDK does not know.
+        if row.is_none() {
+            ids::check_conversation(&id)?;
+        }
         around.map_or(Ok(()), check_seq)?;
-        let row = self.store.row(&id)?.filter(|row| !row.state.hidden);
+        let row = row.filter(|row| !row.state.hidden);
         let stored_seq = self.store.newest_span(&id)?.map_or(0, |span| span.to);
         self.people.timeline_opened(self.clock.now.unix_ms);
         let open = self.conversations.entry(id).or_default();

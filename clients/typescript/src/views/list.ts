@@ -102,6 +102,7 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
     const next = shown.map(
       (entry, index) => (!expiries[index] && !muteEnds[index] && entry.row) || toRow(entry.summary, nowMs),
     );
+    for (const row of next) this.context.listedIds.add(row.id);
     const rows = reuse(previous.rows, next);
     shown.forEach((entry, index) => (entry.row = rows[index]));
     const loading =
