@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use carillon_proto::v1;
 
 use crate::diff::Keyed;
-use crate::engine::render;
 use crate::error::Error;
 
 /// The connection of a chat.
@@ -178,7 +177,7 @@ impl TimelineItem {
     /// Returns the summary of the replies in its thread, if it ever had one. A deleted item keeps
     /// it.
     pub fn thread(&self) -> Option<&v1::ThreadSummary> {
-        render::thread_of(&self.message)
+        self.message.thread()
     }
 
     /// Returns the post that this one reposts. The items of a feed have its `original`.

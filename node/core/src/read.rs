@@ -39,6 +39,7 @@ mod reports;
 mod sent;
 mod slots;
 mod support;
+mod thread_recipients;
 pub(crate) mod threads;
 mod user_rows;
 mod users;

@@ -2,7 +2,7 @@
 
 use crate::v1::message::Body;
 use crate::v1::system_message::Change;
-use crate::v1::{Content, Deletion, Message, Reaction, SystemMessage};
+use crate::v1::{Content, Deletion, Message, Reaction, SystemMessage, ThreadSummary};
 
 impl Content {
     /// A content that has only a text.
@@ -47,6 +47,11 @@ impl Message {
     /// The reactions, in the order of their first use.
     pub fn reactions(&self) -> &[Reaction] {
         self.annotations.as_ref().map_or(&[], |all| &all.reactions)
+    }
+
+    /// The summary of the replies to the message, if it ever had one.
+    pub fn thread(&self) -> Option<&ThreadSummary> {
+        self.annotations.as_ref()?.thread.as_ref()
     }
 
     /// The edited or deleted message that this system message carries.

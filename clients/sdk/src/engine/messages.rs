@@ -6,7 +6,7 @@ use carillon_proto::v1;
 use carillon_proto::v1::deletion::Reason;
 use carillon_proto::v1::system_message::Change;
 
-use super::{Engine, Purpose, render};
+use super::{Engine, Purpose};
 use crate::error::Result;
 use crate::store::{Order, Span, Stored};
 
@@ -112,7 +112,7 @@ impl Engine {
         if let Some(position) = item_id.as_ref().and_then(|item| self.position_of(id, item)) {
             self.remove_entry(position)?;
         }
-        if source == Source::Change || render::thread_of(&message).is_some() {
+        if source == Source::Change || message.thread().is_some() {
             self.update_root(&message)?;
         }
         self.touch(id);

@@ -28,7 +28,7 @@ impl<'a> Expiry<'a> {
     /// Removes the content of a message that has expired.
     pub(super) fn apply(&mut self, message: &mut v1::Message) {
         if self.has_expired(message) {
-            message.annotations = thread_of(message).cloned().map(|thread| {
+            message.annotations = message.thread().cloned().map(|thread| {
                 Box::new(v1::Annotations {
                     thread: Some(thread),
                     ..Default::default()
@@ -57,11 +57,6 @@ impl<'a> Expiry<'a> {
             self.clock.has_reached_unix(*at_ms);
         })
     }
-}
-
-/// Returns the summary of the replies to a message, if it ever had one.
-pub(crate) fn thread_of(message: &v1::Message) -> Option<&v1::ThreadSummary> {
-    message.annotations.as_ref()?.thread.as_ref()
 }
 
 pub(crate) fn user(profile: &v1::Profile) -> User {

@@ -7,7 +7,6 @@ use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use carillon_proto::v1::{self, ConversationKind as Kind, GroupPermission, MemberRole};
 
 use crate::chat::Chat;
-use crate::engine::render;
 use crate::error::Result;
 
 /// The pages of members, or of blocked users, that one call reads.
@@ -245,7 +244,7 @@ impl Permissions {
         let is_comment = facts.is_thread && facts.is(&[Kind::Posts]);
         let may_withdraw = may_change || (is_sent && is_own && is_comment);
         // A deleted message takes replies only if it has a thread already.
-        let is_root = !facts.is_thread && (is_sent || render::thread_of(message).is_some());
+        let is_root = !facts.is_thread && (is_sent || message.thread().is_some());
         let sender_rank = if is_own {
             0
         } else {

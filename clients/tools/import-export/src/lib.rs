@@ -30,7 +30,10 @@ mod times;
 mod user_map;
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::{self, BufRead, Seek};
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
 
 use carillon_core::annotations::REACTIONS_MAX;
 use carillon_proto::v1;
@@ -226,6 +229,13 @@ pub struct Message {
 }
 
 impl Message {
+    /// Decodes the message that these bytes of a spool have.
+    fn read_at(spool: &File, bytes: Range<u64>) -> io::Result<Message> {
+        let mut encoded = vec![0; (bytes.end - bytes.start) as usize];
+        spool.read_exact_at(&mut encoded, bytes.start)?;
+        prost::Message::decode(&encoded[..]).map_err(io::Error::other)
+    }
+
     /// Names the message in reports.
     pub fn location(&self) -> String {
         format!("{}, message {}", self.conversation, self.id)

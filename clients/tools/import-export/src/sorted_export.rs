@@ -7,11 +7,9 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
 use carillon_proto::v1;
-use prost::Message as _;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::external_sort::Records;
@@ -74,7 +72,7 @@ impl Timeline<'_> {
     pub fn message(&self, index: u64) -> io::Result<Message> {
         assert!(index < self.messages, "there is no message {index}");
         let [_, time, start, end] = self.records.get(self.first + index)?;
-        let message = stored_message(&self.export.spool, start..end)?;
+        let message = Message::read_at(&self.export.spool, start..end)?;
         if self.is_parent && message.root.is_some() {
             return Ok(placeholder(message, time));
         }
@@ -131,12 +129,6 @@ pub struct SortedExport {
 pub(crate) fn key(text: &str) -> [u64; 2] {
     let hash = xxh3_128(text.as_bytes());
     [(hash >> u64::BITS) as u64, hash as u64]
-}
-
-pub(crate) fn stored_message(spool: &File, bytes: Range<u64>) -> io::Result<Message> {
-    let mut encoded = vec![0; (bytes.end - bytes.start) as usize];
-    spool.read_exact_at(&mut encoded, bytes.start)?;
-    Message::decode(&encoded[..]).map_err(io::Error::other)
 }
 
 impl SortedExport {

@@ -22,7 +22,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::content::{self, cut};
 use crate::external_sort::{RecordWriter, Sorter, Spool};
-use crate::sorted_export::{key, stored_message};
+use crate::sorted_export::key;
 use crate::threads::ThreadSorter;
 use crate::{
     Conversation, ExportedConversation, FilePiece, Item, ItemSink, Kind, Message, Omission,
@@ -112,7 +112,7 @@ impl<'a> ExportSorter<'a> {
         self.messages.merge(
             |[number, high, low, start, end, time, root_high, root_low]| {
                 if previous.replace([number, high, low]) == Some([number, high, low]) {
-                    let location = stored_message(&spool, start..end)?.location();
+                    let location = Message::read_at(&spool, start..end)?.location();
                     omissions.add(Omission::Duplicate, &location);
                     return Ok(());
                 }
@@ -133,7 +133,7 @@ impl<'a> ExportSorter<'a> {
             .merge(|[number, high, low, start, end, time]| {
                 let target = by_id.find(&[number, high, low])?;
                 if target.is_none_or(|(_, [.., at, at_time, _])| (at_time, at) >= (time, start)) {
-                    let location = stored_message(&spool, start..end)?.location();
+                    let location = Message::read_at(&spool, start..end)?.location();
                     omissions.add(Omission::ReplyTarget, &location);
                 }
                 Ok(())

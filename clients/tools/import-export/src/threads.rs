@@ -9,7 +9,6 @@ use std::io;
 use carillon_proto::v1;
 
 use crate::external_sort::{RecordWriter, Records, Sorter};
-use crate::sorted_export::stored_message;
 use crate::{Message, Omission, Omissions, ids};
 
 /// The text of a placeholder.
@@ -62,7 +61,7 @@ impl ThreadSorter {
                     if let Some((_, [.., root_start, root_time, 0])) = by_id.find(&root)? {
                         roots.push([number, high, low, root_start, root_time])?;
                     } else {
-                        let first = stored_message(spool, start..end)?;
+                        let first = Message::read_at(spool, start..end)?;
                         let latest = time.saturating_sub(1);
                         let root_time = first.root_at_us.map_or(latest, |at| at.min(latest));
                         let location = placeholder(first, root_time).location();

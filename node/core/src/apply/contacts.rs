@@ -12,7 +12,7 @@
 use super::inbox::append_state_entry;
 use super::notifications::{self, Change};
 use super::timeline::{NewEntry, append, create_direct};
-use super::{Apply, ApplyContext, SideEffect, following, thread_timers};
+use super::{Apply, ApplyContext, SideEffect, following, thread_triggers};
 use crate::command::{ChangeRelation, UpdateBlocker, UpdateContact};
 use crate::consent::{Who, is_recent};
 use crate::contacts::{
@@ -289,7 +289,7 @@ impl Apply for UpdateContact {
             }
             cx.save(view, &keys.blocked(), &blocked);
             if record.block_mode.is_some() {
-                thread_timers::blocked(view, cx, &user, &contact);
+                thread_triggers::blocked(view, cx, &user, &contact);
             }
         }
         let has_answered = record.state != before.state || record.block_mode.is_some();
@@ -323,7 +323,7 @@ impl Apply for UpdateBlocker {
         if stored.is_none_or(|stored| stored.version < self.record.version) {
             cx.save(view, &key, &self.record);
             if self.record.is_blocking {
-                thread_timers::blocked(view, cx, &self.user, &self.blocker);
+                thread_triggers::blocked(view, cx, &self.user, &self.blocker);
             }
             if keys.follows().get(view, &self.blocker).is_some() {
                 following::report(cx, vec![self.user.clone()]);

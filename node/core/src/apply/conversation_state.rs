@@ -7,7 +7,7 @@
 
 use super::inbox::append_state_entry;
 use super::notifications::{self, Change};
-use super::thread_timers::plan_row;
+use super::thread_rows::plan_row;
 use super::unread::{check_position, clear_read_timeline_only, discount, read_through};
 use super::{Apply, ApplyContext, SideEffect};
 use crate::command::{MarkRead, NotifyHidden, UpdateConversationState};

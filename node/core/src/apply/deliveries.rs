@@ -9,7 +9,7 @@ use super::group_count::count_group;
 use super::inbox::{append_encoded, append_entry};
 use super::notifications::{self, Delivered};
 use super::rewind::rewind;
-use super::thread_timers::plan_row;
+use super::thread_rows::plan_row;
 use super::unread::{add, clear_read_timeline_only, discount, leave, read_through};
 use super::{Apply, ApplyContext, Delivery, SideEffect, contacts, following, names, webhooks};
 use crate::command::{Deliver, DeliverRun};

@@ -12,7 +12,7 @@ use super::members::{
     delete_join_record, distinct, reject_joins, remove_request, save_join_record, within_limit,
 };
 use super::timeline::{NewEntry, append};
-use super::{Apply, ApplyContext, count, jobs, large, thread_timers};
+use super::{Apply, ApplyContext, count, jobs, large, thread_triggers};
 use crate::command::ChangeFollowers;
 use crate::contacts::{BlockMode, RequestMessage};
 use crate::error::CommandError;
@@ -64,7 +64,7 @@ impl Apply for ChangeFollowers {
             FollowersChange::Account => {
                 if posts.head.last_message.seq > Seq(0) {
                     if read::user(view, &author).account.check(cx.at).is_err() {
-                        thread_timers::access_changed(view, cx, &posts.id, &mut posts.head, None);
+                        thread_triggers::access_changed(view, cx, &posts.id, &mut posts.head, None);
                     }
                     let content = system_message::account_changed(&author);
                     posts.announce(view, cx, &author, &content);
@@ -255,7 +255,7 @@ impl<'a> Posts<'a> {
                     self.head.member_count -= 1;
                     if self.head.rules.join_rule != JoinRule::Public {
                         let head = &mut self.head;
-                        thread_timers::access_changed(view, cx, &self.id, head, Some(&user));
+                        thread_triggers::access_changed(view, cx, &self.id, head, Some(&user));
                     }
                 }
             }
@@ -283,7 +283,7 @@ impl<'a> Posts<'a> {
             return;
         }
         if change.join_rule.is_some() && self.head.rules.join_rule == JoinRule::Public {
-            thread_timers::access_changed(view, cx, &self.id, &mut self.head, None);
+            thread_triggers::access_changed(view, cx, &self.id, &mut self.head, None);
         }
         change.apply_to(&mut name, &mut profile, &mut self.head.rules);
         let author = self.author;

@@ -9,7 +9,7 @@ use super::open_group::{Author, OpenGroup, changed, save_role};
 use super::timeline::{NewEntry, append, current_member};
 use super::{
     Apply, ApplyContext, MEMBERS_CHANGED_MAX, count, file_uses, grants, large, names, retention,
-    texts, thread_timers,
+    texts, thread_triggers,
 };
 use crate::command::{ChangeGroup, CreateGroup};
 use crate::error::CommandError;
@@ -209,7 +209,7 @@ pub(super) fn settings(
         retention::changed(view, cx, &keys, head);
     }
     if changes_retention || change.history_visibility == Some(HistoryVisibility::FromJoin) {
-        thread_timers::access_changed(view, cx, &conversation, head, None);
+        thread_triggers::access_changed(view, cx, &conversation, head, None);
     }
     if could_add && !allows(Role::Member, Action::Add, head.rules) {
         let ended = grants::end_without_right(view, cx, &keys, head);

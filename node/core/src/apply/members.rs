@@ -14,7 +14,7 @@ use super::threads::Thread;
 use super::timeline::{NewEntry, append, current_member};
 use super::{
     Apply, ApplyContext, BANS_MAX, EARLIER_PERIODS_MAX, MEMBERS_MAX, count, grants, jobs,
-    thread_timers,
+    thread_triggers,
 };
 use crate::command::{AddMembers, RemoveMembers};
 use crate::contacts::RequestMessage;
@@ -275,7 +275,7 @@ pub(super) fn remove_users(
     let message = append(view, cx, &keys, &mut group.head, entry);
     for (user, member) in removed {
         let is_removed = acting_user != Some(&user);
-        thread_timers::access_changed(view, cx, &conversation, &mut group.head, Some(&user));
+        thread_triggers::access_changed(view, cx, &conversation, &mut group.head, Some(&user));
         record_departure(view, cx, &keys, (&user, &member), is_removed, banned_until);
         match member.muted_at(cx.at) {
             // Without this record, the user would be a visitor, who may write.

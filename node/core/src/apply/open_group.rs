@@ -161,7 +161,7 @@ pub(super) fn changed(
 ) -> GroupChanged {
     let keys = ConversationKeys::new(&conversation);
     if group.head.member_count == 0 {
-        super::thread_timers::access_changed(view, cx, &conversation, &mut group.head, None);
+        super::thread_triggers::access_changed(view, cx, &conversation, &mut group.head, None);
         super::ended_groups::plan(view, cx, &conversation);
         super::file_uses::release_all(view, cx, &conversation);
         if group.head.rules.join_rule == JoinRule::Public {

@@ -5,7 +5,7 @@
 
 use super::revisions::revise_record;
 use super::timeline::{current_member, delivered_through};
-use super::{Apply, ApplyContext, HIDDEN_MAX, SideEffect, large, thread_timers};
+use super::{Apply, ApplyContext, HIDDEN_MAX, SideEffect, large, thread_triggers};
 use crate::command::{HideMessages, UpdateReceipt};
 use crate::error::CommandError;
 use crate::ids::{Seq, UserId};
@@ -154,7 +154,7 @@ impl Apply for HideMessages {
         }
         let is_joined = |root: &Seq| keys.joined_threads(&user).get(view, root).is_some();
         if head.has_threads && (through > before.hidden_through || seqs.iter().any(is_joined)) {
-            thread_timers::plan_check(view, cx, &conversation, Some(&user));
+            thread_triggers::plan_check(view, cx, &conversation, Some(&user));
         }
         let last = seqs.last().copied().unwrap_or_default();
         Ok(MessagesHidden {

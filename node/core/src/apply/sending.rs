@@ -5,7 +5,9 @@
 use super::contacts::{RecipientPolicy, is_change_shadow_blocked};
 use super::threads::Thread;
 use super::timeline::{NewEntry, append, create_direct, current_member, may_write};
-use super::{Apply, ApplyContext, contacts, dedup, followers, group_rules, support, thread_timers};
+use super::{
+    Apply, ApplyContext, contacts, dedup, followers, group_rules, support, thread_triggers,
+};
 use crate::command::SendMessage;
 use crate::consent::Who;
 use crate::error::CommandError;
@@ -85,7 +87,7 @@ impl Apply for SendMessage {
         };
         if conversation.is_posts() {
             let post = (head.last_seq, &message.content[..]);
-            thread_timers::plan_mentions(view, cx, &conversation, post);
+            thread_triggers::plan_mentions(view, cx, &conversation, post);
         }
         if is_new && head.is_broadcast {
             let info = ConversationInfo::new(ConversationKind::Broadcast, message.at);

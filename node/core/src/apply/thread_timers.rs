@@ -1,76 +1,20 @@
-//! The timers that let threads follow their parents, and that end the rows of quiet threads.
-//!
-//! A command appends entries to one conversation only, and a parent may have any number of threads.
-//! So a change of the parent sets one timer, which sets one for each thread that it affects. Access
-//! never waits for them: it is read from the parent.
-//!
-//! Invariant: `row.expires_at` is the time of the row's only timer. A row that is unread, or that
-//! the user keeps, has none until it changes.
+//! The timers that let threads follow their parents. [`super::thread_triggers`] sets them.
 
-use super::inbox::append_state_entry;
 use super::open_group::Author;
+use super::thread_triggers::plan_check;
 use super::threads::Thread;
 use super::timeline::NewEntry;
-use super::{ApplyContext, DAY_MS, SideEffect, ended_groups, file_uses, retention, unread};
-use crate::conversation_state::ConversationState;
+use super::{ApplyContext, ended_groups, file_uses, retention};
 use crate::delivery::Mentions;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
-use crate::keys::{ConversationKeys, UserKeys};
-use crate::records::{ConversationHead, ConversationRow, InboxEntry};
+use crate::keys::ConversationKeys;
 use crate::settings::Retention;
 use crate::system_message;
-use crate::threads::ROW_KEPT_MS;
 use crate::timers::Timer;
-use crate::version::ClusterVersion;
 use crate::view::View;
 
 /// The maximum number of threads that one timer of a parent reads.
 const THREADS_MAX: usize = 128;
-
-/// Handles a change after which a user, or with none any user, may have lost messages of a
-/// conversation. The caller saves `head`.
-pub(super) fn access_changed(
-    view: &mut impl View,
-    cx: &mut ApplyContext<'_>,
-    conversation: &ConversationId,
-    head: &mut ConversationHead,
-    user: Option<&UserId>,
-) {
-    if cx.cluster_version() >= ClusterVersion::V2 && !head.is_open() {
-        head.access_epoch = head.access_epoch.wrapping_add(1);
-        if head.has_threads {
-            plan_check(view, cx, conversation, user);
-        }
-    }
-}
-
-/// Handles a block between an author and another user.
-pub(super) fn blocked(
-    view: &mut impl View,
-    cx: &mut ApplyContext<'_>,
-    author: &UserId,
-    other: &UserId,
-) {
-    let posts = ConversationId::posts(author);
-    let key = ConversationKeys::new(&posts).head();
-    if cx.cluster_version() >= ClusterVersion::V2
-        && let Some(mut head) = key.get(view)
-    {
-        access_changed(view, cx, &posts, &mut head, Some(other));
-        cx.save(view, &key, &head);
-    }
-}
-
-/// Sets the timer that checks a thread, or all threads of a parent.
-pub(super) fn plan_check(
-    view: &mut impl View,
-    cx: &mut ApplyContext<'_>,
-    conversation: &ConversationId,
-    user: Option<&UserId>,
-) {
-    let timer = Timer::CheckThreads(conversation.clone(), Seq(0), user.cloned());
-    cx.set_job(view, &timer.key(cx.at));
-}
 
 /// Deletes a timer; false if it has run before.
 fn take(view: &mut impl View, timer: Timer, at: TimestampMs) -> bool {
@@ -167,21 +111,6 @@ fn check_thread(
     cx.save(view, &keys.head(), &head);
 }
 
-/// Sets the timer that adds the users whom a new post mentions to its thread.
-pub(super) fn plan_mentions(
-    view: &mut impl View,
-    cx: &mut ApplyContext<'_>,
-    posts: &ConversationId,
-    (seq, content): (Seq, &[u8]),
-) {
-    if cx.cluster_version() >= ClusterVersion::V2
-        && matches!(Mentions::of(content), Mentions::Users(_))
-        && let Some(thread) = ConversationId::thread(posts, seq)
-    {
-        cx.set_job(view, &Timer::AddMentioned(thread).key(cx.at));
-    }
-}
-
 /// Runs [`Timer::AddMentioned`].
 pub(super) fn add_mentioned(
     view: &mut impl View,
@@ -212,98 +141,4 @@ pub(super) fn add_mentioned(
         });
         thread.announce(view, cx, &mut head, entry);
     }
-}
-
-/// Ensures that a changed row of a thread has a timer. The caller saves `row`.
-#[inline]
-pub(super) fn plan_row(
-    view: &mut impl View,
-    cx: &mut ApplyContext<'_>,
-    user: &UserId,
-    conversation: &ConversationId,
-    row: &mut ConversationRow,
-) {
-    if !conversation.is_thread() {
-        return;
-    }
-    if !row.is_listed() {
-        // Devices that are offline must find the change, so the row stays for the whole time.
-        let timer = Timer::ExpireRow(user.clone(), conversation.clone());
-        view.delete(&timer.key(row.expires_at));
-        set_row_timer(view, cx, user, conversation, row, cx.at.later(ROW_KEPT_MS));
-    } else if row.expires_at == TimestampMs(0) {
-        // An old row does not vanish while its user reads it.
-        let at = row_end(row).max(cx.at.later(DAY_MS));
-        set_row_timer(view, cx, user, conversation, row, at);
-    }
-}
-
-fn set_row_timer(
-    view: &mut impl View,
-    cx: &mut ApplyContext<'_>,
-    user: &UserId,
-    thread: &ConversationId,
-    row: &mut ConversationRow,
-    at: TimestampMs,
-) {
-    row.expires_at = at;
-    let timer = Timer::ExpireRow(user.clone(), thread.clone());
-    cx.set_job(view, &timer.key(at));
-}
-
-/// When a listed row leaves the list, or another one is deleted.
-fn row_end(row: &ConversationRow) -> TimestampMs {
-    let since = if row.is_listed() {
-        row.last_at
-    } else {
-        row.newest_at
-    };
-    since.later(ROW_KEPT_MS)
-}
-
-/// Runs [`Timer::ExpireRow`]. The user stays a member, so the next reply brings the row back.
-pub(super) fn expire_row(
-    view: &mut impl View,
-    cx: &mut ApplyContext<'_>,
-    (user, thread): (UserId, ConversationId),
-    at: TimestampMs,
-) {
-    take(view, Timer::ExpireRow(user.clone(), thread.clone()), at);
-    let keys = UserKeys::new(&user);
-    let key = keys.rows().key(&thread);
-    let Some(mut row) = key.get(view).filter(|row| row.expires_at == at) else {
-        return;
-    };
-    row.expires_at = TimestampMs(0);
-    let (end, chosen) = (row_end(&row), &row.preferences);
-    let is_kept = row.unread > 0 || chosen.marked_unread || chosen.pinned || chosen.has_draft;
-    if end > cx.at {
-        set_row_timer(view, cx, &user, &thread, &mut row, end);
-    } else if !row.is_listed() && !chosen.has_draft && chosen.level(cx.at).is_none() {
-        unread::leave(view, &keys, &thread, &mut row);
-        view.delete(&key);
-        return;
-    } else if row.is_listed() && !is_kept {
-        row.preferences.hidden = true;
-        let entry = InboxEntry::ConversationState(thread.clone());
-        row.changed = append_state_entry(view, cx, &keys, &entry);
-        set_row_timer(view, cx, &user, &thread, &mut row, cx.at.later(ROW_KEPT_MS));
-        let state = Box::new(ConversationState {
-            row: row.clone(),
-            ..ConversationState::default()
-        });
-        cx.side_effect = cx
-            .with_deliveries
-            .then(|| SideEffect::ConversationStateChanged {
-                user: user.clone(),
-                conversation: thread.clone(),
-                inbox_seq: row.changed,
-                state,
-            });
-    } else if let Some(until) = chosen.notifications.and_then(|setting| setting.until)
-        && until > cx.at
-    {
-        set_row_timer(view, cx, &user, &thread, &mut row, until);
-    }
-    cx.save(view, &key, &row);
 }

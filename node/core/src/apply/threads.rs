@@ -7,7 +7,6 @@
 
 use std::ops::ControlFlow;
 
-use super::members::distinct;
 use super::open_group::Author;
 use super::revisions::{annotations_of, revise};
 use super::timeline::{NewEntry, append, role_of};
@@ -186,7 +185,9 @@ impl Thread {
             access.is_ok_and(|access| access.member.is_visitor())
         });
         // They have returned to the parent before the timer could remove them.
-        let mut former = distinct(users.clone());
+        let mut former = users.clone();
+        former.sort_unstable();
+        former.dedup();
         former.retain(|user| keys.members().get(view, user).is_some());
         self.remove(view, cx, head, None, &former);
         let mut admitted: Vec<UserId> = Vec::new();

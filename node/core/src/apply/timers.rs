@@ -2,7 +2,7 @@
 
 use super::{
     Apply, ApplyContext, annotations, audit, dedup, ended_groups, expiry, files, joining, messages,
-    reports, schedule, thread_timers, trimming,
+    reports, schedule, thread_rows, thread_timers, trimming,
 };
 use crate::command::RunTimer;
 use crate::error::CommandError;
@@ -35,7 +35,7 @@ impl Apply for RunTimer {
                 thread_timers::check(view, cx, (of, first, user), at)
             }
             Timer::AddMentioned(thread) => thread_timers::add_mentioned(view, cx, &thread, at),
-            Timer::ExpireRow(user, of) => thread_timers::expire_row(view, cx, (user, of), at),
+            Timer::ExpireRow(user, of) => thread_rows::expire_row(view, cx, (user, of), at),
             Timer::DeleteReport(report) => reports::delete(view, cx, report, at),
             Timer::File(timer) => files::run_timer(view, cx, at, timer),
             Timer::Send(user, id) => return Ok(schedule::begin(view, cx, &user, &id, at)),

@@ -13,7 +13,7 @@ use super::threads::{Thread, is_counted};
 use super::timeline::{NewEntry, append, remove_from_feeds};
 use super::{
     ApplyContext, DEDUP_WINDOW_MIN_MS, annotations, file_uses, jobs, large, offloading, retention,
-    thread_timers,
+    thread_triggers,
 };
 use crate::annotations::Revision;
 use crate::error::CommandError;
@@ -112,7 +112,7 @@ pub(super) fn trim(
         let senders = Vec::from_iter(counted.map(|(_, message)| &message.sender));
         thread.discount(view, cx, &senders);
         if (first..=through).contains(&head.last_message.seq) {
-            thread_timers::plan_check(view, cx, &conversation, None);
+            thread_triggers::plan_check(view, cx, &conversation, None);
         }
     }
     head.dedup_pruned_seq = head.dedup_pruned_seq.max(through);
@@ -200,7 +200,7 @@ fn delete(
         && keys.threads().get(view, seq).is_some()
         && let Some(thread) = ConversationId::thread(&keys.conversation(), seq)
     {
-        thread_timers::plan_check(view, cx, &thread, None);
+        thread_triggers::plan_check(view, cx, &thread, None);
     }
     if message.countable {
         large::trim(view, cx, keys, seq, message);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use carillon_codec::{Decode, Encode};
 
-use super::{followers, message, offer, row, threads};
+use super::{followers, message, offer, row, thread_recipients};
 use crate::consent::InvitationChange;
 use crate::delivery::{DeliveryInfo, Mentions};
 use crate::error::CommandError;
@@ -40,7 +40,8 @@ pub fn recipients(
         return entry.map(of).unwrap_or_default();
     }
     if conversation.is_thread() {
-        let of = |entry: MessageRecord| threads::recipients(view, conversation, seq, &entry);
+        let of =
+            |entry: MessageRecord| thread_recipients::recipients(view, conversation, seq, &entry);
         return entry.map(of).unwrap_or_default();
     }
     let system_message = entry.as_ref().filter(|entry| !entry.countable);

@@ -1,6 +1,6 @@
 //! The users who may get a new message before it is in their inboxes.
 
-use super::threads;
+use super::thread_recipients;
 use crate::annotations::Revision;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::ConversationKeys;
@@ -43,7 +43,12 @@ impl<'a> LiveAudience<'a> {
     /// Whether the message goes to this user's inbox.
     pub fn includes(&self, view: &impl ReadView, user: &UserId) -> bool {
         if self.conversation.is_thread() {
-            return threads::receives(view, self.conversation, user, (self.seq, self.message));
+            return thread_recipients::receives(
+                view,
+                self.conversation,
+                user,
+                (self.seq, self.message),
+            );
         }
         let members = ConversationKeys::new(self.conversation).members();
         let member = members.get(view, user);

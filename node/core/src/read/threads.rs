@@ -1,16 +1,14 @@
-//! What a thread takes from its parent, and who gets its entries.
+//! What a thread takes from its parent.
 
-use super::Reader;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::{ConversationKeys, EntryClass, UserKeys};
 use crate::permissions::{Action, allows};
 use crate::records::{
-    ConversationHead, ConversationInfo, ConversationKind, MemberRecord, MessageRecord, SeqBlock,
+    ConversationHead, ConversationInfo, ConversationKind, MemberRecord, SeqBlock,
 };
 use crate::reply::ConversationSummary;
 use crate::settings::Role;
-use crate::system_message::{self, AffectedUsers};
 use crate::user_settings::NotificationSetting;
 use crate::view::ReadView;
 
@@ -127,47 +125,4 @@ pub(crate) fn inherited_setting(
     let (parent, _) = conversation.root()?;
     let row = UserKeys::new(user).rows().get(view, parent)?;
     row.preferences.notifications
-}
-
-/// The recipients of an entry of a thread, as in [`super::recipients`].
-///
-/// They depend on the present state. A user who has left since needs no earlier entry, because the
-/// departure resets the row. Joins and departures go only to the users whom they name.
-pub(super) fn recipients(
-    view: &impl ReadView,
-    thread: &ConversationId,
-    seq: Seq,
-    entry: &MessageRecord,
-) -> Vec<(UserId, bool)> {
-    let affected = (!entry.countable).then(|| system_message::affected_users(&entry.content));
-    let (users, leaves) = match affected {
-        Some(AffectedUsers::Users(users)) => (users, false),
-        Some(AffectedUsers::Leaving(users)) => (users, true),
-        None if entry.reads.is_some() => (Vec::new(), false),
-        _ => {
-            let members = ConversationKeys::new(thread).members().all();
-            let mut members = members.ids(view, usize::MAX);
-            members.retain(|user| receives(view, thread, user, (seq, entry)));
-            (members, false)
-        }
-    };
-    users.into_iter().map(|user| (user, leaves)).collect()
-}
-
-/// Whether a reply, or an entry about replies, goes to a user's inbox.
-pub(super) fn receives(
-    view: &impl ReadView,
-    thread: &ConversationId,
-    user: &UserId,
-    (seq, entry): (Seq, &MessageRecord),
-) -> bool {
-    let has_content = entry.countable || (entry.changed.is_some() && entry.deletes.is_none());
-    let member = if has_content {
-        let access = Reader::new(view, thread, user, entry.at).access();
-        access.ok().map(|access| access.member)
-    } else {
-        // A user whose access returns before the timer has removed them keeps exact counts.
-        ConversationKeys::new(thread).members().get(view, user)
-    };
-    entry.is_seen_by(user) && member.is_some_and(|one| !one.is_visitor() && one.receives(seq))
 }
