@@ -396,7 +396,7 @@ async fn scheduled_reply_is_sent_and_can_be_reported() -> Result<()> {
     cast.client(2).create_report(report).await?;
     let backend = BackendClient::new(&[cast.address(3).to_owned()], Credentials::default())?;
     let request = v1::ListReportsRequest {
-        user_id: bob.clone(),
+        conversation_id: team.group.clone(),
         ..Default::default()
     };
     let reports = backend.call(request).await?.reports;

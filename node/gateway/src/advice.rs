@@ -51,6 +51,13 @@ fn for_posts(call: &str, reason: Reason) -> Option<&'static str> {
         ("DeleteConversation", _) => {
             "a user's posts cannot be deleted together; call DeleteMessage for each"
         }
+        (_, Reason::ConversationNotFound) => {
+            "these posts do not exist, or the caller may not read them; call GetAuthor to see \
+             whether the caller can follow their author"
+        }
+        ("ListReactions", Reason::InsufficientRole) => {
+            "only the author sees who has reacted to a post; read the counts in its annotations"
+        }
         (_, Reason::NotAGroup) => {
             "this call does not apply to posts; their author manages the readers with \
              ListFollowers, AddFollowers and RemoveFollowers"
@@ -84,6 +91,10 @@ fn for_thread(call: &str, reason: Reason, is_of_post: bool) -> Option<&'static s
         (_, Reason::InsufficientRole) if is_of_post && is_send => {
             "the author of the post does not allow this comment; ask them to set reply_permission, \
              and do not set mentions_all"
+        }
+        (_, Reason::InsufficientRole) if is_send => {
+            "the caller's role in the thread's parent does not allow this reply; ask an admin to \
+             set reply_permission there, and do not set mentions_all"
         }
         (_, Reason::InsufficientRole) if is_of_post => {
             "only the author of the post may do this in its thread; ask them"

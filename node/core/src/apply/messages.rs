@@ -17,7 +17,10 @@ use super::timeline::{
     NewEntry, append, classify, current_member, may_write, remove_from_feeds, role_of,
     visible_message,
 };
-use super::{Apply, ApplyContext, annotations, file_uses, jobs, large, offloading, support, texts};
+use super::{
+    Apply, ApplyContext, annotations, file_uses, jobs, large, offloading, support, texts,
+    thread_triggers,
+};
 use crate::command::{ChangeMessage, EraseMessage, ModerateMessage};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
@@ -273,8 +276,14 @@ fn clear_content(
     for edit in 0..message.changes().edits {
         view.delete(&keys.edit_records().key((seq, edit)));
     }
-    let is_root = head.has_threads && keys.threads().get(view, seq).is_some();
-    let thread = is_root.then(|| annotations_of(view, keys, seq).thread);
+    let record = head.has_threads.then(|| keys.threads().get(view, seq));
+    let record = record.flatten();
+    if record.as_ref().is_some_and(|record| !record.has_replies)
+        && let Some(thread) = ConversationId::thread(&keys.conversation(), seq)
+    {
+        thread_triggers::plan_check(view, cx, &thread, None);
+    }
+    let thread = record.map(|_| annotations_of(view, keys, seq).thread);
     let before = annotations::clear(view, cx, keys, seq);
     classify(view, cx, keys, EntryClass::Deleted, seq);
     remove_from_feeds(view, keys, head, (seq, &*message));

@@ -8,6 +8,7 @@ use super::{ApplyContext, ended_groups, file_uses, retention};
 use crate::delivery::Mentions;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::ConversationKeys;
+use crate::read::threads::check_ordinary;
 use crate::settings::Retention;
 use crate::system_message;
 use crate::timers::Timer;
@@ -80,8 +81,10 @@ fn check_thread(
     let of_parent = parent_keys.head().get(view).unwrap_or_default();
     let mut head = keys.head().get(view).unwrap_or_default();
     let is_empty = head.last_message.seq <= head.trimmed_through;
-    let ends = user.is_none()
-        && (of_parent.member_count == 0 || (is_empty && thread.root <= of_parent.trimmed_through));
+    let has_nothing = (is_empty && thread.root <= of_parent.trimmed_through)
+        || (head.last_message.seq == Seq(0)
+            && check_ordinary(view, &parent_keys, thread.root).is_err());
+    let ends = user.is_none() && (of_parent.member_count == 0 || has_nothing);
     if ends {
         view.delete(&parent_keys.threads().key(thread.root));
     }

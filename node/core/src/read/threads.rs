@@ -38,18 +38,23 @@ pub(crate) fn thread_head(
     if of_parent.is_open() {
         return Err(CommandError::NoThreads);
     }
-    let head = match ConversationKeys::new(thread).head().get(view) {
-        Some(head) if head.member_count > 0 => head,
-        None if (of_parent.trimmed_through.next()..=of_parent.last_seq).contains(&root) => {
-            check_ordinary(view, &ConversationKeys::new(parent), root)?;
-            // A conversation without members has ended, so a thread counts one more than it has.
-            ConversationHead {
-                member_count: 1,
-                ..ConversationHead::default()
-            }
-        }
-        _ => return Err(CommandError::MessageNotFound),
+    // A conversation without members has ended, so a thread counts one more than it has.
+    let unwritten = || ConversationHead {
+        member_count: 1,
+        ..ConversationHead::default()
     };
+    let head = ConversationKeys::new(thread).head().get(view);
+    let head = head.unwrap_or_else(unwritten);
+    // Only replies keep a thread without its root.
+    if head.last_message.seq == Seq(0) {
+        if !(of_parent.trimmed_through.next()..=of_parent.last_seq).contains(&root) {
+            return Err(CommandError::MessageNotFound);
+        }
+        check_ordinary(view, &ConversationKeys::new(parent), root)?;
+    }
+    if head.member_count == 0 {
+        return Err(CommandError::MessageNotFound);
+    }
     Ok(ConversationHead {
         rules: of_parent.rules.of_threads(),
         ..head

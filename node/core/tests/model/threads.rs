@@ -265,7 +265,7 @@ impl World {
                 let thread = &mut self.oracle.threads[index];
                 thread.members.remove(&who);
                 if may_read && who == thread.root.sender && !thread.has_replies() {
-                    (thread.has_begun, thread.is_declined) = (true, true);
+                    thread.is_declined = true;
                 }
             }
             Action::Read(rest) => {

@@ -227,6 +227,20 @@ fn mention_in_a_post_notifies_its_readers_from_version_2_on() {
 }
 
 #[test]
+fn deleted_post_takes_back_its_mentions_and_begins_no_thread() {
+    let mut chat = posted(MAX);
+    let seq = mention(&mut chat, POSTS, "al", &["di"]);
+    let thread = format!("thread:{seq},{POSTS}");
+    settle(&mut chat);
+    assert_eq!(badge(&chat, "di"), 1);
+    chat.delete(POSTS, "al", seq);
+    let expected = rejected(CommandError::MessageDeleted);
+    assert_eq!(chat.send(&thread, "al", "late"), expected);
+    settle(&mut chat);
+    assert_eq!((shown(&chat, &thread, "di"), badge(&chat, "di")), (None, 0));
+}
+
+#[test]
 fn request_to_follow_notifies_the_author_from_version_2_on() {
     for version in [V1, MAX] {
         let mut chat = posted(version);

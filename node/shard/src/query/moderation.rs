@@ -60,11 +60,11 @@ fn passes(view: &impl ReadView, query: &v1::ListReportsRequest, id: ReportId) ->
     let is = |wanted: &str, id: Option<&str>| wanted.is_empty() || id == Some(wanted);
     read::report(view, id).is_some_and(|report| {
         let (conversation, user) = (report.subject.conversation(), report.subject.user());
+        let parent = conversation.and_then(|one| Some(one.root()?.0));
         (query.reason == 0 || query.reason() == reports::reason(report.reason))
-            && is(
-                &query.conversation_id,
-                conversation.map(ConversationId::as_str),
-            )
+            && [conversation, parent.as_ref()]
+                .into_iter()
+                .any(|one| is(&query.conversation_id, one.map(ConversationId::as_str)))
             && is(&query.user_id, user.map(UserId::as_str))
     })
 }

@@ -137,7 +137,7 @@ fn attachment(attachment: &v1::Attachment) -> String {
                     let said = words(said).replace('\n', "\n    ");
                     format!("[repost]\n  {}: {said}", original.sender_id)
                 }
-                None => "[repost of a deleted post]".to_owned(),
+                None => "[repost of a post that is deleted or private]".to_owned(),
             },
             None => format!("[repost of {} in {}]", repost.seq, repost.conversation_id),
         },

@@ -47,8 +47,6 @@ pub struct Thread {
     pub parent: Parent,
     pub root: Message,
     pub hidden_by: BTreeSet<u8>,
-    /// A user has replied, joined or left. It then outlives its root.
-    pub has_begun: bool,
     /// The root's sender has left before the first reply.
     pub is_declined: bool,
     pub replies: Vec<Message>,
@@ -64,7 +62,6 @@ impl Thread {
             parent,
             hidden_by: root.is_withheld.then_some(PAIR[1]).into_iter().collect(),
             root,
-            has_begun: false,
             is_declined: false,
             replies: Vec::new(),
             members: BTreeMap::new(),
@@ -136,7 +133,7 @@ impl Oracle {
                 !is_barred && (!self.is_private || self.followers.contains(&who))
             }
         };
-        let exists = thread.has_begun || !thread.root.is_deleted;
+        let exists = !thread.replies.is_empty() || !thread.root.is_deleted;
         sees_root && exists && !thread.hidden_by.contains(&who)
     }
 
@@ -154,7 +151,6 @@ impl Oracle {
         if self.may_read(index, who) {
             let thread = &mut self.threads[index];
             thread.members.entry(who).or_insert(thread.replies.len());
-            thread.has_begun = true;
         }
     }
 
