@@ -58,7 +58,8 @@ impl<U: Message + Default> Decoder for MessageDecoder<U> {
 
 /// Encodes a length-delimited protobuf field.
 pub fn field(tag: u8, value: &[u8]) -> Vec<u8> {
-    let mut out = vec![tag << 3 | 2];
+    let mut out = Vec::new();
+    prost::encoding::encode_varint(u64::from(tag) << 3 | 2, &mut out);
     prost::encoding::encode_varint(value.len() as u64, &mut out);
     out.extend_from_slice(value);
     out

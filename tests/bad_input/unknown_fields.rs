@@ -22,7 +22,7 @@ const LIMIT: Duration = Duration::from_secs(10);
 
 /// Encodes a field that no message of these tests has.
 fn unknown() -> Vec<u8> {
-    field(15, b"?")
+    field(200, b"?")
 }
 
 /// Encodes a field with a number below 128.

@@ -212,6 +212,42 @@ def test_uploads_and_their_copies_are_encrypted(caller, minio):
     assert on_disk and not any(FILE in file.read_bytes() for file in on_disk)
 
 
+def test_erasure_deletes_files_and_segments_from_the_bucket(caller, channels, minio):
+    ann, eve = caller("ann"), caller("eve")
+    of_ann, sent = upload(ann), upload(eve, data=ERASED_FILE)
+    send(ann, of_ann)
+    send(eve, of_ann)
+    send(eve, sent)
+    # With this forward, only the erasure can delete the file.
+    send(ann, sent)
+    assert not minio.keys("old/segments/"), "the segments of an earlier test would count as those of Eve"
+    messages = [
+        backend.ImportedMessage(
+            sender_id=eve.user, client_message_id=f"m{n}", content=text("old"), sent_at_ms=SENT_AT_MS
+        )
+        for n in range(ERASED_MESSAGES)
+    ]
+    request = backend.ImportMessagesRequest(
+        conversation_id=direct(ann.user, eve.user), first_seq=1, messages=messages
+    )
+    backend_pb2_grpc.BackendStub(channels[0]).ImportMessages(request, timeout=CALL_SECONDS_MAX)
+    # Segments are compressed, so the test follows their names.
+    segments = wait_until(lambda: set(minio.keys("old/segments/")), SLOW_SECONDS_MAX)
+    stub = moderation_pb2_grpc.ModerationStub(channels[0])
+    links = stub.ReadMedia(moderation.ReadMediaRequest(urls=[sent]), timeout=CALL_SECONDS_MAX).urls
+    assert http("GET", links[0])[2] == ERASED_FILE
+    assert kept(sent) in minio.keys_with(ERASED_FILE)
+    request = admin.EraseUserRequest(user_ids=[eve.user])
+    *_, last = admin_pb2_grpc.AdminStub(channels[0]).EraseUser(request, timeout=2 * SLOW_SECONDS_MAX)
+    assert (last.done, last.messages, last.files) == (True, ERASED_MESSAGES + 2, 1)
+    # The claim has only a random name. It stays, so that the upload's URL cannot replace the file.
+    digits = sent.removeprefix("media:")
+    assert {key for key in minio.keys("media/") if digits in key} <= {f"media/claims/{digits}"}
+    assert minio.keys_with(ERASED_FILE) == []
+    assert http("GET", signed(ann, of_ann))[2] == FILE
+    wait_until(lambda: not segments & set(minio.keys("old/segments/")), SLOW_SECONDS_MAX)
+
+
 def test_old_messages_and_backups_are_encrypted(caller, channels, minio):
     ann, bob = caller("ann"), caller("bob")
     messages = [
@@ -230,39 +266,3 @@ def test_old_messages_and_backups_are_encrypted(caller, channels, minio):
     *_, last = admin_pb2_grpc.AdminStub(channels[0]).CreateBackup(request, timeout=SLOW_SECONDS_MAX)
     assert last.done.name == "first"
     assert {minio.encryption(key) for key in minio.keys("backups/")} == {("AES256", None)}
-
-
-def test_erasure_deletes_files_and_segments_from_the_bucket(caller, channels, minio):
-    ann, eve = caller("ann"), caller("eve")
-    of_ann, sent = upload(ann), upload(eve, data=ERASED_FILE)
-    send(ann, of_ann)
-    send(eve, of_ann)
-    send(eve, sent)
-    # With this forward, only the erasure can delete the file.
-    send(ann, sent)
-    before = set(minio.keys("old/segments/"))
-    messages = [
-        backend.ImportedMessage(
-            sender_id=eve.user, client_message_id=f"m{n}", content=text("old"), sent_at_ms=SENT_AT_MS
-        )
-        for n in range(ERASED_MESSAGES)
-    ]
-    request = backend.ImportMessagesRequest(
-        conversation_id=direct(ann.user, eve.user), first_seq=1, messages=messages
-    )
-    backend_pb2_grpc.BackendStub(channels[0]).ImportMessages(request, timeout=CALL_SECONDS_MAX)
-    # Segments are compressed, so the test follows their names.
-    segments = wait_until(lambda: set(minio.keys("old/segments/")) - before, SLOW_SECONDS_MAX)
-    stub = moderation_pb2_grpc.ModerationStub(channels[0])
-    links = stub.ReadMedia(moderation.ReadMediaRequest(urls=[sent]), timeout=CALL_SECONDS_MAX).urls
-    assert http("GET", links[0])[2] == ERASED_FILE
-    assert kept(sent) in minio.keys_with(ERASED_FILE)
-    request = admin.EraseUserRequest(user_ids=[eve.user])
-    *_, last = admin_pb2_grpc.AdminStub(channels[0]).EraseUser(request, timeout=2 * SLOW_SECONDS_MAX)
-    assert (last.done, last.messages, last.files) == (True, ERASED_MESSAGES + 2, 1)
-    # The claim has only a random name. It stays, so that the upload's URL cannot replace the file.
-    digits = sent.removeprefix("media:")
-    assert {key for key in minio.keys("media/") if digits in key} <= {f"media/claims/{digits}"}
-    assert minio.keys_with(ERASED_FILE) == []
-    assert http("GET", signed(ann, of_ann))[2] == FILE
-    wait_until(lambda: not segments & set(minio.keys("old/segments/")), SLOW_SECONDS_MAX)

@@ -18,7 +18,7 @@ use tonic::Code;
 use self::Lack::*;
 use crate::feeds::{join_rule, posts};
 use crate::fixtures::Cast;
-use crate::frames::queued;
+use crate::frames::{queued, watch};
 use crate::webhook_receiver::WebhookReceiver;
 
 /// A word of the message, before and after its edit.
@@ -123,7 +123,16 @@ const CASES: [(Place, &[Lack]); 6] = [
 ];
 
 /// The ways that the test does not try.
-const EXEMPT: [&str; 8] = [
+const EXEMPT: [&str; 16] = [
+    // Their `Conversation` has no `root`.
+    "AddMembers",
+    "CreateConversation",
+    "JoinConversation",
+    "RemoveMembers",
+    "SearchConversations",
+    "SearchPublicGroups",
+    "UpdateConversation",
+    "UpdateMember",
     // It returns only the caller's own messages.
     "ListScheduledMessages",
     // The test tries each of its frames.
@@ -218,6 +227,9 @@ async fn showing_calls(
     read!("Sync", sync, {"large_groups": true});
     read!("ListConversations", list_conversations, {"filter": "CONVERSATION_FILTER_ALL"});
     read!("ListFeed", list_feed, {});
+    if !id.starts_with("support:") {
+        read!("GetConversation", get_conversation, {"conversation_id": rpc::thread_id(id, seq)});
+    }
     read!("ListFeed", list_feed, {"with_inbox": true});
     Ok(showing)
 }
@@ -400,6 +412,13 @@ async fn run(
     if place != Place::Support && !is_delayed {
         cast.pin(&ann, &id, seq).await?;
     }
+    let thread = (!matches!(place, Place::Support | Place::Room)).then(|| rpc::thread_id(&id, seq));
+    if let Some(thread) = thread.as_ref().filter(|_| !is_delayed) {
+        // If Eve may read the message, she gets a row that has it as its root.
+        let mut reply = rpc::text("reply");
+        reply.mentioned_user_ids.push(eve.clone());
+        cast.post(&author, thread, "reply", reply).await?;
+    }
     if !is_delayed {
         wait_until_indexed(&cast, &id).await?;
         if matches!(place, Place::Direct | Place::Group) {
@@ -439,6 +458,10 @@ async fn run(
     // A new device gets her inbox from its start.
     let (mut tablet, _) = Session::open(cast.address(1), &eve, "tablet", Some(0)).await?;
     showing.extend(showing_frames(&mut tablet).await?);
+    if let Some(thread) = &thread {
+        let ack = watch(&mut tablet, &[thread], &[]).await?;
+        showing.extend(format!("{ack:?}").contains(SECRET).then_some("watch_ack"));
+    }
     // These calls return no content, so they are checked here. The file is in the former content.
     let downloads = cast.downloads(&eve, &file).await?;
     ensure!(downloads == (lack == Nothing), "download: {downloads}");

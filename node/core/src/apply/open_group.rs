@@ -56,6 +56,9 @@ impl OpenGroup {
         conversation: &ConversationId,
         actor: &UserId,
     ) -> Result<OpenGroup, CommandError> {
+        if conversation.is_thread() {
+            return Err(CommandError::NotAGroup);
+        }
         let keys = ConversationKeys::new(conversation);
         let mut group = OpenGroup::find(view, conversation)?;
         group.actor_role = current_member(view, &keys, &group.head, actor)?.role;
@@ -63,8 +66,7 @@ impl OpenGroup {
             ConversationKind::Direct
             | ConversationKind::Support
             | ConversationKind::Broadcast
-            | ConversationKind::Posts
-            | ConversationKind::Thread => Err(CommandError::NotAGroup),
+            | ConversationKind::Posts => Err(CommandError::NotAGroup),
             _ => Ok(group),
         }
     }

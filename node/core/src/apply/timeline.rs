@@ -245,7 +245,7 @@ pub(super) fn current_member(
     if keys.is_thread() {
         let thread = keys.conversation();
         let reader = Reader::new(view, &thread, user, head.last_at);
-        return Ok(reader.access_despite_blocks()?.member);
+        return Ok(reader.access()?.member);
     }
     let stored = keys.members().get(view, user);
     head.find_member(stored).ok_or(CommandError::NotAMember)
