@@ -1,5 +1,6 @@
 """What the cluster has, in the form of the runners' views."""
 
+import re
 from typing import NamedTuple
 
 from .site import Rejected, Site
@@ -39,7 +40,7 @@ def row(summary: dict) -> dict:
     name = summary.get("name") or other.get("name") or other.get("user_id")
     return {
         "id": summary["conversation_id"],
-        "title": name or summary["conversation_id"],
+        "title": name or re.sub(r"^thread:\d+,", "", summary["conversation_id"]),
         "preview": content.get("text") or content.get("attachments", [{}])[0].get("fallback", ""),
         "unread": state.get("unread", 0),
         "mentions": state.get("mentions", 0),

@@ -1,6 +1,6 @@
 """Follows docs/start/social.md."""
 
-from examples import run_example
+from examples import run_example, save_picture
 from page import labelled, with_text
 from servers import wait_until
 
@@ -22,8 +22,9 @@ def test_users_follow_like_comment_repost_mention_and_search(visit):
         press(bob, "First light", "Comments")
         bob.send("What a view")
         bob.sees(".carillon-thread [data-delivery=sent]", "What a view")
-        bob.click(labelled("Close the thread"))
         bob.sees(".post button", "Comments (1)")
+        save_picture(bob, "social")
+        bob.click(labelled("Close the thread"))
         press(bob, "First light", "Repost")
         bob.shows(".carillon-forwarded .carillon-sender", "Ann")
         bob.type("[name=text]", "Well done, @ann")

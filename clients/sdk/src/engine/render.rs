@@ -1,5 +1,6 @@
 //! Turns the contract's values into rows and items.
 
+use carillon_client::ConversationId;
 use carillon_proto::v1;
 use carillon_proto::v1::message::Body;
 
@@ -75,9 +76,12 @@ pub(crate) fn row(summary: v1::ConversationSummary) -> ConversationRow {
         Some(attachment) => first_of([&content.preview_text(), &attachment.fallback]),
         None => content.preview_text(),
     });
+    let id = ConversationId::from(summary.conversation_id.as_str());
+    let parent = id.thread_root().map(|(parent, _)| parent.to_owned());
+    let unnamed = parent.as_ref().unwrap_or(&summary.conversation_id);
     ConversationRow {
         id: summary.conversation_id.clone(),
-        title: first_of([&summary.name, &other.name, &summary.conversation_id]),
+        title: first_of([&summary.name, &other.name, unnamed]),
         avatar_url: first_of([&summary.avatar_url, &other.avatar_url]),
         preview: preview.unwrap_or_default(),
         unread: state.unread,
