@@ -15,7 +15,7 @@ def press(page, post: str, label: str) -> None:
 def test_users_follow_like_comment_repost_mention_and_search(visit):
     with run_example("social") as app:
         bob = visit(app.url)
-        bob.resize(1400, 900)
+        bob.resize(1500, 640)
         bob.click(".people button", "Follow Ann")
         press(bob, "First light", "Like")
         bob.sees(".post button", "Unlike (1)")
@@ -23,6 +23,7 @@ def test_users_follow_like_comment_repost_mention_and_search(visit):
         bob.send("What a view")
         bob.sees(".carillon-thread [data-delivery=sent]", "What a view")
         bob.sees(".post button", "Comments (1)")
+        bob.sees(".carillon-thread-bar .carillon-link-button", "Unfollow")
         save_picture(bob, "social")
         bob.click(labelled("Close the thread"))
         press(bob, "First light", "Repost")
