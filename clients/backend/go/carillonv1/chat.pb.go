@@ -75,11 +75,25 @@ const (
 	// With JOIN_RULE_PUBLIC, the default, all other users can read it, too. It is hidden from a user
 	// while one of the two blocks the other, and from all while the author is banned or deleted.
 	//
-	// It is in no inbox and no conversation list, and never notifies. Readers cannot mark it as read or
-	// hide posts. Its system messages are unlisted. The author can change `join_rule` and
+	// It is in no inbox and no conversation list. Readers cannot mark it as read or hide posts. Its
+	// system messages are unlisted. The author can change `join_rule`, `reply_permission` and
 	// `large_group_threshold` with UpdateConversation; JOIN_RULE_PUBLIC approves the open requests.
 	// Other changes of groups fail (FAILED_PRECONDITION, reason NOT_A_GROUP).
+	//
+	// With the feature `threads`, all readers can react, a request to follow notifies the author, and
+	// a post adds the users whom it mentions to its thread.
 	ConversationKind_CONVERSATION_KIND_POSTS ConversationKind = 8
+	// The replies to one message, thread:<seq>,<parent>. That message is the root, and its
+	// conversation is the parent: a group, a channel, a direct conversation or posts. A thread needs
+	// no creation. Users who can read the root can read the thread, with their roles in the parent.
+	//
+	// Its members get the replies in their inboxes, and have a row of it. They are the root's sender,
+	// repliers, mentioned users, and users who call JoinConversation; at most 500. RemoveMembers
+	// leaves it. Other users get `timeline_message` while they watch it. Its system messages are
+	// unlisted. Other changes of groups fail (FAILED_PRECONDITION, reason NOT_A_GROUP).
+	//
+	// Needs the feature `threads` (FAILED_PRECONDITION, reason UPGRADE_NOT_FINALIZED).
+	ConversationKind_CONVERSATION_KIND_THREAD ConversationKind = 9
 )
 
 // Enum value maps for ConversationKind.
@@ -94,6 +108,7 @@ var (
 		6: "CONVERSATION_KIND_SUPPORT",
 		7: "CONVERSATION_KIND_BROADCAST",
 		8: "CONVERSATION_KIND_POSTS",
+		9: "CONVERSATION_KIND_THREAD",
 	}
 	ConversationKind_value = map[string]int32{
 		"CONVERSATION_KIND_UNSPECIFIED":  0,
@@ -105,6 +120,7 @@ var (
 		"CONVERSATION_KIND_SUPPORT":      6,
 		"CONVERSATION_KIND_BROADCAST":    7,
 		"CONVERSATION_KIND_POSTS":        8,
+		"CONVERSATION_KIND_THREAD":       9,
 	}
 )
 
@@ -1272,7 +1288,7 @@ func (x Deletion_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Deletion_Reason.Descriptor instead.
 func (Deletion_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{36, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{37, 0}
 }
 
 type Resync_Reason int32
@@ -1323,7 +1339,7 @@ func (x Resync_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Resync_Reason.Descriptor instead.
 func (Resync_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{80, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{82, 0}
 }
 
 type Disconnect_Reason int32
@@ -1398,7 +1414,7 @@ func (x Disconnect_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Disconnect_Reason.Descriptor instead.
 func (Disconnect_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{81, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{83, 0}
 }
 
 type PushResult_Outcome int32
@@ -1457,7 +1473,7 @@ func (x PushResult_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PushResult_Outcome.Descriptor instead.
 func (PushResult_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{186, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188, 0}
 }
 
 type Notification_Kind int32
@@ -1528,7 +1544,7 @@ func (x Notification_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Notification_Kind.Descriptor instead.
 func (Notification_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190, 0}
 }
 
 // The content of a message: a text, attachments, or both. At most 65,536 bytes encoded
@@ -1809,6 +1825,7 @@ type Attachment struct {
 	//	*Attachment_Location
 	//	*Attachment_Contact
 	//	*Attachment_Forwarded
+	//	*Attachment_Repost
 	Kind          isAttachment_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1957,6 +1974,15 @@ func (x *Attachment) GetForwarded() *Forwarded {
 	return nil
 }
 
+func (x *Attachment) GetRepost() *Repost {
+	if x != nil {
+		if x, ok := x.Kind.(*Attachment_Repost); ok {
+			return x.Repost
+		}
+	}
+	return nil
+}
+
 type isAttachment_Kind interface {
 	isAttachment_Kind()
 }
@@ -2016,6 +2042,11 @@ type Attachment_Forwarded struct {
 	Forwarded *Forwarded `protobuf:"bytes,14,opt,name=forwarded,proto3,oneof"`
 }
 
+type Attachment_Repost struct {
+	// Another user's post.
+	Repost *Repost `protobuf:"bytes,15,opt,name=repost,proto3,oneof"`
+}
+
 func (*Attachment_Image) isAttachment_Kind() {}
 
 func (*Attachment_File) isAttachment_Kind() {}
@@ -2038,6 +2069,76 @@ func (*Attachment_Contact) isAttachment_Kind() {}
 
 func (*Attachment_Forwarded) isAttachment_Kind() {}
 
+func (*Attachment_Repost) isAttachment_Kind() {}
+
+// A reference to a post. Only posts can have one, and at most one (INVALID_ARGUMENT, reason
+// INVALID_CONTENT). A post without a text and other attachments leaves each feed whose reader
+// cannot read the original. Needs the feature `threads`.
+type Repost struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The conversation of the original, posts:<user>. The sender must be able to read the original
+	// (NOT_FOUND, reason MESSAGE_NOT_FOUND).
+	ConversationId string `protobuf:"bytes,1,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
+	// The position of the original.
+	Seq uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
+	// Only the server sets it, in ListFeed, ListMessages and Search: the original as it is now. It
+	// has a `deletion` if it is deleted, or if the reader may not read it.
+	Original      *Message `protobuf:"bytes,3,opt,name=original,proto3" json:"original,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Repost) Reset() {
+	*x = Repost{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Repost) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Repost) ProtoMessage() {}
+
+func (x *Repost) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Repost.ProtoReflect.Descriptor instead.
+func (*Repost) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Repost) GetConversationId() string {
+	if x != nil {
+		return x.ConversationId
+	}
+	return ""
+}
+
+func (x *Repost) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *Repost) GetOriginal() *Message {
+	if x != nil {
+		return x.Original
+	}
+	return nil
+}
+
 // The preview of a link, made by the sender's application or by the review webhook. Nodes never
 // fetch links.
 type LinkPreview struct {
@@ -2058,7 +2159,7 @@ type LinkPreview struct {
 
 func (x *LinkPreview) Reset() {
 	*x = LinkPreview{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[3]
+	mi := &file_carillon_v1_chat_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2070,7 +2171,7 @@ func (x *LinkPreview) String() string {
 func (*LinkPreview) ProtoMessage() {}
 
 func (x *LinkPreview) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[3]
+	mi := &file_carillon_v1_chat_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2083,7 +2184,7 @@ func (x *LinkPreview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkPreview.ProtoReflect.Descriptor instead.
 func (*LinkPreview) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{3}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *LinkPreview) GetUrl() string {
@@ -2146,7 +2247,7 @@ type Media struct {
 
 func (x *Media) Reset() {
 	*x = Media{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[4]
+	mi := &file_carillon_v1_chat_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2158,7 +2259,7 @@ func (x *Media) String() string {
 func (*Media) ProtoMessage() {}
 
 func (x *Media) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[4]
+	mi := &file_carillon_v1_chat_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2171,7 +2272,7 @@ func (x *Media) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Media.ProtoReflect.Descriptor instead.
 func (*Media) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{4}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Media) GetUrl() string {
@@ -2233,7 +2334,7 @@ type Image struct {
 
 func (x *Image) Reset() {
 	*x = Image{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[5]
+	mi := &file_carillon_v1_chat_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2245,7 +2346,7 @@ func (x *Image) String() string {
 func (*Image) ProtoMessage() {}
 
 func (x *Image) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[5]
+	mi := &file_carillon_v1_chat_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2258,7 +2359,7 @@ func (x *Image) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Image.ProtoReflect.Descriptor instead.
 func (*Image) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{5}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Image) GetMedia() *Media {
@@ -2301,7 +2402,7 @@ type Audio struct {
 
 func (x *Audio) Reset() {
 	*x = Audio{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[6]
+	mi := &file_carillon_v1_chat_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2313,7 +2414,7 @@ func (x *Audio) String() string {
 func (*Audio) ProtoMessage() {}
 
 func (x *Audio) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[6]
+	mi := &file_carillon_v1_chat_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2326,7 +2427,7 @@ func (x *Audio) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Audio.ProtoReflect.Descriptor instead.
 func (*Audio) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{6}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Audio) GetMedia() *Media {
@@ -2359,7 +2460,7 @@ type Video struct {
 
 func (x *Video) Reset() {
 	*x = Video{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[7]
+	mi := &file_carillon_v1_chat_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2371,7 +2472,7 @@ func (x *Video) String() string {
 func (*Video) ProtoMessage() {}
 
 func (x *Video) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[7]
+	mi := &file_carillon_v1_chat_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2384,7 +2485,7 @@ func (x *Video) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Video.ProtoReflect.Descriptor instead.
 func (*Video) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{7}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Video) GetMedia() *Media {
@@ -2425,7 +2526,7 @@ type File struct {
 
 func (x *File) Reset() {
 	*x = File{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[8]
+	mi := &file_carillon_v1_chat_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2437,7 +2538,7 @@ func (x *File) String() string {
 func (*File) ProtoMessage() {}
 
 func (x *File) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[8]
+	mi := &file_carillon_v1_chat_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2450,7 +2551,7 @@ func (x *File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use File.ProtoReflect.Descriptor instead.
 func (*File) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{8}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *File) GetMedia() *Media {
@@ -2474,7 +2575,7 @@ type Sticker struct {
 
 func (x *Sticker) Reset() {
 	*x = Sticker{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[9]
+	mi := &file_carillon_v1_chat_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2486,7 +2587,7 @@ func (x *Sticker) String() string {
 func (*Sticker) ProtoMessage() {}
 
 func (x *Sticker) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[9]
+	mi := &file_carillon_v1_chat_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2499,7 +2600,7 @@ func (x *Sticker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sticker.ProtoReflect.Descriptor instead.
 func (*Sticker) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{9}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Sticker) GetPackId() string {
@@ -2539,7 +2640,7 @@ type Location struct {
 
 func (x *Location) Reset() {
 	*x = Location{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[10]
+	mi := &file_carillon_v1_chat_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2551,7 +2652,7 @@ func (x *Location) String() string {
 func (*Location) ProtoMessage() {}
 
 func (x *Location) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[10]
+	mi := &file_carillon_v1_chat_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2564,7 +2665,7 @@ func (x *Location) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Location.ProtoReflect.Descriptor instead.
 func (*Location) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{10}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Location) GetLatitude() float64 {
@@ -2607,7 +2708,7 @@ type ContactCard struct {
 
 func (x *ContactCard) Reset() {
 	*x = ContactCard{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[11]
+	mi := &file_carillon_v1_chat_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2619,7 +2720,7 @@ func (x *ContactCard) String() string {
 func (*ContactCard) ProtoMessage() {}
 
 func (x *ContactCard) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[11]
+	mi := &file_carillon_v1_chat_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2632,7 +2733,7 @@ func (x *ContactCard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContactCard.ProtoReflect.Descriptor instead.
 func (*ContactCard) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{11}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ContactCard) GetUserId() string {
@@ -2661,7 +2762,7 @@ type Forwarded struct {
 
 func (x *Forwarded) Reset() {
 	*x = Forwarded{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[12]
+	mi := &file_carillon_v1_chat_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2673,7 +2774,7 @@ func (x *Forwarded) String() string {
 func (*Forwarded) ProtoMessage() {}
 
 func (x *Forwarded) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[12]
+	mi := &file_carillon_v1_chat_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2686,7 +2787,7 @@ func (x *Forwarded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forwarded.ProtoReflect.Descriptor instead.
 func (*Forwarded) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{12}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Forwarded) GetTitle() string {
@@ -2727,7 +2828,7 @@ type ForwardedMessage struct {
 
 func (x *ForwardedMessage) Reset() {
 	*x = ForwardedMessage{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[13]
+	mi := &file_carillon_v1_chat_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +2840,7 @@ func (x *ForwardedMessage) String() string {
 func (*ForwardedMessage) ProtoMessage() {}
 
 func (x *ForwardedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[13]
+	mi := &file_carillon_v1_chat_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +2853,7 @@ func (x *ForwardedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardedMessage.ProtoReflect.Descriptor instead.
 func (*ForwardedMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{13}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ForwardedMessage) GetSenderId() string {
@@ -2803,7 +2904,7 @@ type ForwardSource struct {
 
 func (x *ForwardSource) Reset() {
 	*x = ForwardSource{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[14]
+	mi := &file_carillon_v1_chat_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2815,7 +2916,7 @@ func (x *ForwardSource) String() string {
 func (*ForwardSource) ProtoMessage() {}
 
 func (x *ForwardSource) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[14]
+	mi := &file_carillon_v1_chat_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2828,7 +2929,7 @@ func (x *ForwardSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardSource.ProtoReflect.Descriptor instead.
 func (*ForwardSource) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{14}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ForwardSource) GetConversationId() string {
@@ -2857,7 +2958,7 @@ type Encrypted struct {
 
 func (x *Encrypted) Reset() {
 	*x = Encrypted{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[15]
+	mi := &file_carillon_v1_chat_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2869,7 +2970,7 @@ func (x *Encrypted) String() string {
 func (*Encrypted) ProtoMessage() {}
 
 func (x *Encrypted) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[15]
+	mi := &file_carillon_v1_chat_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2882,7 +2983,7 @@ func (x *Encrypted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Encrypted.ProtoReflect.Descriptor instead.
 func (*Encrypted) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{15}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Encrypted) GetScheme() string {
@@ -2912,7 +3013,7 @@ type Custom struct {
 
 func (x *Custom) Reset() {
 	*x = Custom{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[16]
+	mi := &file_carillon_v1_chat_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2924,7 +3025,7 @@ func (x *Custom) String() string {
 func (*Custom) ProtoMessage() {}
 
 func (x *Custom) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[16]
+	mi := &file_carillon_v1_chat_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2937,7 +3038,7 @@ func (x *Custom) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custom.ProtoReflect.Descriptor instead.
 func (*Custom) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{16}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Custom) GetType() string {
@@ -2985,7 +3086,7 @@ type SystemMessage struct {
 
 func (x *SystemMessage) Reset() {
 	*x = SystemMessage{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[17]
+	mi := &file_carillon_v1_chat_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2997,7 +3098,7 @@ func (x *SystemMessage) String() string {
 func (*SystemMessage) ProtoMessage() {}
 
 func (x *SystemMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[17]
+	mi := &file_carillon_v1_chat_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3010,7 +3111,7 @@ func (x *SystemMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SystemMessage.ProtoReflect.Descriptor instead.
 func (*SystemMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{17}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SystemMessage) GetChange() isSystemMessage_Change {
@@ -3301,7 +3402,7 @@ type ConversationCreated struct {
 
 func (x *ConversationCreated) Reset() {
 	*x = ConversationCreated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[18]
+	mi := &file_carillon_v1_chat_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3313,7 +3414,7 @@ func (x *ConversationCreated) String() string {
 func (*ConversationCreated) ProtoMessage() {}
 
 func (x *ConversationCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[18]
+	mi := &file_carillon_v1_chat_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3326,7 +3427,7 @@ func (x *ConversationCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationCreated.ProtoReflect.Descriptor instead.
 func (*ConversationCreated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{18}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ConversationCreated) GetActorId() string {
@@ -3362,7 +3463,7 @@ type MembersAdded struct {
 
 func (x *MembersAdded) Reset() {
 	*x = MembersAdded{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[19]
+	mi := &file_carillon_v1_chat_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3374,7 +3475,7 @@ func (x *MembersAdded) String() string {
 func (*MembersAdded) ProtoMessage() {}
 
 func (x *MembersAdded) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[19]
+	mi := &file_carillon_v1_chat_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3387,7 +3488,7 @@ func (x *MembersAdded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersAdded.ProtoReflect.Descriptor instead.
 func (*MembersAdded) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{19}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *MembersAdded) GetActorId() string {
@@ -3418,7 +3519,7 @@ type MembersRemoved struct {
 
 func (x *MembersRemoved) Reset() {
 	*x = MembersRemoved{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[20]
+	mi := &file_carillon_v1_chat_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3430,7 +3531,7 @@ func (x *MembersRemoved) String() string {
 func (*MembersRemoved) ProtoMessage() {}
 
 func (x *MembersRemoved) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[20]
+	mi := &file_carillon_v1_chat_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3443,7 +3544,7 @@ func (x *MembersRemoved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRemoved.ProtoReflect.Descriptor instead.
 func (*MembersRemoved) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{20}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *MembersRemoved) GetActorId() string {
@@ -3479,7 +3580,7 @@ type ConversationUpdated struct {
 
 func (x *ConversationUpdated) Reset() {
 	*x = ConversationUpdated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[21]
+	mi := &file_carillon_v1_chat_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3491,7 +3592,7 @@ func (x *ConversationUpdated) String() string {
 func (*ConversationUpdated) ProtoMessage() {}
 
 func (x *ConversationUpdated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[21]
+	mi := &file_carillon_v1_chat_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3504,7 +3605,7 @@ func (x *ConversationUpdated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationUpdated.ProtoReflect.Descriptor instead.
 func (*ConversationUpdated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{21}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ConversationUpdated) GetActorId() string {
@@ -3535,7 +3636,7 @@ type MemberRoleChanged struct {
 
 func (x *MemberRoleChanged) Reset() {
 	*x = MemberRoleChanged{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[22]
+	mi := &file_carillon_v1_chat_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3547,7 +3648,7 @@ func (x *MemberRoleChanged) String() string {
 func (*MemberRoleChanged) ProtoMessage() {}
 
 func (x *MemberRoleChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[22]
+	mi := &file_carillon_v1_chat_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3560,7 +3661,7 @@ func (x *MemberRoleChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRoleChanged.ProtoReflect.Descriptor instead.
 func (*MemberRoleChanged) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{22}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *MemberRoleChanged) GetActorId() string {
@@ -3598,7 +3699,7 @@ type MemberMuted struct {
 
 func (x *MemberMuted) Reset() {
 	*x = MemberMuted{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[23]
+	mi := &file_carillon_v1_chat_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3610,7 +3711,7 @@ func (x *MemberMuted) String() string {
 func (*MemberMuted) ProtoMessage() {}
 
 func (x *MemberMuted) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[23]
+	mi := &file_carillon_v1_chat_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3623,7 +3724,7 @@ func (x *MemberMuted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberMuted.ProtoReflect.Descriptor instead.
 func (*MemberMuted) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{23}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MemberMuted) GetActorId() string {
@@ -3657,7 +3758,7 @@ type ConversationDeleted struct {
 
 func (x *ConversationDeleted) Reset() {
 	*x = ConversationDeleted{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[24]
+	mi := &file_carillon_v1_chat_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3669,7 +3770,7 @@ func (x *ConversationDeleted) String() string {
 func (*ConversationDeleted) ProtoMessage() {}
 
 func (x *ConversationDeleted) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[24]
+	mi := &file_carillon_v1_chat_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3682,7 +3783,7 @@ func (x *ConversationDeleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationDeleted.ProtoReflect.Descriptor instead.
 func (*ConversationDeleted) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{24}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ConversationDeleted) GetActorId() string {
@@ -3707,7 +3808,7 @@ type MessageDeleted struct {
 
 func (x *MessageDeleted) Reset() {
 	*x = MessageDeleted{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[25]
+	mi := &file_carillon_v1_chat_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3719,7 +3820,7 @@ func (x *MessageDeleted) String() string {
 func (*MessageDeleted) ProtoMessage() {}
 
 func (x *MessageDeleted) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[25]
+	mi := &file_carillon_v1_chat_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3732,7 +3833,7 @@ func (x *MessageDeleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessageDeleted.ProtoReflect.Descriptor instead.
 func (*MessageDeleted) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{25}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *MessageDeleted) GetActorId() string {
@@ -3772,7 +3873,7 @@ type MessageEdited struct {
 
 func (x *MessageEdited) Reset() {
 	*x = MessageEdited{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[26]
+	mi := &file_carillon_v1_chat_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3784,7 +3885,7 @@ func (x *MessageEdited) String() string {
 func (*MessageEdited) ProtoMessage() {}
 
 func (x *MessageEdited) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[26]
+	mi := &file_carillon_v1_chat_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3797,7 +3898,7 @@ func (x *MessageEdited) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessageEdited.ProtoReflect.Descriptor instead.
 func (*MessageEdited) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{26}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *MessageEdited) GetActorId() string {
@@ -3833,7 +3934,7 @@ type ContactRequested struct {
 
 func (x *ContactRequested) Reset() {
 	*x = ContactRequested{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[27]
+	mi := &file_carillon_v1_chat_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3845,7 +3946,7 @@ func (x *ContactRequested) String() string {
 func (*ContactRequested) ProtoMessage() {}
 
 func (x *ContactRequested) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[27]
+	mi := &file_carillon_v1_chat_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3858,7 +3959,7 @@ func (x *ContactRequested) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContactRequested.ProtoReflect.Descriptor instead.
 func (*ContactRequested) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{27}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ContactRequested) GetActorId() string {
@@ -3885,7 +3986,7 @@ type ContactAccepted struct {
 
 func (x *ContactAccepted) Reset() {
 	*x = ContactAccepted{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[28]
+	mi := &file_carillon_v1_chat_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3897,7 +3998,7 @@ func (x *ContactAccepted) String() string {
 func (*ContactAccepted) ProtoMessage() {}
 
 func (x *ContactAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[28]
+	mi := &file_carillon_v1_chat_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3910,7 +4011,7 @@ func (x *ContactAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContactAccepted.ProtoReflect.Descriptor instead.
 func (*ContactAccepted) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{28}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ContactAccepted) GetActorId() string {
@@ -3932,7 +4033,7 @@ type JoinRequested struct {
 
 func (x *JoinRequested) Reset() {
 	*x = JoinRequested{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[29]
+	mi := &file_carillon_v1_chat_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3944,7 +4045,7 @@ func (x *JoinRequested) String() string {
 func (*JoinRequested) ProtoMessage() {}
 
 func (x *JoinRequested) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[29]
+	mi := &file_carillon_v1_chat_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3957,7 +4058,7 @@ func (x *JoinRequested) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequested.ProtoReflect.Descriptor instead.
 func (*JoinRequested) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{29}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *JoinRequested) GetActorId() string {
@@ -3986,7 +4087,7 @@ type MembersInvited struct {
 
 func (x *MembersInvited) Reset() {
 	*x = MembersInvited{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[30]
+	mi := &file_carillon_v1_chat_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3998,7 +4099,7 @@ func (x *MembersInvited) String() string {
 func (*MembersInvited) ProtoMessage() {}
 
 func (x *MembersInvited) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[30]
+	mi := &file_carillon_v1_chat_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4011,7 +4112,7 @@ func (x *MembersInvited) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersInvited.ProtoReflect.Descriptor instead.
 func (*MembersInvited) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{30}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *MembersInvited) GetActorId() string {
@@ -4040,7 +4141,7 @@ type InvitationsEnded struct {
 
 func (x *InvitationsEnded) Reset() {
 	*x = InvitationsEnded{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[31]
+	mi := &file_carillon_v1_chat_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4052,7 +4153,7 @@ func (x *InvitationsEnded) String() string {
 func (*InvitationsEnded) ProtoMessage() {}
 
 func (x *InvitationsEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[31]
+	mi := &file_carillon_v1_chat_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4065,7 +4166,7 @@ func (x *InvitationsEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvitationsEnded.ProtoReflect.Descriptor instead.
 func (*InvitationsEnded) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{31}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *InvitationsEnded) GetActorId() string {
@@ -4097,7 +4198,7 @@ type SupportChanged struct {
 
 func (x *SupportChanged) Reset() {
 	*x = SupportChanged{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[32]
+	mi := &file_carillon_v1_chat_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4109,7 +4210,7 @@ func (x *SupportChanged) String() string {
 func (*SupportChanged) ProtoMessage() {}
 
 func (x *SupportChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[32]
+	mi := &file_carillon_v1_chat_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4122,7 +4223,7 @@ func (x *SupportChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportChanged.ProtoReflect.Descriptor instead.
 func (*SupportChanged) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{32}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SupportChanged) GetActorId() string {
@@ -4156,7 +4257,7 @@ type MessagesTrimmed struct {
 
 func (x *MessagesTrimmed) Reset() {
 	*x = MessagesTrimmed{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[33]
+	mi := &file_carillon_v1_chat_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4168,7 +4269,7 @@ func (x *MessagesTrimmed) String() string {
 func (*MessagesTrimmed) ProtoMessage() {}
 
 func (x *MessagesTrimmed) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[33]
+	mi := &file_carillon_v1_chat_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4181,7 +4282,7 @@ func (x *MessagesTrimmed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessagesTrimmed.ProtoReflect.Descriptor instead.
 func (*MessagesTrimmed) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{33}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *MessagesTrimmed) GetThroughSeq() uint64 {
@@ -4235,13 +4336,17 @@ type ConversationUpdate struct {
 	// AddMembers (PERMISSION_DENIED, reason INSUFFICIENT_ROLE), and get no live receipts. System
 	// messages about members reach them without the ids of other users.
 	ListMembersPermission GroupPermission `protobuf:"varint,14,opt,name=list_members_permission,json=listMembersPermission,proto3,enum=carillon.v1.GroupPermission" json:"list_members_permission,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// Who may reply in threads. Until you set it, it follows `send_permission`. With
+	// GROUP_PERMISSION_EVERYONE, the members of a channel and the readers of posts can comment. Needs
+	// the feature `threads`.
+	ReplyPermission GroupPermission `protobuf:"varint,15,opt,name=reply_permission,json=replyPermission,proto3,enum=carillon.v1.GroupPermission" json:"reply_permission,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ConversationUpdate) Reset() {
 	*x = ConversationUpdate{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[34]
+	mi := &file_carillon_v1_chat_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4253,7 +4358,7 @@ func (x *ConversationUpdate) String() string {
 func (*ConversationUpdate) ProtoMessage() {}
 
 func (x *ConversationUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[34]
+	mi := &file_carillon_v1_chat_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4266,7 +4371,7 @@ func (x *ConversationUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationUpdate.ProtoReflect.Descriptor instead.
 func (*ConversationUpdate) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{34}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ConversationUpdate) GetName() string {
@@ -4367,6 +4472,13 @@ func (x *ConversationUpdate) GetListMembersPermission() GroupPermission {
 	return GroupPermission_GROUP_PERMISSION_UNSPECIFIED
 }
 
+func (x *ConversationUpdate) GetReplyPermission() GroupPermission {
+	if x != nil {
+		return x.ReplyPermission
+	}
+	return GroupPermission_GROUP_PERMISSION_UNSPECIFIED
+}
+
 // One entry of a conversation's timeline. (conversation_id, seq) identifies it.
 type Message struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4409,7 +4521,7 @@ type Message struct {
 
 func (x *Message) Reset() {
 	*x = Message{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[35]
+	mi := &file_carillon_v1_chat_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4421,7 +4533,7 @@ func (x *Message) String() string {
 func (*Message) ProtoMessage() {}
 
 func (x *Message) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[35]
+	mi := &file_carillon_v1_chat_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4434,7 +4546,7 @@ func (x *Message) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Message.ProtoReflect.Descriptor instead.
 func (*Message) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{35}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Message) GetConversationId() string {
@@ -4582,7 +4694,7 @@ type Deletion struct {
 
 func (x *Deletion) Reset() {
 	*x = Deletion{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[36]
+	mi := &file_carillon_v1_chat_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4594,7 +4706,7 @@ func (x *Deletion) String() string {
 func (*Deletion) ProtoMessage() {}
 
 func (x *Deletion) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[36]
+	mi := &file_carillon_v1_chat_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4607,7 +4719,7 @@ func (x *Deletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deletion.ProtoReflect.Descriptor instead.
 func (*Deletion) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{36}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Deletion) GetReason() Deletion_Reason {
@@ -4640,14 +4752,16 @@ type Annotations struct {
 	// It is pinned.
 	Pinned bool `protobuf:"varint,2,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	// The reactions, in the order in which each was first used.
-	Reactions     []*Reaction `protobuf:"bytes,3,rep,name=reactions,proto3" json:"reactions,omitempty"`
+	Reactions []*Reaction `protobuf:"bytes,3,rep,name=reactions,proto3" json:"reactions,omitempty"`
+	// The replies to it; absent if it never had one. A deleted message keeps this.
+	Thread        *ThreadSummary `protobuf:"bytes,4,opt,name=thread,proto3" json:"thread,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Annotations) Reset() {
 	*x = Annotations{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[37]
+	mi := &file_carillon_v1_chat_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4659,7 +4773,7 @@ func (x *Annotations) String() string {
 func (*Annotations) ProtoMessage() {}
 
 func (x *Annotations) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[37]
+	mi := &file_carillon_v1_chat_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4672,7 +4786,7 @@ func (x *Annotations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Annotations.ProtoReflect.Descriptor instead.
 func (*Annotations) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{37}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Annotations) GetRevision() uint64 {
@@ -4696,6 +4810,77 @@ func (x *Annotations) GetReactions() []*Reaction {
 	return nil
 }
 
+func (x *Annotations) GetThread() *ThreadSummary {
+	if x != nil {
+		return x.Thread
+	}
+	return nil
+}
+
+// The replies in the thread of a message: see CONVERSATION_KIND_THREAD.
+type ThreadSummary struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of replies that are not deleted.
+	ReplyCount uint32 `protobuf:"varint,1,opt,name=reply_count,json=replyCount,proto3" json:"reply_count,omitempty"`
+	// When the newest of them was sent, milliseconds since the Unix epoch; 0: there is none.
+	LastReplyAtMs int64 `protobuf:"varint,2,opt,name=last_reply_at_ms,json=lastReplyAtMs,proto3" json:"last_reply_at_ms,omitempty"`
+	// The last users who have replied, newest first; at most 5.
+	ReplierIds    []string `protobuf:"bytes,3,rep,name=replier_ids,json=replierIds,proto3" json:"replier_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ThreadSummary) Reset() {
+	*x = ThreadSummary{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ThreadSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ThreadSummary) ProtoMessage() {}
+
+func (x *ThreadSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ThreadSummary.ProtoReflect.Descriptor instead.
+func (*ThreadSummary) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *ThreadSummary) GetReplyCount() uint32 {
+	if x != nil {
+		return x.ReplyCount
+	}
+	return 0
+}
+
+func (x *ThreadSummary) GetLastReplyAtMs() int64 {
+	if x != nil {
+		return x.LastReplyAtMs
+	}
+	return 0
+}
+
+func (x *ThreadSummary) GetReplierIds() []string {
+	if x != nil {
+		return x.ReplierIds
+	}
+	return nil
+}
+
 // A reaction to a message.
 type Reaction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4712,7 +4897,7 @@ type Reaction struct {
 
 func (x *Reaction) Reset() {
 	*x = Reaction{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[38]
+	mi := &file_carillon_v1_chat_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4724,7 +4909,7 @@ func (x *Reaction) String() string {
 func (*Reaction) ProtoMessage() {}
 
 func (x *Reaction) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[38]
+	mi := &file_carillon_v1_chat_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4737,7 +4922,7 @@ func (x *Reaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reaction.ProtoReflect.Descriptor instead.
 func (*Reaction) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{38}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Reaction) GetReaction() string {
@@ -4785,7 +4970,7 @@ type InboxEntry struct {
 
 func (x *InboxEntry) Reset() {
 	*x = InboxEntry{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[39]
+	mi := &file_carillon_v1_chat_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4797,7 +4982,7 @@ func (x *InboxEntry) String() string {
 func (*InboxEntry) ProtoMessage() {}
 
 func (x *InboxEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[39]
+	mi := &file_carillon_v1_chat_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4810,7 +4995,7 @@ func (x *InboxEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxEntry.ProtoReflect.Descriptor instead.
 func (*InboxEntry) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{39}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *InboxEntry) GetInboxSeq() uint64 {
@@ -4877,7 +5062,7 @@ type Contact struct {
 
 func (x *Contact) Reset() {
 	*x = Contact{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[40]
+	mi := &file_carillon_v1_chat_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4889,7 +5074,7 @@ func (x *Contact) String() string {
 func (*Contact) ProtoMessage() {}
 
 func (x *Contact) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[40]
+	mi := &file_carillon_v1_chat_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4902,7 +5087,7 @@ func (x *Contact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contact.ProtoReflect.Descriptor instead.
 func (*Contact) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{40}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Contact) GetUserId() string {
@@ -4988,7 +5173,7 @@ type ConversationState struct {
 
 func (x *ConversationState) Reset() {
 	*x = ConversationState{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[41]
+	mi := &file_carillon_v1_chat_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5000,7 +5185,7 @@ func (x *ConversationState) String() string {
 func (*ConversationState) ProtoMessage() {}
 
 func (x *ConversationState) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[41]
+	mi := &file_carillon_v1_chat_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5013,7 +5198,7 @@ func (x *ConversationState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationState.ProtoReflect.Descriptor instead.
 func (*ConversationState) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{41}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ConversationState) GetConversationId() string {
@@ -5134,7 +5319,7 @@ type NotificationSetting struct {
 
 func (x *NotificationSetting) Reset() {
 	*x = NotificationSetting{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[42]
+	mi := &file_carillon_v1_chat_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5146,7 +5331,7 @@ func (x *NotificationSetting) String() string {
 func (*NotificationSetting) ProtoMessage() {}
 
 func (x *NotificationSetting) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[42]
+	mi := &file_carillon_v1_chat_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5159,7 +5344,7 @@ func (x *NotificationSetting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotificationSetting.ProtoReflect.Descriptor instead.
 func (*NotificationSetting) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{42}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *NotificationSetting) GetLevel() NotificationLevel {
@@ -5190,7 +5375,7 @@ type Draft struct {
 
 func (x *Draft) Reset() {
 	*x = Draft{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[43]
+	mi := &file_carillon_v1_chat_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5202,7 +5387,7 @@ func (x *Draft) String() string {
 func (*Draft) ProtoMessage() {}
 
 func (x *Draft) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[43]
+	mi := &file_carillon_v1_chat_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5215,7 +5400,7 @@ func (x *Draft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Draft.ProtoReflect.Descriptor instead.
 func (*Draft) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{43}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Draft) GetText() string {
@@ -5296,13 +5481,18 @@ type Conversation struct {
 	MentionAllPermission GroupPermission `protobuf:"varint,26,opt,name=mention_all_permission,json=mentionAllPermission,proto3,enum=carillon.v1.GroupPermission" json:"mention_all_permission,omitempty"`
 	// Who may see the members.
 	ListMembersPermission GroupPermission `protobuf:"varint,27,opt,name=list_members_permission,json=listMembersPermission,proto3,enum=carillon.v1.GroupPermission" json:"list_members_permission,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// Who may reply in the threads of its messages. Unspecified if it can have none.
+	ReplyPermission GroupPermission `protobuf:"varint,28,opt,name=reply_permission,json=replyPermission,proto3,enum=carillon.v1.GroupPermission" json:"reply_permission,omitempty"`
+	// The root of a thread, which may be deleted. A thread has the name, the picture and the rules of
+	// its parent, and its `send_permission` is the parent's `reply_permission`.
+	Root          *Message `protobuf:"bytes,29,opt,name=root,proto3" json:"root,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Conversation) Reset() {
 	*x = Conversation{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[44]
+	mi := &file_carillon_v1_chat_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5314,7 +5504,7 @@ func (x *Conversation) String() string {
 func (*Conversation) ProtoMessage() {}
 
 func (x *Conversation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[44]
+	mi := &file_carillon_v1_chat_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5327,7 +5517,7 @@ func (x *Conversation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Conversation.ProtoReflect.Descriptor instead.
 func (*Conversation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{44}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Conversation) GetConversationId() string {
@@ -5519,6 +5709,20 @@ func (x *Conversation) GetListMembersPermission() GroupPermission {
 	return GroupPermission_GROUP_PERMISSION_UNSPECIFIED
 }
 
+func (x *Conversation) GetReplyPermission() GroupPermission {
+	if x != nil {
+		return x.ReplyPermission
+	}
+	return GroupPermission_GROUP_PERMISSION_UNSPECIFIED
+}
+
+func (x *Conversation) GetRoot() *Message {
+	if x != nil {
+		return x.Root
+	}
+	return nil
+}
+
 // The status of a support conversation.
 type SupportStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5538,7 +5742,7 @@ type SupportStatus struct {
 
 func (x *SupportStatus) Reset() {
 	*x = SupportStatus{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[45]
+	mi := &file_carillon_v1_chat_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5550,7 +5754,7 @@ func (x *SupportStatus) String() string {
 func (*SupportStatus) ProtoMessage() {}
 
 func (x *SupportStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[45]
+	mi := &file_carillon_v1_chat_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5563,7 +5767,7 @@ func (x *SupportStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportStatus.ProtoReflect.Descriptor instead.
 func (*SupportStatus) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{45}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SupportStatus) GetState() SupportState {
@@ -5619,7 +5823,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[46]
+	mi := &file_carillon_v1_chat_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5631,7 +5835,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[46]
+	mi := &file_carillon_v1_chat_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5644,7 +5848,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{46}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Member) GetUserId() string {
@@ -5688,7 +5892,7 @@ type WebhookBatch struct {
 
 func (x *WebhookBatch) Reset() {
 	*x = WebhookBatch{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[47]
+	mi := &file_carillon_v1_chat_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5700,7 +5904,7 @@ func (x *WebhookBatch) String() string {
 func (*WebhookBatch) ProtoMessage() {}
 
 func (x *WebhookBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[47]
+	mi := &file_carillon_v1_chat_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5713,7 +5917,7 @@ func (x *WebhookBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WebhookBatch.ProtoReflect.Descriptor instead.
 func (*WebhookBatch) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{47}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *WebhookBatch) GetEvents() []*WebhookEvent {
@@ -5747,7 +5951,7 @@ type WebhookEvent struct {
 
 func (x *WebhookEvent) Reset() {
 	*x = WebhookEvent{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[48]
+	mi := &file_carillon_v1_chat_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5759,7 +5963,7 @@ func (x *WebhookEvent) String() string {
 func (*WebhookEvent) ProtoMessage() {}
 
 func (x *WebhookEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[48]
+	mi := &file_carillon_v1_chat_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5772,7 +5976,7 @@ func (x *WebhookEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WebhookEvent.ProtoReflect.Descriptor instead.
 func (*WebhookEvent) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{48}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *WebhookEvent) GetId() string {
@@ -5938,7 +6142,7 @@ type WebhookTest struct {
 
 func (x *WebhookTest) Reset() {
 	*x = WebhookTest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[49]
+	mi := &file_carillon_v1_chat_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5950,7 +6154,7 @@ func (x *WebhookTest) String() string {
 func (*WebhookTest) ProtoMessage() {}
 
 func (x *WebhookTest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[49]
+	mi := &file_carillon_v1_chat_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5963,7 +6167,7 @@ func (x *WebhookTest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WebhookTest.ProtoReflect.Descriptor instead.
 func (*WebhookTest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{49}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{51}
 }
 
 // A reaction or a pin that a user added or deleted.
@@ -5989,7 +6193,7 @@ type AnnotationChange struct {
 
 func (x *AnnotationChange) Reset() {
 	*x = AnnotationChange{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[50]
+	mi := &file_carillon_v1_chat_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6001,7 +6205,7 @@ func (x *AnnotationChange) String() string {
 func (*AnnotationChange) ProtoMessage() {}
 
 func (x *AnnotationChange) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[50]
+	mi := &file_carillon_v1_chat_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6014,7 +6218,7 @@ func (x *AnnotationChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnotationChange.ProtoReflect.Descriptor instead.
 func (*AnnotationChange) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{50}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AnnotationChange) GetUserId() string {
@@ -6120,7 +6324,7 @@ type ReadPosition struct {
 
 func (x *ReadPosition) Reset() {
 	*x = ReadPosition{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[51]
+	mi := &file_carillon_v1_chat_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6132,7 +6336,7 @@ func (x *ReadPosition) String() string {
 func (*ReadPosition) ProtoMessage() {}
 
 func (x *ReadPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[51]
+	mi := &file_carillon_v1_chat_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6145,7 +6349,7 @@ func (x *ReadPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPosition.ProtoReflect.Descriptor instead.
 func (*ReadPosition) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{51}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReadPosition) GetUserId() string {
@@ -6196,7 +6400,7 @@ type DevicePresence struct {
 
 func (x *DevicePresence) Reset() {
 	*x = DevicePresence{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[52]
+	mi := &file_carillon_v1_chat_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6208,7 +6412,7 @@ func (x *DevicePresence) String() string {
 func (*DevicePresence) ProtoMessage() {}
 
 func (x *DevicePresence) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[52]
+	mi := &file_carillon_v1_chat_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6221,7 +6425,7 @@ func (x *DevicePresence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DevicePresence.ProtoReflect.Descriptor instead.
 func (*DevicePresence) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{52}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DevicePresence) GetUserId() string {
@@ -6289,7 +6493,7 @@ type MissedMessage struct {
 
 func (x *MissedMessage) Reset() {
 	*x = MissedMessage{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[53]
+	mi := &file_carillon_v1_chat_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6301,7 +6505,7 @@ func (x *MissedMessage) String() string {
 func (*MissedMessage) ProtoMessage() {}
 
 func (x *MissedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[53]
+	mi := &file_carillon_v1_chat_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6314,7 +6518,7 @@ func (x *MissedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedMessage.ProtoReflect.Descriptor instead.
 func (*MissedMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{53}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *MissedMessage) GetUserId() string {
@@ -6384,7 +6588,7 @@ type ReviewRequest struct {
 
 func (x *ReviewRequest) Reset() {
 	*x = ReviewRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[54]
+	mi := &file_carillon_v1_chat_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6396,7 +6600,7 @@ func (x *ReviewRequest) String() string {
 func (*ReviewRequest) ProtoMessage() {}
 
 func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[54]
+	mi := &file_carillon_v1_chat_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6409,7 +6613,7 @@ func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRequest.ProtoReflect.Descriptor instead.
 func (*ReviewRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{54}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ReviewRequest) GetConversationId() string {
@@ -6475,7 +6679,7 @@ type ReviewText struct {
 
 func (x *ReviewText) Reset() {
 	*x = ReviewText{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[55]
+	mi := &file_carillon_v1_chat_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6487,7 +6691,7 @@ func (x *ReviewText) String() string {
 func (*ReviewText) ProtoMessage() {}
 
 func (x *ReviewText) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[55]
+	mi := &file_carillon_v1_chat_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6500,7 +6704,7 @@ func (x *ReviewText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewText.ProtoReflect.Descriptor instead.
 func (*ReviewText) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{55}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ReviewText) GetField() string {
@@ -6532,7 +6736,7 @@ type ReviewResponse struct {
 
 func (x *ReviewResponse) Reset() {
 	*x = ReviewResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[56]
+	mi := &file_carillon_v1_chat_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6544,7 +6748,7 @@ func (x *ReviewResponse) String() string {
 func (*ReviewResponse) ProtoMessage() {}
 
 func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[56]
+	mi := &file_carillon_v1_chat_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6557,7 +6761,7 @@ func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewResponse.ProtoReflect.Descriptor instead.
 func (*ReviewResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{56}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReviewResponse) GetRejectionReason() string {
@@ -6601,7 +6805,7 @@ type ClientFrame struct {
 
 func (x *ClientFrame) Reset() {
 	*x = ClientFrame{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[57]
+	mi := &file_carillon_v1_chat_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6613,7 +6817,7 @@ func (x *ClientFrame) String() string {
 func (*ClientFrame) ProtoMessage() {}
 
 func (x *ClientFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[57]
+	mi := &file_carillon_v1_chat_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6626,7 +6830,7 @@ func (x *ClientFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientFrame.ProtoReflect.Descriptor instead.
 func (*ClientFrame) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{57}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ClientFrame) GetRequestId() uint64 {
@@ -6824,7 +7028,7 @@ type Watch struct {
 
 func (x *Watch) Reset() {
 	*x = Watch{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[58]
+	mi := &file_carillon_v1_chat_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6836,7 +7040,7 @@ func (x *Watch) String() string {
 func (*Watch) ProtoMessage() {}
 
 func (x *Watch) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[58]
+	mi := &file_carillon_v1_chat_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6849,7 +7053,7 @@ func (x *Watch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Watch.ProtoReflect.Descriptor instead.
 func (*Watch) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{58}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Watch) GetConversationIds() []string {
@@ -6923,7 +7127,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[59]
+	mi := &file_carillon_v1_chat_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6935,7 +7139,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[59]
+	mi := &file_carillon_v1_chat_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6948,7 +7152,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{59}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Hello) GetUserId() string {
@@ -7030,7 +7234,7 @@ type Expiry struct {
 
 func (x *Expiry) Reset() {
 	*x = Expiry{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[60]
+	mi := &file_carillon_v1_chat_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7042,7 +7246,7 @@ func (x *Expiry) String() string {
 func (*Expiry) ProtoMessage() {}
 
 func (x *Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[60]
+	mi := &file_carillon_v1_chat_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7055,7 +7259,7 @@ func (x *Expiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
 func (*Expiry) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{60}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Expiry) GetAfterSeconds() uint32 {
@@ -7083,7 +7287,7 @@ type CursorAck struct {
 
 func (x *CursorAck) Reset() {
 	*x = CursorAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[61]
+	mi := &file_carillon_v1_chat_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7095,7 +7299,7 @@ func (x *CursorAck) String() string {
 func (*CursorAck) ProtoMessage() {}
 
 func (x *CursorAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[61]
+	mi := &file_carillon_v1_chat_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7108,7 +7312,7 @@ func (x *CursorAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorAck.ProtoReflect.Descriptor instead.
 func (*CursorAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{61}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CursorAck) GetInboxSeq() uint64 {
@@ -7134,7 +7338,7 @@ type MarkReadAck struct {
 
 func (x *MarkReadAck) Reset() {
 	*x = MarkReadAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[62]
+	mi := &file_carillon_v1_chat_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7146,7 +7350,7 @@ func (x *MarkReadAck) String() string {
 func (*MarkReadAck) ProtoMessage() {}
 
 func (x *MarkReadAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[62]
+	mi := &file_carillon_v1_chat_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7159,7 +7363,7 @@ func (x *MarkReadAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadAck.ProtoReflect.Descriptor instead.
 func (*MarkReadAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{62}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *MarkReadAck) GetRequestId() uint64 {
@@ -7193,7 +7397,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[63]
+	mi := &file_carillon_v1_chat_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7205,7 +7409,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[63]
+	mi := &file_carillon_v1_chat_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7218,7 +7422,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{63}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Heartbeat) GetNonce() uint64 {
@@ -7258,7 +7462,7 @@ type ServerFrame struct {
 
 func (x *ServerFrame) Reset() {
 	*x = ServerFrame{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[64]
+	mi := &file_carillon_v1_chat_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7270,7 +7474,7 @@ func (x *ServerFrame) String() string {
 func (*ServerFrame) ProtoMessage() {}
 
 func (x *ServerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[64]
+	mi := &file_carillon_v1_chat_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7283,7 +7487,7 @@ func (x *ServerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerFrame.ProtoReflect.Descriptor instead.
 func (*ServerFrame) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{64}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ServerFrame) GetFrame() isServerFrame_Frame {
@@ -7604,7 +7808,7 @@ type FeedChanged struct {
 
 func (x *FeedChanged) Reset() {
 	*x = FeedChanged{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[65]
+	mi := &file_carillon_v1_chat_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7616,7 +7820,7 @@ func (x *FeedChanged) String() string {
 func (*FeedChanged) ProtoMessage() {}
 
 func (x *FeedChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[65]
+	mi := &file_carillon_v1_chat_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7629,7 +7833,7 @@ func (x *FeedChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedChanged.ProtoReflect.Descriptor instead.
 func (*FeedChanged) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{65}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{67}
 }
 
 // Tells a stream that watches a team to call ListSupportConversations again. The first frame comes
@@ -7648,7 +7852,7 @@ type SupportQueueChanged struct {
 
 func (x *SupportQueueChanged) Reset() {
 	*x = SupportQueueChanged{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[66]
+	mi := &file_carillon_v1_chat_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7660,7 +7864,7 @@ func (x *SupportQueueChanged) String() string {
 func (*SupportQueueChanged) ProtoMessage() {}
 
 func (x *SupportQueueChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[66]
+	mi := &file_carillon_v1_chat_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7673,7 +7877,7 @@ func (x *SupportQueueChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportQueueChanged.ProtoReflect.Descriptor instead.
 func (*SupportQueueChanged) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{66}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SupportQueueChanged) GetTeamId() string {
@@ -7698,7 +7902,7 @@ type WatchAck struct {
 
 func (x *WatchAck) Reset() {
 	*x = WatchAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[67]
+	mi := &file_carillon_v1_chat_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7710,7 +7914,7 @@ func (x *WatchAck) String() string {
 func (*WatchAck) ProtoMessage() {}
 
 func (x *WatchAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[67]
+	mi := &file_carillon_v1_chat_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7723,7 +7927,7 @@ func (x *WatchAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchAck.ProtoReflect.Descriptor instead.
 func (*WatchAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{67}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *WatchAck) GetRequestId() uint64 {
@@ -7767,7 +7971,7 @@ type MessagesUpdated struct {
 
 func (x *MessagesUpdated) Reset() {
 	*x = MessagesUpdated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[68]
+	mi := &file_carillon_v1_chat_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7779,7 +7983,7 @@ func (x *MessagesUpdated) String() string {
 func (*MessagesUpdated) ProtoMessage() {}
 
 func (x *MessagesUpdated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[68]
+	mi := &file_carillon_v1_chat_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7792,7 +7996,7 @@ func (x *MessagesUpdated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessagesUpdated.ProtoReflect.Descriptor instead.
 func (*MessagesUpdated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{68}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *MessagesUpdated) GetConversationId() string {
@@ -7836,7 +8040,7 @@ type RoomMessagesSkipped struct {
 
 func (x *RoomMessagesSkipped) Reset() {
 	*x = RoomMessagesSkipped{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[69]
+	mi := &file_carillon_v1_chat_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7848,7 +8052,7 @@ func (x *RoomMessagesSkipped) String() string {
 func (*RoomMessagesSkipped) ProtoMessage() {}
 
 func (x *RoomMessagesSkipped) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[69]
+	mi := &file_carillon_v1_chat_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7861,7 +8065,7 @@ func (x *RoomMessagesSkipped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoomMessagesSkipped.ProtoReflect.Descriptor instead.
 func (*RoomMessagesSkipped) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{69}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RoomMessagesSkipped) GetConversationId() string {
@@ -7893,7 +8097,7 @@ type TimelineHead struct {
 
 func (x *TimelineHead) Reset() {
 	*x = TimelineHead{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[70]
+	mi := &file_carillon_v1_chat_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7905,7 +8109,7 @@ func (x *TimelineHead) String() string {
 func (*TimelineHead) ProtoMessage() {}
 
 func (x *TimelineHead) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[70]
+	mi := &file_carillon_v1_chat_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7918,7 +8122,7 @@ func (x *TimelineHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimelineHead.ProtoReflect.Descriptor instead.
 func (*TimelineHead) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{70}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *TimelineHead) GetConversationId() string {
@@ -7958,7 +8162,7 @@ type EphemeralEvent struct {
 
 func (x *EphemeralEvent) Reset() {
 	*x = EphemeralEvent{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[71]
+	mi := &file_carillon_v1_chat_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7970,7 +8174,7 @@ func (x *EphemeralEvent) String() string {
 func (*EphemeralEvent) ProtoMessage() {}
 
 func (x *EphemeralEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[71]
+	mi := &file_carillon_v1_chat_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7983,7 +8187,7 @@ func (x *EphemeralEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EphemeralEvent.ProtoReflect.Descriptor instead.
 func (*EphemeralEvent) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{71}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *EphemeralEvent) GetConversationId() string {
@@ -8120,7 +8324,7 @@ type Typing struct {
 
 func (x *Typing) Reset() {
 	*x = Typing{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[72]
+	mi := &file_carillon_v1_chat_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8132,7 +8336,7 @@ func (x *Typing) String() string {
 func (*Typing) ProtoMessage() {}
 
 func (x *Typing) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[72]
+	mi := &file_carillon_v1_chat_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8145,7 +8349,7 @@ func (x *Typing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Typing.ProtoReflect.Descriptor instead.
 func (*Typing) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{72}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Typing) GetStopped() bool {
@@ -8186,7 +8390,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[73]
+	mi := &file_carillon_v1_chat_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8198,7 +8402,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[73]
+	mi := &file_carillon_v1_chat_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8211,7 +8415,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{73}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Welcome) GetSessionId() string {
@@ -8294,7 +8498,7 @@ type NodeAddress struct {
 
 func (x *NodeAddress) Reset() {
 	*x = NodeAddress{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[74]
+	mi := &file_carillon_v1_chat_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8306,7 +8510,7 @@ func (x *NodeAddress) String() string {
 func (*NodeAddress) ProtoMessage() {}
 
 func (x *NodeAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[74]
+	mi := &file_carillon_v1_chat_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8319,7 +8523,7 @@ func (x *NodeAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAddress.ProtoReflect.Descriptor instead.
 func (*NodeAddress) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{74}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *NodeAddress) GetClientAddress() string {
@@ -8362,7 +8566,7 @@ type RoundTrips struct {
 
 func (x *RoundTrips) Reset() {
 	*x = RoundTrips{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[75]
+	mi := &file_carillon_v1_chat_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8374,7 +8578,7 @@ func (x *RoundTrips) String() string {
 func (*RoundTrips) ProtoMessage() {}
 
 func (x *RoundTrips) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[75]
+	mi := &file_carillon_v1_chat_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8387,7 +8591,7 @@ func (x *RoundTrips) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrips.ProtoReflect.Descriptor instead.
 func (*RoundTrips) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{75}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RoundTrips) GetZones() []*RoundTrip {
@@ -8410,7 +8614,7 @@ type RoundTrip struct {
 
 func (x *RoundTrip) Reset() {
 	*x = RoundTrip{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[76]
+	mi := &file_carillon_v1_chat_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8422,7 +8626,7 @@ func (x *RoundTrip) String() string {
 func (*RoundTrip) ProtoMessage() {}
 
 func (x *RoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[76]
+	mi := &file_carillon_v1_chat_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8435,7 +8639,7 @@ func (x *RoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrip.ProtoReflect.Descriptor instead.
 func (*RoundTrip) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{76}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RoundTrip) GetZone() string {
@@ -8476,7 +8680,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[77]
+	mi := &file_carillon_v1_chat_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8488,7 +8692,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[77]
+	mi := &file_carillon_v1_chat_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8501,7 +8705,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{77}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Limits) GetSendsInFlightMax() uint32 {
@@ -8576,7 +8780,7 @@ type SendAck struct {
 
 func (x *SendAck) Reset() {
 	*x = SendAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[78]
+	mi := &file_carillon_v1_chat_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8588,7 +8792,7 @@ func (x *SendAck) String() string {
 func (*SendAck) ProtoMessage() {}
 
 func (x *SendAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[78]
+	mi := &file_carillon_v1_chat_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8601,7 +8805,7 @@ func (x *SendAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendAck.ProtoReflect.Descriptor instead.
 func (*SendAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{78}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SendAck) GetRequestId() uint64 {
@@ -8647,7 +8851,7 @@ type HeartbeatAck struct {
 
 func (x *HeartbeatAck) Reset() {
 	*x = HeartbeatAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[79]
+	mi := &file_carillon_v1_chat_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8659,7 +8863,7 @@ func (x *HeartbeatAck) String() string {
 func (*HeartbeatAck) ProtoMessage() {}
 
 func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[79]
+	mi := &file_carillon_v1_chat_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8672,7 +8876,7 @@ func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatAck.ProtoReflect.Descriptor instead.
 func (*HeartbeatAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{79}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *HeartbeatAck) GetNonce() uint64 {
@@ -8710,7 +8914,7 @@ type Resync struct {
 
 func (x *Resync) Reset() {
 	*x = Resync{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[80]
+	mi := &file_carillon_v1_chat_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8722,7 +8926,7 @@ func (x *Resync) String() string {
 func (*Resync) ProtoMessage() {}
 
 func (x *Resync) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[80]
+	mi := &file_carillon_v1_chat_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8735,7 +8939,7 @@ func (x *Resync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resync.ProtoReflect.Descriptor instead.
 func (*Resync) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{80}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Resync) GetAfterInboxSeq() uint64 {
@@ -8776,7 +8980,7 @@ type Disconnect struct {
 
 func (x *Disconnect) Reset() {
 	*x = Disconnect{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[81]
+	mi := &file_carillon_v1_chat_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8788,7 +8992,7 @@ func (x *Disconnect) String() string {
 func (*Disconnect) ProtoMessage() {}
 
 func (x *Disconnect) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[81]
+	mi := &file_carillon_v1_chat_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8801,7 +9005,7 @@ func (x *Disconnect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disconnect.ProtoReflect.Descriptor instead.
 func (*Disconnect) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{81}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Disconnect) GetReason() Disconnect_Reason {
@@ -8853,7 +9057,7 @@ type RequestError struct {
 
 func (x *RequestError) Reset() {
 	*x = RequestError{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[82]
+	mi := &file_carillon_v1_chat_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8865,7 +9069,7 @@ func (x *RequestError) String() string {
 func (*RequestError) ProtoMessage() {}
 
 func (x *RequestError) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[82]
+	mi := &file_carillon_v1_chat_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8878,7 +9082,7 @@ func (x *RequestError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestError.ProtoReflect.Descriptor instead.
 func (*RequestError) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{82}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RequestError) GetRequestId() uint64 {
@@ -8944,7 +9148,7 @@ type SendMessageRequest struct {
 
 func (x *SendMessageRequest) Reset() {
 	*x = SendMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[83]
+	mi := &file_carillon_v1_chat_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8956,7 +9160,7 @@ func (x *SendMessageRequest) String() string {
 func (*SendMessageRequest) ProtoMessage() {}
 
 func (x *SendMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[83]
+	mi := &file_carillon_v1_chat_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8969,7 +9173,7 @@ func (x *SendMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendMessageRequest.ProtoReflect.Descriptor instead.
 func (*SendMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{83}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SendMessageRequest) GetConversationId() string {
@@ -9021,7 +9225,7 @@ type SendMessageResponse struct {
 
 func (x *SendMessageResponse) Reset() {
 	*x = SendMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[84]
+	mi := &file_carillon_v1_chat_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9033,7 +9237,7 @@ func (x *SendMessageResponse) String() string {
 func (*SendMessageResponse) ProtoMessage() {}
 
 func (x *SendMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[84]
+	mi := &file_carillon_v1_chat_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9046,7 +9250,7 @@ func (x *SendMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendMessageResponse.ProtoReflect.Descriptor instead.
 func (*SendMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{84}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SendMessageResponse) GetSeq() uint64 {
@@ -9093,7 +9297,7 @@ type PartialMessage struct {
 
 func (x *PartialMessage) Reset() {
 	*x = PartialMessage{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[85]
+	mi := &file_carillon_v1_chat_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9105,7 +9309,7 @@ func (x *PartialMessage) String() string {
 func (*PartialMessage) ProtoMessage() {}
 
 func (x *PartialMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[85]
+	mi := &file_carillon_v1_chat_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9118,7 +9322,7 @@ func (x *PartialMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartialMessage.ProtoReflect.Descriptor instead.
 func (*PartialMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{85}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *PartialMessage) GetClientMessageId() string {
@@ -9168,7 +9372,7 @@ type SendPartialMessageRequest struct {
 
 func (x *SendPartialMessageRequest) Reset() {
 	*x = SendPartialMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[86]
+	mi := &file_carillon_v1_chat_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9180,7 +9384,7 @@ func (x *SendPartialMessageRequest) String() string {
 func (*SendPartialMessageRequest) ProtoMessage() {}
 
 func (x *SendPartialMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[86]
+	mi := &file_carillon_v1_chat_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9193,7 +9397,7 @@ func (x *SendPartialMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendPartialMessageRequest.ProtoReflect.Descriptor instead.
 func (*SendPartialMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{86}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SendPartialMessageRequest) GetConversationId() string {
@@ -9221,7 +9425,7 @@ type SendPartialMessageResponse struct {
 
 func (x *SendPartialMessageResponse) Reset() {
 	*x = SendPartialMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[87]
+	mi := &file_carillon_v1_chat_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9233,7 +9437,7 @@ func (x *SendPartialMessageResponse) String() string {
 func (*SendPartialMessageResponse) ProtoMessage() {}
 
 func (x *SendPartialMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[87]
+	mi := &file_carillon_v1_chat_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9246,7 +9450,7 @@ func (x *SendPartialMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendPartialMessageResponse.ProtoReflect.Descriptor instead.
 func (*SendPartialMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{87}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SendPartialMessageResponse) GetStoppedByIds() []string {
@@ -9275,7 +9479,7 @@ type EditMessageRequest struct {
 
 func (x *EditMessageRequest) Reset() {
 	*x = EditMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[88]
+	mi := &file_carillon_v1_chat_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9287,7 +9491,7 @@ func (x *EditMessageRequest) String() string {
 func (*EditMessageRequest) ProtoMessage() {}
 
 func (x *EditMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[88]
+	mi := &file_carillon_v1_chat_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9300,7 +9504,7 @@ func (x *EditMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditMessageRequest.ProtoReflect.Descriptor instead.
 func (*EditMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{88}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *EditMessageRequest) GetConversationId() string {
@@ -9334,7 +9538,7 @@ type EditMessageResponse struct {
 
 func (x *EditMessageResponse) Reset() {
 	*x = EditMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[89]
+	mi := &file_carillon_v1_chat_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9346,7 +9550,7 @@ func (x *EditMessageResponse) String() string {
 func (*EditMessageResponse) ProtoMessage() {}
 
 func (x *EditMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[89]
+	mi := &file_carillon_v1_chat_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9359,7 +9563,7 @@ func (x *EditMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditMessageResponse.ProtoReflect.Descriptor instead.
 func (*EditMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{89}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *EditMessageResponse) GetRevision() uint64 {
@@ -9383,7 +9587,7 @@ type DeleteMessageRequest struct {
 
 func (x *DeleteMessageRequest) Reset() {
 	*x = DeleteMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[90]
+	mi := &file_carillon_v1_chat_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9395,7 +9599,7 @@ func (x *DeleteMessageRequest) String() string {
 func (*DeleteMessageRequest) ProtoMessage() {}
 
 func (x *DeleteMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[90]
+	mi := &file_carillon_v1_chat_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9408,7 +9612,7 @@ func (x *DeleteMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMessageRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{90}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *DeleteMessageRequest) GetConversationId() string {
@@ -9435,7 +9639,7 @@ type DeleteMessageResponse struct {
 
 func (x *DeleteMessageResponse) Reset() {
 	*x = DeleteMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[91]
+	mi := &file_carillon_v1_chat_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9447,7 +9651,7 @@ func (x *DeleteMessageResponse) String() string {
 func (*DeleteMessageResponse) ProtoMessage() {}
 
 func (x *DeleteMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[91]
+	mi := &file_carillon_v1_chat_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9460,7 +9664,7 @@ func (x *DeleteMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMessageResponse.ProtoReflect.Descriptor instead.
 func (*DeleteMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{91}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DeleteMessageResponse) GetRevision() uint64 {
@@ -9482,7 +9686,7 @@ type ListEditsRequest struct {
 
 func (x *ListEditsRequest) Reset() {
 	*x = ListEditsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[92]
+	mi := &file_carillon_v1_chat_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9494,7 +9698,7 @@ func (x *ListEditsRequest) String() string {
 func (*ListEditsRequest) ProtoMessage() {}
 
 func (x *ListEditsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[92]
+	mi := &file_carillon_v1_chat_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9507,7 +9711,7 @@ func (x *ListEditsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEditsRequest.ProtoReflect.Descriptor instead.
 func (*ListEditsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{92}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ListEditsRequest) GetConversationId() string {
@@ -9534,7 +9738,7 @@ type ListEditsResponse struct {
 
 func (x *ListEditsResponse) Reset() {
 	*x = ListEditsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[93]
+	mi := &file_carillon_v1_chat_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9546,7 +9750,7 @@ func (x *ListEditsResponse) String() string {
 func (*ListEditsResponse) ProtoMessage() {}
 
 func (x *ListEditsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[93]
+	mi := &file_carillon_v1_chat_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9559,7 +9763,7 @@ func (x *ListEditsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEditsResponse.ProtoReflect.Descriptor instead.
 func (*ListEditsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{93}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ListEditsResponse) GetEdits() []*Edit {
@@ -9582,7 +9786,7 @@ type Edit struct {
 
 func (x *Edit) Reset() {
 	*x = Edit{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[94]
+	mi := &file_carillon_v1_chat_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9594,7 +9798,7 @@ func (x *Edit) String() string {
 func (*Edit) ProtoMessage() {}
 
 func (x *Edit) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[94]
+	mi := &file_carillon_v1_chat_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9607,7 +9811,7 @@ func (x *Edit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Edit.ProtoReflect.Descriptor instead.
 func (*Edit) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{94}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Edit) GetContent() *Content {
@@ -9644,7 +9848,7 @@ type AddReactionRequest struct {
 
 func (x *AddReactionRequest) Reset() {
 	*x = AddReactionRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[95]
+	mi := &file_carillon_v1_chat_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9656,7 +9860,7 @@ func (x *AddReactionRequest) String() string {
 func (*AddReactionRequest) ProtoMessage() {}
 
 func (x *AddReactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[95]
+	mi := &file_carillon_v1_chat_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9669,7 +9873,7 @@ func (x *AddReactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReactionRequest.ProtoReflect.Descriptor instead.
 func (*AddReactionRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{95}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *AddReactionRequest) GetConversationId() string {
@@ -9703,7 +9907,7 @@ type AddReactionResponse struct {
 
 func (x *AddReactionResponse) Reset() {
 	*x = AddReactionResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[96]
+	mi := &file_carillon_v1_chat_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9715,7 +9919,7 @@ func (x *AddReactionResponse) String() string {
 func (*AddReactionResponse) ProtoMessage() {}
 
 func (x *AddReactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[96]
+	mi := &file_carillon_v1_chat_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9728,7 +9932,7 @@ func (x *AddReactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReactionResponse.ProtoReflect.Descriptor instead.
 func (*AddReactionResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{96}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *AddReactionResponse) GetRevision() uint64 {
@@ -9755,7 +9959,7 @@ type DeleteReactionRequest struct {
 
 func (x *DeleteReactionRequest) Reset() {
 	*x = DeleteReactionRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[97]
+	mi := &file_carillon_v1_chat_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9767,7 +9971,7 @@ func (x *DeleteReactionRequest) String() string {
 func (*DeleteReactionRequest) ProtoMessage() {}
 
 func (x *DeleteReactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[97]
+	mi := &file_carillon_v1_chat_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9780,7 +9984,7 @@ func (x *DeleteReactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReactionRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReactionRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{97}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *DeleteReactionRequest) GetConversationId() string {
@@ -9821,7 +10025,7 @@ type DeleteReactionResponse struct {
 
 func (x *DeleteReactionResponse) Reset() {
 	*x = DeleteReactionResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[98]
+	mi := &file_carillon_v1_chat_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9833,7 +10037,7 @@ func (x *DeleteReactionResponse) String() string {
 func (*DeleteReactionResponse) ProtoMessage() {}
 
 func (x *DeleteReactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[98]
+	mi := &file_carillon_v1_chat_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9846,7 +10050,7 @@ func (x *DeleteReactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReactionResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReactionResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{98}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *DeleteReactionResponse) GetRevision() uint64 {
@@ -9875,7 +10079,7 @@ type ListReactionsRequest struct {
 
 func (x *ListReactionsRequest) Reset() {
 	*x = ListReactionsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[99]
+	mi := &file_carillon_v1_chat_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9887,7 +10091,7 @@ func (x *ListReactionsRequest) String() string {
 func (*ListReactionsRequest) ProtoMessage() {}
 
 func (x *ListReactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[99]
+	mi := &file_carillon_v1_chat_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9900,7 +10104,7 @@ func (x *ListReactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListReactionsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{99}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ListReactionsRequest) GetConversationId() string {
@@ -9950,7 +10154,7 @@ type ListReactionsResponse struct {
 
 func (x *ListReactionsResponse) Reset() {
 	*x = ListReactionsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[100]
+	mi := &file_carillon_v1_chat_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9962,7 +10166,7 @@ func (x *ListReactionsResponse) String() string {
 func (*ListReactionsResponse) ProtoMessage() {}
 
 func (x *ListReactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[100]
+	mi := &file_carillon_v1_chat_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9975,7 +10179,7 @@ func (x *ListReactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListReactionsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{100}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ListReactionsResponse) GetUsers() []*ReactionUser {
@@ -10005,7 +10209,7 @@ type ReactionUser struct {
 
 func (x *ReactionUser) Reset() {
 	*x = ReactionUser{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[101]
+	mi := &file_carillon_v1_chat_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10017,7 +10221,7 @@ func (x *ReactionUser) String() string {
 func (*ReactionUser) ProtoMessage() {}
 
 func (x *ReactionUser) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[101]
+	mi := &file_carillon_v1_chat_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10030,7 +10234,7 @@ func (x *ReactionUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReactionUser.ProtoReflect.Descriptor instead.
 func (*ReactionUser) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{101}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ReactionUser) GetUserId() string {
@@ -10063,7 +10267,7 @@ type PinMessageRequest struct {
 
 func (x *PinMessageRequest) Reset() {
 	*x = PinMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[102]
+	mi := &file_carillon_v1_chat_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10075,7 +10279,7 @@ func (x *PinMessageRequest) String() string {
 func (*PinMessageRequest) ProtoMessage() {}
 
 func (x *PinMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[102]
+	mi := &file_carillon_v1_chat_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10088,7 +10292,7 @@ func (x *PinMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinMessageRequest.ProtoReflect.Descriptor instead.
 func (*PinMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{102}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *PinMessageRequest) GetConversationId() string {
@@ -10115,7 +10319,7 @@ type PinMessageResponse struct {
 
 func (x *PinMessageResponse) Reset() {
 	*x = PinMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[103]
+	mi := &file_carillon_v1_chat_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10127,7 +10331,7 @@ func (x *PinMessageResponse) String() string {
 func (*PinMessageResponse) ProtoMessage() {}
 
 func (x *PinMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[103]
+	mi := &file_carillon_v1_chat_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10140,7 +10344,7 @@ func (x *PinMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinMessageResponse.ProtoReflect.Descriptor instead.
 func (*PinMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{103}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *PinMessageResponse) GetRevision() uint64 {
@@ -10162,7 +10366,7 @@ type UnpinMessageRequest struct {
 
 func (x *UnpinMessageRequest) Reset() {
 	*x = UnpinMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[104]
+	mi := &file_carillon_v1_chat_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10174,7 +10378,7 @@ func (x *UnpinMessageRequest) String() string {
 func (*UnpinMessageRequest) ProtoMessage() {}
 
 func (x *UnpinMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[104]
+	mi := &file_carillon_v1_chat_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10187,7 +10391,7 @@ func (x *UnpinMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinMessageRequest.ProtoReflect.Descriptor instead.
 func (*UnpinMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{104}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *UnpinMessageRequest) GetConversationId() string {
@@ -10214,7 +10418,7 @@ type UnpinMessageResponse struct {
 
 func (x *UnpinMessageResponse) Reset() {
 	*x = UnpinMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[105]
+	mi := &file_carillon_v1_chat_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10226,7 +10430,7 @@ func (x *UnpinMessageResponse) String() string {
 func (*UnpinMessageResponse) ProtoMessage() {}
 
 func (x *UnpinMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[105]
+	mi := &file_carillon_v1_chat_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10239,7 +10443,7 @@ func (x *UnpinMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinMessageResponse.ProtoReflect.Descriptor instead.
 func (*UnpinMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{105}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *UnpinMessageResponse) GetRevision() uint64 {
@@ -10264,7 +10468,7 @@ type ListPinsRequest struct {
 
 func (x *ListPinsRequest) Reset() {
 	*x = ListPinsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[106]
+	mi := &file_carillon_v1_chat_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10276,7 +10480,7 @@ func (x *ListPinsRequest) String() string {
 func (*ListPinsRequest) ProtoMessage() {}
 
 func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[106]
+	mi := &file_carillon_v1_chat_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10289,7 +10493,7 @@ func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPinsRequest.ProtoReflect.Descriptor instead.
 func (*ListPinsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{106}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ListPinsRequest) GetConversationId() string {
@@ -10325,7 +10529,7 @@ type ListPinsResponse struct {
 
 func (x *ListPinsResponse) Reset() {
 	*x = ListPinsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[107]
+	mi := &file_carillon_v1_chat_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10337,7 +10541,7 @@ func (x *ListPinsResponse) String() string {
 func (*ListPinsResponse) ProtoMessage() {}
 
 func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[107]
+	mi := &file_carillon_v1_chat_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10350,7 +10554,7 @@ func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPinsResponse.ProtoReflect.Descriptor instead.
 func (*ListPinsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{107}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ListPinsResponse) GetPins() []*Pin {
@@ -10381,7 +10585,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[108]
+	mi := &file_carillon_v1_chat_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10393,7 +10597,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[108]
+	mi := &file_carillon_v1_chat_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10406,7 +10610,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{108}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Pin) GetMessage() *Message {
@@ -10447,7 +10651,7 @@ type HideMessagesRequest struct {
 
 func (x *HideMessagesRequest) Reset() {
 	*x = HideMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[109]
+	mi := &file_carillon_v1_chat_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10459,7 +10663,7 @@ func (x *HideMessagesRequest) String() string {
 func (*HideMessagesRequest) ProtoMessage() {}
 
 func (x *HideMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[109]
+	mi := &file_carillon_v1_chat_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10472,7 +10676,7 @@ func (x *HideMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideMessagesRequest.ProtoReflect.Descriptor instead.
 func (*HideMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{109}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *HideMessagesRequest) GetConversationId() string {
@@ -10506,7 +10710,7 @@ type HideMessagesResponse struct {
 
 func (x *HideMessagesResponse) Reset() {
 	*x = HideMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[110]
+	mi := &file_carillon_v1_chat_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10518,7 +10722,7 @@ func (x *HideMessagesResponse) String() string {
 func (*HideMessagesResponse) ProtoMessage() {}
 
 func (x *HideMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[110]
+	mi := &file_carillon_v1_chat_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10531,7 +10735,7 @@ func (x *HideMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideMessagesResponse.ProtoReflect.Descriptor instead.
 func (*HideMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{110}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *HideMessagesResponse) GetState() *ConversationState {
@@ -10551,7 +10755,7 @@ type HideConversationRequest struct {
 
 func (x *HideConversationRequest) Reset() {
 	*x = HideConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[111]
+	mi := &file_carillon_v1_chat_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10563,7 +10767,7 @@ func (x *HideConversationRequest) String() string {
 func (*HideConversationRequest) ProtoMessage() {}
 
 func (x *HideConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[111]
+	mi := &file_carillon_v1_chat_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10576,7 +10780,7 @@ func (x *HideConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideConversationRequest.ProtoReflect.Descriptor instead.
 func (*HideConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{111}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *HideConversationRequest) GetConversationId() string {
@@ -10596,7 +10800,7 @@ type HideConversationResponse struct {
 
 func (x *HideConversationResponse) Reset() {
 	*x = HideConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[112]
+	mi := &file_carillon_v1_chat_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10608,7 +10812,7 @@ func (x *HideConversationResponse) String() string {
 func (*HideConversationResponse) ProtoMessage() {}
 
 func (x *HideConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[112]
+	mi := &file_carillon_v1_chat_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10621,7 +10825,7 @@ func (x *HideConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideConversationResponse.ProtoReflect.Descriptor instead.
 func (*HideConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{112}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *HideConversationResponse) GetState() *ConversationState {
@@ -10648,7 +10852,7 @@ type ListReceiptsRequest struct {
 
 func (x *ListReceiptsRequest) Reset() {
 	*x = ListReceiptsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[113]
+	mi := &file_carillon_v1_chat_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10660,7 +10864,7 @@ func (x *ListReceiptsRequest) String() string {
 func (*ListReceiptsRequest) ProtoMessage() {}
 
 func (x *ListReceiptsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[113]
+	mi := &file_carillon_v1_chat_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10673,7 +10877,7 @@ func (x *ListReceiptsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReceiptsRequest.ProtoReflect.Descriptor instead.
 func (*ListReceiptsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{113}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ListReceiptsRequest) GetConversationId() string {
@@ -10720,7 +10924,7 @@ type ListReceiptsResponse struct {
 
 func (x *ListReceiptsResponse) Reset() {
 	*x = ListReceiptsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[114]
+	mi := &file_carillon_v1_chat_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10732,7 +10936,7 @@ func (x *ListReceiptsResponse) String() string {
 func (*ListReceiptsResponse) ProtoMessage() {}
 
 func (x *ListReceiptsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[114]
+	mi := &file_carillon_v1_chat_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10745,7 +10949,7 @@ func (x *ListReceiptsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReceiptsResponse.ProtoReflect.Descriptor instead.
 func (*ListReceiptsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{114}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ListReceiptsResponse) GetReceipts() []*Receipt {
@@ -10793,7 +10997,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[115]
+	mi := &file_carillon_v1_chat_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10805,7 +11009,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[115]
+	mi := &file_carillon_v1_chat_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10818,7 +11022,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{115}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Receipt) GetUserId() string {
@@ -10875,7 +11079,7 @@ type ListMessagesRequest struct {
 
 func (x *ListMessagesRequest) Reset() {
 	*x = ListMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[116]
+	mi := &file_carillon_v1_chat_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10887,7 +11091,7 @@ func (x *ListMessagesRequest) String() string {
 func (*ListMessagesRequest) ProtoMessage() {}
 
 func (x *ListMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[116]
+	mi := &file_carillon_v1_chat_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10900,7 +11104,7 @@ func (x *ListMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ListMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{116}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ListMessagesRequest) GetConversationId() string {
@@ -11041,7 +11245,7 @@ type Seqs struct {
 
 func (x *Seqs) Reset() {
 	*x = Seqs{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[117]
+	mi := &file_carillon_v1_chat_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11053,7 +11257,7 @@ func (x *Seqs) String() string {
 func (*Seqs) ProtoMessage() {}
 
 func (x *Seqs) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[117]
+	mi := &file_carillon_v1_chat_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11066,7 +11270,7 @@ func (x *Seqs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seqs.ProtoReflect.Descriptor instead.
 func (*Seqs) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{117}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *Seqs) GetSeqs() []uint64 {
@@ -11107,7 +11311,7 @@ type ListMessagesResponse struct {
 
 func (x *ListMessagesResponse) Reset() {
 	*x = ListMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[118]
+	mi := &file_carillon_v1_chat_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11119,7 +11323,7 @@ func (x *ListMessagesResponse) String() string {
 func (*ListMessagesResponse) ProtoMessage() {}
 
 func (x *ListMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[118]
+	mi := &file_carillon_v1_chat_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11132,7 +11336,7 @@ func (x *ListMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ListMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{118}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ListMessagesResponse) GetMessages() []*Message {
@@ -11226,7 +11430,7 @@ type SyncRequest struct {
 
 func (x *SyncRequest) Reset() {
 	*x = SyncRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[119]
+	mi := &file_carillon_v1_chat_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11238,7 +11442,7 @@ func (x *SyncRequest) String() string {
 func (*SyncRequest) ProtoMessage() {}
 
 func (x *SyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[119]
+	mi := &file_carillon_v1_chat_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11251,7 +11455,7 @@ func (x *SyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncRequest.ProtoReflect.Descriptor instead.
 func (*SyncRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{119}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *SyncRequest) GetInboxCursor() uint64 {
@@ -11312,7 +11516,7 @@ type SyncResponse struct {
 
 func (x *SyncResponse) Reset() {
 	*x = SyncResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[120]
+	mi := &file_carillon_v1_chat_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11324,7 +11528,7 @@ func (x *SyncResponse) String() string {
 func (*SyncResponse) ProtoMessage() {}
 
 func (x *SyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[120]
+	mi := &file_carillon_v1_chat_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11337,7 +11541,7 @@ func (x *SyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncResponse.ProtoReflect.Descriptor instead.
 func (*SyncResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{120}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *SyncResponse) GetEntries() []*InboxEntry {
@@ -11402,7 +11606,7 @@ type ListConversationsRequest struct {
 
 func (x *ListConversationsRequest) Reset() {
 	*x = ListConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[121]
+	mi := &file_carillon_v1_chat_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11414,7 +11618,7 @@ func (x *ListConversationsRequest) String() string {
 func (*ListConversationsRequest) ProtoMessage() {}
 
 func (x *ListConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[121]
+	mi := &file_carillon_v1_chat_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11427,7 +11631,7 @@ func (x *ListConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConversationsRequest.ProtoReflect.Descriptor instead.
 func (*ListConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{121}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ListConversationsRequest) GetPageSize() uint32 {
@@ -11519,14 +11723,17 @@ type ConversationSummary struct {
 	Inviter *Profile `protobuf:"bytes,10,opt,name=inviter,proto3" json:"inviter,omitempty"`
 	// The conversation's attributes, as in Conversation. Empty for an invitation, and after the
 	// caller has left. They count in the limit page_bytes_max.
-	Attributes    map[string]string `protobuf:"bytes,11,rep,name=attributes,proto3" json:"attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Attributes map[string]string `protobuf:"bytes,11,rep,name=attributes,proto3" json:"attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The root of a thread, which may be deleted. The row has `name`, `avatar_url` and `other_user`
+	// of the parent; for comments on a post, `other_user` is its author.
+	Root          *Message `protobuf:"bytes,12,opt,name=root,proto3" json:"root,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConversationSummary) Reset() {
 	*x = ConversationSummary{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[122]
+	mi := &file_carillon_v1_chat_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11538,7 +11745,7 @@ func (x *ConversationSummary) String() string {
 func (*ConversationSummary) ProtoMessage() {}
 
 func (x *ConversationSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[122]
+	mi := &file_carillon_v1_chat_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11551,7 +11758,7 @@ func (x *ConversationSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationSummary.ProtoReflect.Descriptor instead.
 func (*ConversationSummary) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{122}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ConversationSummary) GetConversationId() string {
@@ -11631,6 +11838,13 @@ func (x *ConversationSummary) GetAttributes() map[string]string {
 	return nil
 }
 
+func (x *ConversationSummary) GetRoot() *Message {
+	if x != nil {
+		return x.Root
+	}
+	return nil
+}
+
 type ListConversationsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The pinned ones first, then the most recently active ones.
@@ -11656,7 +11870,7 @@ type ListConversationsResponse struct {
 
 func (x *ListConversationsResponse) Reset() {
 	*x = ListConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[123]
+	mi := &file_carillon_v1_chat_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11668,7 +11882,7 @@ func (x *ListConversationsResponse) String() string {
 func (*ListConversationsResponse) ProtoMessage() {}
 
 func (x *ListConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[123]
+	mi := &file_carillon_v1_chat_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11681,7 +11895,7 @@ func (x *ListConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConversationsResponse.ProtoReflect.Descriptor instead.
 func (*ListConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{123}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ListConversationsResponse) GetConversations() []*ConversationSummary {
@@ -11750,7 +11964,7 @@ type SearchConversationsRequest struct {
 
 func (x *SearchConversationsRequest) Reset() {
 	*x = SearchConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[124]
+	mi := &file_carillon_v1_chat_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11762,7 +11976,7 @@ func (x *SearchConversationsRequest) String() string {
 func (*SearchConversationsRequest) ProtoMessage() {}
 
 func (x *SearchConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[124]
+	mi := &file_carillon_v1_chat_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11775,7 +11989,7 @@ func (x *SearchConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchConversationsRequest.ProtoReflect.Descriptor instead.
 func (*SearchConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{124}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *SearchConversationsRequest) GetQuery() string {
@@ -11811,7 +12025,7 @@ type SearchConversationsResponse struct {
 
 func (x *SearchConversationsResponse) Reset() {
 	*x = SearchConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[125]
+	mi := &file_carillon_v1_chat_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11823,7 +12037,7 @@ func (x *SearchConversationsResponse) String() string {
 func (*SearchConversationsResponse) ProtoMessage() {}
 
 func (x *SearchConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[125]
+	mi := &file_carillon_v1_chat_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11836,7 +12050,7 @@ func (x *SearchConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchConversationsResponse.ProtoReflect.Descriptor instead.
 func (*SearchConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{125}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *SearchConversationsResponse) GetConversations() []*ConversationMatch {
@@ -11871,7 +12085,7 @@ type SearchPublicGroupsRequest struct {
 
 func (x *SearchPublicGroupsRequest) Reset() {
 	*x = SearchPublicGroupsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[126]
+	mi := &file_carillon_v1_chat_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11883,7 +12097,7 @@ func (x *SearchPublicGroupsRequest) String() string {
 func (*SearchPublicGroupsRequest) ProtoMessage() {}
 
 func (x *SearchPublicGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[126]
+	mi := &file_carillon_v1_chat_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11896,7 +12110,7 @@ func (x *SearchPublicGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPublicGroupsRequest.ProtoReflect.Descriptor instead.
 func (*SearchPublicGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{126}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *SearchPublicGroupsRequest) GetQuery() string {
@@ -11933,7 +12147,7 @@ type SearchPublicGroupsResponse struct {
 
 func (x *SearchPublicGroupsResponse) Reset() {
 	*x = SearchPublicGroupsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[127]
+	mi := &file_carillon_v1_chat_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11945,7 +12159,7 @@ func (x *SearchPublicGroupsResponse) String() string {
 func (*SearchPublicGroupsResponse) ProtoMessage() {}
 
 func (x *SearchPublicGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[127]
+	mi := &file_carillon_v1_chat_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11958,7 +12172,7 @@ func (x *SearchPublicGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPublicGroupsResponse.ProtoReflect.Descriptor instead.
 func (*SearchPublicGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{127}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *SearchPublicGroupsResponse) GetGroups() []*Conversation {
@@ -11988,7 +12202,7 @@ type ConversationMatch struct {
 
 func (x *ConversationMatch) Reset() {
 	*x = ConversationMatch{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[128]
+	mi := &file_carillon_v1_chat_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12000,7 +12214,7 @@ func (x *ConversationMatch) String() string {
 func (*ConversationMatch) ProtoMessage() {}
 
 func (x *ConversationMatch) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[128]
+	mi := &file_carillon_v1_chat_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12013,7 +12227,7 @@ func (x *ConversationMatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationMatch.ProtoReflect.Descriptor instead.
 func (*ConversationMatch) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{128}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ConversationMatch) GetConversation() *Conversation {
@@ -12062,13 +12276,17 @@ type SearchRequest struct {
 	// It has the errors of `AttributeFilter.name`. Empty for other orders (INVALID_ARGUMENT, reason
 	// INVALID_FILTER).
 	OrderAttribute string `protobuf:"bytes,8,opt,name=order_attribute,json=orderAttribute,proto3" json:"order_attribute,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Searches the posts that the caller may read, instead of the caller's conversations: their own,
+	// those of followed users, and all public ones. Leave `conversation_id` empty (INVALID_ARGUMENT,
+	// reason INVALID_FILTER). Needs the feature `threads`.
+	Posts         bool `protobuf:"varint,9,opt,name=posts,proto3" json:"posts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SearchRequest) Reset() {
 	*x = SearchRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[129]
+	mi := &file_carillon_v1_chat_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12080,7 +12298,7 @@ func (x *SearchRequest) String() string {
 func (*SearchRequest) ProtoMessage() {}
 
 func (x *SearchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[129]
+	mi := &file_carillon_v1_chat_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12093,7 +12311,7 @@ func (x *SearchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchRequest.ProtoReflect.Descriptor instead.
 func (*SearchRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{129}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *SearchRequest) GetQuery() string {
@@ -12152,6 +12370,13 @@ func (x *SearchRequest) GetOrderAttribute() string {
 	return ""
 }
 
+func (x *SearchRequest) GetPosts() bool {
+	if x != nil {
+		return x.Posts
+	}
+	return false
+}
+
 // A condition of a search. It has at most 64 parts, nested at most 8 deep (INVALID_ARGUMENT, reason
 // TOO_LARGE, limits filter_parts_max and filter_depth_max). An incomplete part is an error
 // (INVALID_ARGUMENT, reason INVALID_FILTER).
@@ -12175,7 +12400,7 @@ type SearchFilter struct {
 
 func (x *SearchFilter) Reset() {
 	*x = SearchFilter{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[130]
+	mi := &file_carillon_v1_chat_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12187,7 +12412,7 @@ func (x *SearchFilter) String() string {
 func (*SearchFilter) ProtoMessage() {}
 
 func (x *SearchFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[130]
+	mi := &file_carillon_v1_chat_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12200,7 +12425,7 @@ func (x *SearchFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchFilter.ProtoReflect.Descriptor instead.
 func (*SearchFilter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{130}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *SearchFilter) GetKind() isSearchFilter_Kind {
@@ -12338,7 +12563,7 @@ type SearchFilters struct {
 
 func (x *SearchFilters) Reset() {
 	*x = SearchFilters{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[131]
+	mi := &file_carillon_v1_chat_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12350,7 +12575,7 @@ func (x *SearchFilters) String() string {
 func (*SearchFilters) ProtoMessage() {}
 
 func (x *SearchFilters) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[131]
+	mi := &file_carillon_v1_chat_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12363,7 +12588,7 @@ func (x *SearchFilters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchFilters.ProtoReflect.Descriptor instead.
 func (*SearchFilters) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{131}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *SearchFilters) GetFilters() []*SearchFilter {
@@ -12402,7 +12627,7 @@ type AttributeFilter struct {
 
 func (x *AttributeFilter) Reset() {
 	*x = AttributeFilter{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[132]
+	mi := &file_carillon_v1_chat_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12414,7 +12639,7 @@ func (x *AttributeFilter) String() string {
 func (*AttributeFilter) ProtoMessage() {}
 
 func (x *AttributeFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[132]
+	mi := &file_carillon_v1_chat_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12427,7 +12652,7 @@ func (x *AttributeFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttributeFilter.ProtoReflect.Descriptor instead.
 func (*AttributeFilter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{132}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *AttributeFilter) GetName() string {
@@ -12546,7 +12771,7 @@ type AttributeRange struct {
 
 func (x *AttributeRange) Reset() {
 	*x = AttributeRange{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[133]
+	mi := &file_carillon_v1_chat_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12558,7 +12783,7 @@ func (x *AttributeRange) String() string {
 func (*AttributeRange) ProtoMessage() {}
 
 func (x *AttributeRange) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[133]
+	mi := &file_carillon_v1_chat_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12571,7 +12796,7 @@ func (x *AttributeRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttributeRange.ProtoReflect.Descriptor instead.
 func (*AttributeRange) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{133}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *AttributeRange) GetGt() string {
@@ -12615,7 +12840,7 @@ type SentFilter struct {
 
 func (x *SentFilter) Reset() {
 	*x = SentFilter{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[134]
+	mi := &file_carillon_v1_chat_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12627,7 +12852,7 @@ func (x *SentFilter) String() string {
 func (*SentFilter) ProtoMessage() {}
 
 func (x *SentFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[134]
+	mi := &file_carillon_v1_chat_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12640,7 +12865,7 @@ func (x *SentFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SentFilter.ProtoReflect.Descriptor instead.
 func (*SentFilter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{134}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *SentFilter) GetStartMs() int64 {
@@ -12676,7 +12901,7 @@ type SearchResponse struct {
 
 func (x *SearchResponse) Reset() {
 	*x = SearchResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[135]
+	mi := &file_carillon_v1_chat_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12688,7 +12913,7 @@ func (x *SearchResponse) String() string {
 func (*SearchResponse) ProtoMessage() {}
 
 func (x *SearchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[135]
+	mi := &file_carillon_v1_chat_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12701,7 +12926,7 @@ func (x *SearchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchResponse.ProtoReflect.Descriptor instead.
 func (*SearchResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{135}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *SearchResponse) GetHits() []*SearchHit {
@@ -12757,7 +12982,7 @@ type SearchHit struct {
 
 func (x *SearchHit) Reset() {
 	*x = SearchHit{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[136]
+	mi := &file_carillon_v1_chat_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12769,7 +12994,7 @@ func (x *SearchHit) String() string {
 func (*SearchHit) ProtoMessage() {}
 
 func (x *SearchHit) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[136]
+	mi := &file_carillon_v1_chat_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12782,7 +13007,7 @@ func (x *SearchHit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchHit.ProtoReflect.Descriptor instead.
 func (*SearchHit) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{136}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *SearchHit) GetMessage() *Message {
@@ -12826,7 +13051,7 @@ type TextRange struct {
 
 func (x *TextRange) Reset() {
 	*x = TextRange{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[137]
+	mi := &file_carillon_v1_chat_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12838,7 +13063,7 @@ func (x *TextRange) String() string {
 func (*TextRange) ProtoMessage() {}
 
 func (x *TextRange) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[137]
+	mi := &file_carillon_v1_chat_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12851,7 +13076,7 @@ func (x *TextRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextRange.ProtoReflect.Descriptor instead.
 func (*TextRange) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{137}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *TextRange) GetStart() uint32 {
@@ -12880,7 +13105,7 @@ type ConversationHits struct {
 
 func (x *ConversationHits) Reset() {
 	*x = ConversationHits{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[138]
+	mi := &file_carillon_v1_chat_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12892,7 +13117,7 @@ func (x *ConversationHits) String() string {
 func (*ConversationHits) ProtoMessage() {}
 
 func (x *ConversationHits) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[138]
+	mi := &file_carillon_v1_chat_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12905,7 +13130,7 @@ func (x *ConversationHits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationHits.ProtoReflect.Descriptor instead.
 func (*ConversationHits) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{138}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *ConversationHits) GetConversationId() string {
@@ -12938,7 +13163,7 @@ type MarkReadRequest struct {
 
 func (x *MarkReadRequest) Reset() {
 	*x = MarkReadRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[139]
+	mi := &file_carillon_v1_chat_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12950,7 +13175,7 @@ func (x *MarkReadRequest) String() string {
 func (*MarkReadRequest) ProtoMessage() {}
 
 func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[139]
+	mi := &file_carillon_v1_chat_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12963,7 +13188,7 @@ func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadRequest.ProtoReflect.Descriptor instead.
 func (*MarkReadRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{139}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *MarkReadRequest) GetConversationId() string {
@@ -13000,7 +13225,7 @@ type MarkReadResponse struct {
 
 func (x *MarkReadResponse) Reset() {
 	*x = MarkReadResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[140]
+	mi := &file_carillon_v1_chat_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13012,7 +13237,7 @@ func (x *MarkReadResponse) String() string {
 func (*MarkReadResponse) ProtoMessage() {}
 
 func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[140]
+	mi := &file_carillon_v1_chat_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13025,7 +13250,7 @@ func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadResponse.ProtoReflect.Descriptor instead.
 func (*MarkReadResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{140}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *MarkReadResponse) GetReadSeq() uint64 {
@@ -13063,7 +13288,7 @@ type UpdateConversationStateRequest struct {
 
 func (x *UpdateConversationStateRequest) Reset() {
 	*x = UpdateConversationStateRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[141]
+	mi := &file_carillon_v1_chat_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13075,7 +13300,7 @@ func (x *UpdateConversationStateRequest) String() string {
 func (*UpdateConversationStateRequest) ProtoMessage() {}
 
 func (x *UpdateConversationStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[141]
+	mi := &file_carillon_v1_chat_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13088,7 +13313,7 @@ func (x *UpdateConversationStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationStateRequest.ProtoReflect.Descriptor instead.
 func (*UpdateConversationStateRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{141}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *UpdateConversationStateRequest) GetConversationId() string {
@@ -13143,7 +13368,7 @@ type UpdateConversationStateResponse struct {
 
 func (x *UpdateConversationStateResponse) Reset() {
 	*x = UpdateConversationStateResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[142]
+	mi := &file_carillon_v1_chat_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13155,7 +13380,7 @@ func (x *UpdateConversationStateResponse) String() string {
 func (*UpdateConversationStateResponse) ProtoMessage() {}
 
 func (x *UpdateConversationStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[142]
+	mi := &file_carillon_v1_chat_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13168,7 +13393,7 @@ func (x *UpdateConversationStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationStateResponse.ProtoReflect.Descriptor instead.
 func (*UpdateConversationStateResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{142}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *UpdateConversationStateResponse) GetState() *ConversationState {
@@ -13206,7 +13431,7 @@ type CreateConversationRequest struct {
 
 func (x *CreateConversationRequest) Reset() {
 	*x = CreateConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[143]
+	mi := &file_carillon_v1_chat_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13218,7 +13443,7 @@ func (x *CreateConversationRequest) String() string {
 func (*CreateConversationRequest) ProtoMessage() {}
 
 func (x *CreateConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[143]
+	mi := &file_carillon_v1_chat_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13231,7 +13456,7 @@ func (x *CreateConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConversationRequest.ProtoReflect.Descriptor instead.
 func (*CreateConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{143}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *CreateConversationRequest) GetConversationId() string {
@@ -13288,7 +13513,7 @@ type CreateConversationResponse struct {
 
 func (x *CreateConversationResponse) Reset() {
 	*x = CreateConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[144]
+	mi := &file_carillon_v1_chat_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13300,7 +13525,7 @@ func (x *CreateConversationResponse) String() string {
 func (*CreateConversationResponse) ProtoMessage() {}
 
 func (x *CreateConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[144]
+	mi := &file_carillon_v1_chat_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13313,7 +13538,7 @@ func (x *CreateConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConversationResponse.ProtoReflect.Descriptor instead.
 func (*CreateConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{144}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *CreateConversationResponse) GetConversation() *Conversation {
@@ -13340,7 +13565,7 @@ type GetConversationRequest struct {
 
 func (x *GetConversationRequest) Reset() {
 	*x = GetConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[145]
+	mi := &file_carillon_v1_chat_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13352,7 +13577,7 @@ func (x *GetConversationRequest) String() string {
 func (*GetConversationRequest) ProtoMessage() {}
 
 func (x *GetConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[145]
+	mi := &file_carillon_v1_chat_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13365,7 +13590,7 @@ func (x *GetConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConversationRequest.ProtoReflect.Descriptor instead.
 func (*GetConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{145}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *GetConversationRequest) GetConversationId() string {
@@ -13388,7 +13613,7 @@ type GetConversationResponse struct {
 
 func (x *GetConversationResponse) Reset() {
 	*x = GetConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[146]
+	mi := &file_carillon_v1_chat_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13400,7 +13625,7 @@ func (x *GetConversationResponse) String() string {
 func (*GetConversationResponse) ProtoMessage() {}
 
 func (x *GetConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[146]
+	mi := &file_carillon_v1_chat_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13413,7 +13638,7 @@ func (x *GetConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConversationResponse.ProtoReflect.Descriptor instead.
 func (*GetConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{146}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *GetConversationResponse) GetConversation() *Conversation {
@@ -13443,7 +13668,7 @@ type UpdateConversationRequest struct {
 
 func (x *UpdateConversationRequest) Reset() {
 	*x = UpdateConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[147]
+	mi := &file_carillon_v1_chat_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13455,7 +13680,7 @@ func (x *UpdateConversationRequest) String() string {
 func (*UpdateConversationRequest) ProtoMessage() {}
 
 func (x *UpdateConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[147]
+	mi := &file_carillon_v1_chat_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13468,7 +13693,7 @@ func (x *UpdateConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationRequest.ProtoReflect.Descriptor instead.
 func (*UpdateConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{147}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *UpdateConversationRequest) GetConversationId() string {
@@ -13495,7 +13720,7 @@ type UpdateConversationResponse struct {
 
 func (x *UpdateConversationResponse) Reset() {
 	*x = UpdateConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[148]
+	mi := &file_carillon_v1_chat_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13507,7 +13732,7 @@ func (x *UpdateConversationResponse) String() string {
 func (*UpdateConversationResponse) ProtoMessage() {}
 
 func (x *UpdateConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[148]
+	mi := &file_carillon_v1_chat_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13520,7 +13745,7 @@ func (x *UpdateConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationResponse.ProtoReflect.Descriptor instead.
 func (*UpdateConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{148}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *UpdateConversationResponse) GetConversation() *Conversation {
@@ -13541,7 +13766,7 @@ type DeleteConversationRequest struct {
 
 func (x *DeleteConversationRequest) Reset() {
 	*x = DeleteConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[149]
+	mi := &file_carillon_v1_chat_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13553,7 +13778,7 @@ func (x *DeleteConversationRequest) String() string {
 func (*DeleteConversationRequest) ProtoMessage() {}
 
 func (x *DeleteConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[149]
+	mi := &file_carillon_v1_chat_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13566,7 +13791,7 @@ func (x *DeleteConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConversationRequest.ProtoReflect.Descriptor instead.
 func (*DeleteConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{149}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *DeleteConversationRequest) GetConversationId() string {
@@ -13586,7 +13811,7 @@ type DeleteConversationResponse struct {
 
 func (x *DeleteConversationResponse) Reset() {
 	*x = DeleteConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[150]
+	mi := &file_carillon_v1_chat_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13598,7 +13823,7 @@ func (x *DeleteConversationResponse) String() string {
 func (*DeleteConversationResponse) ProtoMessage() {}
 
 func (x *DeleteConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[150]
+	mi := &file_carillon_v1_chat_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13611,7 +13836,7 @@ func (x *DeleteConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConversationResponse.ProtoReflect.Descriptor instead.
 func (*DeleteConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{150}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *DeleteConversationResponse) GetLastSeq() uint64 {
@@ -13641,7 +13866,7 @@ type UpdateMemberRequest struct {
 
 func (x *UpdateMemberRequest) Reset() {
 	*x = UpdateMemberRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[151]
+	mi := &file_carillon_v1_chat_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13653,7 +13878,7 @@ func (x *UpdateMemberRequest) String() string {
 func (*UpdateMemberRequest) ProtoMessage() {}
 
 func (x *UpdateMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[151]
+	mi := &file_carillon_v1_chat_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13666,7 +13891,7 @@ func (x *UpdateMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateMemberRequest.ProtoReflect.Descriptor instead.
 func (*UpdateMemberRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{151}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *UpdateMemberRequest) GetConversationId() string {
@@ -13740,7 +13965,7 @@ type UpdateMemberResponse struct {
 
 func (x *UpdateMemberResponse) Reset() {
 	*x = UpdateMemberResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[152]
+	mi := &file_carillon_v1_chat_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13752,7 +13977,7 @@ func (x *UpdateMemberResponse) String() string {
 func (*UpdateMemberResponse) ProtoMessage() {}
 
 func (x *UpdateMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[152]
+	mi := &file_carillon_v1_chat_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13765,7 +13990,7 @@ func (x *UpdateMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateMemberResponse.ProtoReflect.Descriptor instead.
 func (*UpdateMemberResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{152}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *UpdateMemberResponse) GetConversation() *Conversation {
@@ -13793,7 +14018,7 @@ type AddMembersRequest struct {
 
 func (x *AddMembersRequest) Reset() {
 	*x = AddMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[153]
+	mi := &file_carillon_v1_chat_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13805,7 +14030,7 @@ func (x *AddMembersRequest) String() string {
 func (*AddMembersRequest) ProtoMessage() {}
 
 func (x *AddMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[153]
+	mi := &file_carillon_v1_chat_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13818,7 +14043,7 @@ func (x *AddMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMembersRequest.ProtoReflect.Descriptor instead.
 func (*AddMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{153}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *AddMembersRequest) GetConversationId() string {
@@ -13849,7 +14074,7 @@ type AddMembersResponse struct {
 
 func (x *AddMembersResponse) Reset() {
 	*x = AddMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[154]
+	mi := &file_carillon_v1_chat_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13861,7 +14086,7 @@ func (x *AddMembersResponse) String() string {
 func (*AddMembersResponse) ProtoMessage() {}
 
 func (x *AddMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[154]
+	mi := &file_carillon_v1_chat_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13874,7 +14099,7 @@ func (x *AddMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMembersResponse.ProtoReflect.Descriptor instead.
 func (*AddMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{154}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *AddMembersResponse) GetAddedIds() []string {
@@ -13918,7 +14143,7 @@ type RemoveMembersRequest struct {
 
 func (x *RemoveMembersRequest) Reset() {
 	*x = RemoveMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[155]
+	mi := &file_carillon_v1_chat_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13930,7 +14155,7 @@ func (x *RemoveMembersRequest) String() string {
 func (*RemoveMembersRequest) ProtoMessage() {}
 
 func (x *RemoveMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[155]
+	mi := &file_carillon_v1_chat_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13943,7 +14168,7 @@ func (x *RemoveMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMembersRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{155}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *RemoveMembersRequest) GetConversationId() string {
@@ -13979,7 +14204,7 @@ type RemoveMembersResponse struct {
 
 func (x *RemoveMembersResponse) Reset() {
 	*x = RemoveMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[156]
+	mi := &file_carillon_v1_chat_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13991,7 +14216,7 @@ func (x *RemoveMembersResponse) String() string {
 func (*RemoveMembersResponse) ProtoMessage() {}
 
 func (x *RemoveMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[156]
+	mi := &file_carillon_v1_chat_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14004,7 +14229,7 @@ func (x *RemoveMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMembersResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{156}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *RemoveMembersResponse) GetRemovedIds() []string {
@@ -14042,7 +14267,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[157]
+	mi := &file_carillon_v1_chat_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14054,7 +14279,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[157]
+	mi := &file_carillon_v1_chat_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14067,7 +14292,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{157}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *ListMembersRequest) GetConversationId() string {
@@ -14113,7 +14338,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[158]
+	mi := &file_carillon_v1_chat_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14125,7 +14350,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[158]
+	mi := &file_carillon_v1_chat_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14138,7 +14363,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{158}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *ListMembersResponse) GetMembers() []*Member {
@@ -14177,7 +14402,7 @@ type AddContactRequest struct {
 
 func (x *AddContactRequest) Reset() {
 	*x = AddContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[159]
+	mi := &file_carillon_v1_chat_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14189,7 +14414,7 @@ func (x *AddContactRequest) String() string {
 func (*AddContactRequest) ProtoMessage() {}
 
 func (x *AddContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[159]
+	mi := &file_carillon_v1_chat_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14202,7 +14427,7 @@ func (x *AddContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddContactRequest.ProtoReflect.Descriptor instead.
 func (*AddContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{159}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *AddContactRequest) GetUserId() string {
@@ -14231,7 +14456,7 @@ type AddContactResponse struct {
 
 func (x *AddContactResponse) Reset() {
 	*x = AddContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[160]
+	mi := &file_carillon_v1_chat_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14243,7 +14468,7 @@ func (x *AddContactResponse) String() string {
 func (*AddContactResponse) ProtoMessage() {}
 
 func (x *AddContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[160]
+	mi := &file_carillon_v1_chat_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14256,7 +14481,7 @@ func (x *AddContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddContactResponse.ProtoReflect.Descriptor instead.
 func (*AddContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{160}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *AddContactResponse) GetContact() *Contact {
@@ -14283,7 +14508,7 @@ type DeleteContactRequest struct {
 
 func (x *DeleteContactRequest) Reset() {
 	*x = DeleteContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[161]
+	mi := &file_carillon_v1_chat_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14295,7 +14520,7 @@ func (x *DeleteContactRequest) String() string {
 func (*DeleteContactRequest) ProtoMessage() {}
 
 func (x *DeleteContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[161]
+	mi := &file_carillon_v1_chat_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14308,7 +14533,7 @@ func (x *DeleteContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteContactRequest.ProtoReflect.Descriptor instead.
 func (*DeleteContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{161}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *DeleteContactRequest) GetUserId() string {
@@ -14328,7 +14553,7 @@ type DeleteContactResponse struct {
 
 func (x *DeleteContactResponse) Reset() {
 	*x = DeleteContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[162]
+	mi := &file_carillon_v1_chat_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14340,7 +14565,7 @@ func (x *DeleteContactResponse) String() string {
 func (*DeleteContactResponse) ProtoMessage() {}
 
 func (x *DeleteContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[162]
+	mi := &file_carillon_v1_chat_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14353,7 +14578,7 @@ func (x *DeleteContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteContactResponse.ProtoReflect.Descriptor instead.
 func (*DeleteContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{162}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *DeleteContactResponse) GetContact() *Contact {
@@ -14378,7 +14603,7 @@ type UpdateContactRequest struct {
 
 func (x *UpdateContactRequest) Reset() {
 	*x = UpdateContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[163]
+	mi := &file_carillon_v1_chat_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14390,7 +14615,7 @@ func (x *UpdateContactRequest) String() string {
 func (*UpdateContactRequest) ProtoMessage() {}
 
 func (x *UpdateContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[163]
+	mi := &file_carillon_v1_chat_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14403,7 +14628,7 @@ func (x *UpdateContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateContactRequest.ProtoReflect.Descriptor instead.
 func (*UpdateContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{163}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *UpdateContactRequest) GetUserId() string {
@@ -14439,7 +14664,7 @@ type Tags struct {
 
 func (x *Tags) Reset() {
 	*x = Tags{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[164]
+	mi := &file_carillon_v1_chat_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14451,7 +14676,7 @@ func (x *Tags) String() string {
 func (*Tags) ProtoMessage() {}
 
 func (x *Tags) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[164]
+	mi := &file_carillon_v1_chat_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14464,7 +14689,7 @@ func (x *Tags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tags.ProtoReflect.Descriptor instead.
 func (*Tags) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{164}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *Tags) GetTags() []string {
@@ -14484,7 +14709,7 @@ type UpdateContactResponse struct {
 
 func (x *UpdateContactResponse) Reset() {
 	*x = UpdateContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[165]
+	mi := &file_carillon_v1_chat_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14496,7 +14721,7 @@ func (x *UpdateContactResponse) String() string {
 func (*UpdateContactResponse) ProtoMessage() {}
 
 func (x *UpdateContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[165]
+	mi := &file_carillon_v1_chat_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14509,7 +14734,7 @@ func (x *UpdateContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateContactResponse.ProtoReflect.Descriptor instead.
 func (*UpdateContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{165}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *UpdateContactResponse) GetContact() *Contact {
@@ -14532,7 +14757,7 @@ type BlockUserRequest struct {
 
 func (x *BlockUserRequest) Reset() {
 	*x = BlockUserRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[166]
+	mi := &file_carillon_v1_chat_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14544,7 +14769,7 @@ func (x *BlockUserRequest) String() string {
 func (*BlockUserRequest) ProtoMessage() {}
 
 func (x *BlockUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[166]
+	mi := &file_carillon_v1_chat_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14557,7 +14782,7 @@ func (x *BlockUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockUserRequest.ProtoReflect.Descriptor instead.
 func (*BlockUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{166}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *BlockUserRequest) GetUserId() string {
@@ -14584,7 +14809,7 @@ type BlockUserResponse struct {
 
 func (x *BlockUserResponse) Reset() {
 	*x = BlockUserResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[167]
+	mi := &file_carillon_v1_chat_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14596,7 +14821,7 @@ func (x *BlockUserResponse) String() string {
 func (*BlockUserResponse) ProtoMessage() {}
 
 func (x *BlockUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[167]
+	mi := &file_carillon_v1_chat_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14609,7 +14834,7 @@ func (x *BlockUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockUserResponse.ProtoReflect.Descriptor instead.
 func (*BlockUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{167}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *BlockUserResponse) GetContact() *Contact {
@@ -14629,7 +14854,7 @@ type UnblockUserRequest struct {
 
 func (x *UnblockUserRequest) Reset() {
 	*x = UnblockUserRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[168]
+	mi := &file_carillon_v1_chat_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14641,7 +14866,7 @@ func (x *UnblockUserRequest) String() string {
 func (*UnblockUserRequest) ProtoMessage() {}
 
 func (x *UnblockUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[168]
+	mi := &file_carillon_v1_chat_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14654,7 +14879,7 @@ func (x *UnblockUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockUserRequest.ProtoReflect.Descriptor instead.
 func (*UnblockUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{168}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *UnblockUserRequest) GetUserId() string {
@@ -14674,7 +14899,7 @@ type UnblockUserResponse struct {
 
 func (x *UnblockUserResponse) Reset() {
 	*x = UnblockUserResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[169]
+	mi := &file_carillon_v1_chat_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14686,7 +14911,7 @@ func (x *UnblockUserResponse) String() string {
 func (*UnblockUserResponse) ProtoMessage() {}
 
 func (x *UnblockUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[169]
+	mi := &file_carillon_v1_chat_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14699,7 +14924,7 @@ func (x *UnblockUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockUserResponse.ProtoReflect.Descriptor instead.
 func (*UnblockUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{169}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *UnblockUserResponse) GetContact() *Contact {
@@ -14722,7 +14947,7 @@ type UnverifiedText struct {
 
 func (x *UnverifiedText) Reset() {
 	*x = UnverifiedText{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[170]
+	mi := &file_carillon_v1_chat_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14734,7 +14959,7 @@ func (x *UnverifiedText) String() string {
 func (*UnverifiedText) ProtoMessage() {}
 
 func (x *UnverifiedText) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[170]
+	mi := &file_carillon_v1_chat_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14747,7 +14972,7 @@ func (x *UnverifiedText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnverifiedText.ProtoReflect.Descriptor instead.
 func (*UnverifiedText) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{170}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *UnverifiedText) GetSeq() uint64 {
@@ -14793,7 +15018,7 @@ type CreateReportRequest struct {
 
 func (x *CreateReportRequest) Reset() {
 	*x = CreateReportRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[171]
+	mi := &file_carillon_v1_chat_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14805,7 +15030,7 @@ func (x *CreateReportRequest) String() string {
 func (*CreateReportRequest) ProtoMessage() {}
 
 func (x *CreateReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[171]
+	mi := &file_carillon_v1_chat_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14818,7 +15043,7 @@ func (x *CreateReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateReportRequest.ProtoReflect.Descriptor instead.
 func (*CreateReportRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{171}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *CreateReportRequest) GetRequestId() string {
@@ -14878,7 +15103,7 @@ type CreateReportResponse struct {
 
 func (x *CreateReportResponse) Reset() {
 	*x = CreateReportResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[172]
+	mi := &file_carillon_v1_chat_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14890,7 +15115,7 @@ func (x *CreateReportResponse) String() string {
 func (*CreateReportResponse) ProtoMessage() {}
 
 func (x *CreateReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[172]
+	mi := &file_carillon_v1_chat_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14903,7 +15128,7 @@ func (x *CreateReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateReportResponse.ProtoReflect.Descriptor instead.
 func (*CreateReportResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{172}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{174}
 }
 
 // A new report in the moderators' queue. carillon.v1.Moderation.ListReports returns its copies.
@@ -14927,7 +15152,7 @@ type ReportCreated struct {
 
 func (x *ReportCreated) Reset() {
 	*x = ReportCreated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[173]
+	mi := &file_carillon_v1_chat_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14939,7 +15164,7 @@ func (x *ReportCreated) String() string {
 func (*ReportCreated) ProtoMessage() {}
 
 func (x *ReportCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[173]
+	mi := &file_carillon_v1_chat_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14952,7 +15177,7 @@ func (x *ReportCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportCreated.ProtoReflect.Descriptor instead.
 func (*ReportCreated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{173}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *ReportCreated) GetReportId() string {
@@ -15012,7 +15237,7 @@ type ListContactsRequest struct {
 
 func (x *ListContactsRequest) Reset() {
 	*x = ListContactsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[174]
+	mi := &file_carillon_v1_chat_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15024,7 +15249,7 @@ func (x *ListContactsRequest) String() string {
 func (*ListContactsRequest) ProtoMessage() {}
 
 func (x *ListContactsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[174]
+	mi := &file_carillon_v1_chat_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15037,7 +15262,7 @@ func (x *ListContactsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContactsRequest.ProtoReflect.Descriptor instead.
 func (*ListContactsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{174}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *ListContactsRequest) GetFilter() ContactFilter {
@@ -15073,7 +15298,7 @@ type ListContactsResponse struct {
 
 func (x *ListContactsResponse) Reset() {
 	*x = ListContactsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[175]
+	mi := &file_carillon_v1_chat_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15085,7 +15310,7 @@ func (x *ListContactsResponse) String() string {
 func (*ListContactsResponse) ProtoMessage() {}
 
 func (x *ListContactsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[175]
+	mi := &file_carillon_v1_chat_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15098,7 +15323,7 @@ func (x *ListContactsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContactsResponse.ProtoReflect.Descriptor instead.
 func (*ListContactsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{175}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *ListContactsResponse) GetContacts() []*Contact {
@@ -15123,7 +15348,7 @@ type ListDevicesRequest struct {
 
 func (x *ListDevicesRequest) Reset() {
 	*x = ListDevicesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[176]
+	mi := &file_carillon_v1_chat_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15135,7 +15360,7 @@ func (x *ListDevicesRequest) String() string {
 func (*ListDevicesRequest) ProtoMessage() {}
 
 func (x *ListDevicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[176]
+	mi := &file_carillon_v1_chat_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15148,7 +15373,7 @@ func (x *ListDevicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDevicesRequest.ProtoReflect.Descriptor instead.
 func (*ListDevicesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{176}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{178}
 }
 
 type ListDevicesResponse struct {
@@ -15161,7 +15386,7 @@ type ListDevicesResponse struct {
 
 func (x *ListDevicesResponse) Reset() {
 	*x = ListDevicesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[177]
+	mi := &file_carillon_v1_chat_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15173,7 +15398,7 @@ func (x *ListDevicesResponse) String() string {
 func (*ListDevicesResponse) ProtoMessage() {}
 
 func (x *ListDevicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[177]
+	mi := &file_carillon_v1_chat_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15186,7 +15411,7 @@ func (x *ListDevicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDevicesResponse.ProtoReflect.Descriptor instead.
 func (*ListDevicesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{177}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *ListDevicesResponse) GetDevices() []*Device {
@@ -15220,7 +15445,7 @@ type Device struct {
 
 func (x *Device) Reset() {
 	*x = Device{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[178]
+	mi := &file_carillon_v1_chat_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15232,7 +15457,7 @@ func (x *Device) String() string {
 func (*Device) ProtoMessage() {}
 
 func (x *Device) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[178]
+	mi := &file_carillon_v1_chat_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15245,7 +15470,7 @@ func (x *Device) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Device.ProtoReflect.Descriptor instead.
 func (*Device) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{178}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *Device) GetDeviceId() string {
@@ -15307,7 +15532,7 @@ type DeleteDeviceRequest struct {
 
 func (x *DeleteDeviceRequest) Reset() {
 	*x = DeleteDeviceRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[179]
+	mi := &file_carillon_v1_chat_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15319,7 +15544,7 @@ func (x *DeleteDeviceRequest) String() string {
 func (*DeleteDeviceRequest) ProtoMessage() {}
 
 func (x *DeleteDeviceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[179]
+	mi := &file_carillon_v1_chat_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15332,7 +15557,7 @@ func (x *DeleteDeviceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeviceRequest.ProtoReflect.Descriptor instead.
 func (*DeleteDeviceRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{179}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *DeleteDeviceRequest) GetDeviceId() string {
@@ -15350,7 +15575,7 @@ type DeleteDeviceResponse struct {
 
 func (x *DeleteDeviceResponse) Reset() {
 	*x = DeleteDeviceResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[180]
+	mi := &file_carillon_v1_chat_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15362,7 +15587,7 @@ func (x *DeleteDeviceResponse) String() string {
 func (*DeleteDeviceResponse) ProtoMessage() {}
 
 func (x *DeleteDeviceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[180]
+	mi := &file_carillon_v1_chat_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15375,7 +15600,7 @@ func (x *DeleteDeviceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeviceResponse.ProtoReflect.Descriptor instead.
 func (*DeleteDeviceResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{180}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{182}
 }
 
 // Without a `transport`, the request deletes the target and needs only `device_id`. An invalid field
@@ -15410,7 +15635,7 @@ type SetPushTargetRequest struct {
 
 func (x *SetPushTargetRequest) Reset() {
 	*x = SetPushTargetRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[181]
+	mi := &file_carillon_v1_chat_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15422,7 +15647,7 @@ func (x *SetPushTargetRequest) String() string {
 func (*SetPushTargetRequest) ProtoMessage() {}
 
 func (x *SetPushTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[181]
+	mi := &file_carillon_v1_chat_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15435,7 +15660,7 @@ func (x *SetPushTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPushTargetRequest.ProtoReflect.Descriptor instead.
 func (*SetPushTargetRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{181}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *SetPushTargetRequest) GetDeviceId() string {
@@ -15562,7 +15787,7 @@ type Apns struct {
 
 func (x *Apns) Reset() {
 	*x = Apns{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[182]
+	mi := &file_carillon_v1_chat_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15574,7 +15799,7 @@ func (x *Apns) String() string {
 func (*Apns) ProtoMessage() {}
 
 func (x *Apns) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[182]
+	mi := &file_carillon_v1_chat_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15587,7 +15812,7 @@ func (x *Apns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apns.ProtoReflect.Descriptor instead.
 func (*Apns) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{182}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *Apns) GetToken() string {
@@ -15620,7 +15845,7 @@ type Fcm struct {
 
 func (x *Fcm) Reset() {
 	*x = Fcm{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[183]
+	mi := &file_carillon_v1_chat_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15632,7 +15857,7 @@ func (x *Fcm) String() string {
 func (*Fcm) ProtoMessage() {}
 
 func (x *Fcm) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[183]
+	mi := &file_carillon_v1_chat_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15645,7 +15870,7 @@ func (x *Fcm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fcm.ProtoReflect.Descriptor instead.
 func (*Fcm) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{183}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *Fcm) GetAddress() isFcm_Address {
@@ -15699,7 +15924,7 @@ type SetPushTargetResponse struct {
 
 func (x *SetPushTargetResponse) Reset() {
 	*x = SetPushTargetResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[184]
+	mi := &file_carillon_v1_chat_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15711,7 +15936,7 @@ func (x *SetPushTargetResponse) String() string {
 func (*SetPushTargetResponse) ProtoMessage() {}
 
 func (x *SetPushTargetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[184]
+	mi := &file_carillon_v1_chat_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15724,7 +15949,7 @@ func (x *SetPushTargetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPushTargetResponse.ProtoReflect.Descriptor instead.
 func (*SetPushTargetResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{184}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{186}
 }
 
 // The push target of a device. No call returns its token, URL or keys.
@@ -15744,7 +15969,7 @@ type PushTarget struct {
 
 func (x *PushTarget) Reset() {
 	*x = PushTarget{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[185]
+	mi := &file_carillon_v1_chat_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15756,7 +15981,7 @@ func (x *PushTarget) String() string {
 func (*PushTarget) ProtoMessage() {}
 
 func (x *PushTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[185]
+	mi := &file_carillon_v1_chat_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15769,7 +15994,7 @@ func (x *PushTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushTarget.ProtoReflect.Descriptor instead.
 func (*PushTarget) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{185}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *PushTarget) GetTransport() PushTransport {
@@ -15817,7 +16042,7 @@ type PushResult struct {
 
 func (x *PushResult) Reset() {
 	*x = PushResult{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[186]
+	mi := &file_carillon_v1_chat_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15829,7 +16054,7 @@ func (x *PushResult) String() string {
 func (*PushResult) ProtoMessage() {}
 
 func (x *PushResult) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[186]
+	mi := &file_carillon_v1_chat_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15842,7 +16067,7 @@ func (x *PushResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushResult.ProtoReflect.Descriptor instead.
 func (*PushResult) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{186}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *PushResult) GetOutcome() PushResult_Outcome {
@@ -15885,7 +16110,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[187]
+	mi := &file_carillon_v1_chat_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15897,7 +16122,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[187]
+	mi := &file_carillon_v1_chat_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15910,7 +16135,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{187}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *Activity) GetActive() bool {
@@ -15963,7 +16188,7 @@ type Notification struct {
 
 func (x *Notification) Reset() {
 	*x = Notification{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[188]
+	mi := &file_carillon_v1_chat_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15975,7 +16200,7 @@ func (x *Notification) String() string {
 func (*Notification) ProtoMessage() {}
 
 func (x *Notification) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[188]
+	mi := &file_carillon_v1_chat_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15988,7 +16213,7 @@ func (x *Notification) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notification.ProtoReflect.Descriptor instead.
 func (*Notification) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *Notification) GetKind() Notification_Kind {
@@ -16128,7 +16353,7 @@ type NotificationCreated struct {
 
 func (x *NotificationCreated) Reset() {
 	*x = NotificationCreated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[189]
+	mi := &file_carillon_v1_chat_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16140,7 +16365,7 @@ func (x *NotificationCreated) String() string {
 func (*NotificationCreated) ProtoMessage() {}
 
 func (x *NotificationCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[189]
+	mi := &file_carillon_v1_chat_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16153,7 +16378,7 @@ func (x *NotificationCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotificationCreated.ProtoReflect.Descriptor instead.
 func (*NotificationCreated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{189}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *NotificationCreated) GetUserId() string {
@@ -16222,7 +16447,7 @@ type GetPresenceRequest struct {
 
 func (x *GetPresenceRequest) Reset() {
 	*x = GetPresenceRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[190]
+	mi := &file_carillon_v1_chat_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16234,7 +16459,7 @@ func (x *GetPresenceRequest) String() string {
 func (*GetPresenceRequest) ProtoMessage() {}
 
 func (x *GetPresenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[190]
+	mi := &file_carillon_v1_chat_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16247,7 +16472,7 @@ func (x *GetPresenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPresenceRequest.ProtoReflect.Descriptor instead.
 func (*GetPresenceRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *GetPresenceRequest) GetUserIds() []string {
@@ -16267,7 +16492,7 @@ type GetPresenceResponse struct {
 
 func (x *GetPresenceResponse) Reset() {
 	*x = GetPresenceResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[191]
+	mi := &file_carillon_v1_chat_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16279,7 +16504,7 @@ func (x *GetPresenceResponse) String() string {
 func (*GetPresenceResponse) ProtoMessage() {}
 
 func (x *GetPresenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[191]
+	mi := &file_carillon_v1_chat_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16292,7 +16517,7 @@ func (x *GetPresenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPresenceResponse.ProtoReflect.Descriptor instead.
 func (*GetPresenceResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{191}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *GetPresenceResponse) GetPresences() []*Presence {
@@ -16322,7 +16547,7 @@ type Presence struct {
 
 func (x *Presence) Reset() {
 	*x = Presence{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[192]
+	mi := &file_carillon_v1_chat_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16334,7 +16559,7 @@ func (x *Presence) String() string {
 func (*Presence) ProtoMessage() {}
 
 func (x *Presence) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[192]
+	mi := &file_carillon_v1_chat_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16347,7 +16572,7 @@ func (x *Presence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Presence.ProtoReflect.Descriptor instead.
 func (*Presence) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{192}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *Presence) GetUserId() string {
@@ -16395,7 +16620,7 @@ type UpdateProfileRequest struct {
 
 func (x *UpdateProfileRequest) Reset() {
 	*x = UpdateProfileRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[193]
+	mi := &file_carillon_v1_chat_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16407,7 +16632,7 @@ func (x *UpdateProfileRequest) String() string {
 func (*UpdateProfileRequest) ProtoMessage() {}
 
 func (x *UpdateProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[193]
+	mi := &file_carillon_v1_chat_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16420,7 +16645,7 @@ func (x *UpdateProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProfileRequest.ProtoReflect.Descriptor instead.
 func (*UpdateProfileRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{193}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *UpdateProfileRequest) GetUpdate() *ProfileUpdate {
@@ -16440,7 +16665,7 @@ type UpdateProfileResponse struct {
 
 func (x *UpdateProfileResponse) Reset() {
 	*x = UpdateProfileResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[194]
+	mi := &file_carillon_v1_chat_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16452,7 +16677,7 @@ func (x *UpdateProfileResponse) String() string {
 func (*UpdateProfileResponse) ProtoMessage() {}
 
 func (x *UpdateProfileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[194]
+	mi := &file_carillon_v1_chat_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16465,7 +16690,7 @@ func (x *UpdateProfileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProfileResponse.ProtoReflect.Descriptor instead.
 func (*UpdateProfileResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{194}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *UpdateProfileResponse) GetProfile() *Profile {
@@ -16485,7 +16710,7 @@ type GetProfilesRequest struct {
 
 func (x *GetProfilesRequest) Reset() {
 	*x = GetProfilesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[195]
+	mi := &file_carillon_v1_chat_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16497,7 +16722,7 @@ func (x *GetProfilesRequest) String() string {
 func (*GetProfilesRequest) ProtoMessage() {}
 
 func (x *GetProfilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[195]
+	mi := &file_carillon_v1_chat_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16510,7 +16735,7 @@ func (x *GetProfilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfilesRequest.ProtoReflect.Descriptor instead.
 func (*GetProfilesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{195}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *GetProfilesRequest) GetUserIds() []string {
@@ -16530,7 +16755,7 @@ type GetProfilesResponse struct {
 
 func (x *GetProfilesResponse) Reset() {
 	*x = GetProfilesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[196]
+	mi := &file_carillon_v1_chat_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16542,7 +16767,7 @@ func (x *GetProfilesResponse) String() string {
 func (*GetProfilesResponse) ProtoMessage() {}
 
 func (x *GetProfilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[196]
+	mi := &file_carillon_v1_chat_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16555,7 +16780,7 @@ func (x *GetProfilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfilesResponse.ProtoReflect.Descriptor instead.
 func (*GetProfilesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{196}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *GetProfilesResponse) GetProfiles() []*Profile {
@@ -16584,7 +16809,7 @@ type SearchProfilesRequest struct {
 
 func (x *SearchProfilesRequest) Reset() {
 	*x = SearchProfilesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[197]
+	mi := &file_carillon_v1_chat_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16596,7 +16821,7 @@ func (x *SearchProfilesRequest) String() string {
 func (*SearchProfilesRequest) ProtoMessage() {}
 
 func (x *SearchProfilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[197]
+	mi := &file_carillon_v1_chat_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16609,7 +16834,7 @@ func (x *SearchProfilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchProfilesRequest.ProtoReflect.Descriptor instead.
 func (*SearchProfilesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{197}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *SearchProfilesRequest) GetQuery() string {
@@ -16646,7 +16871,7 @@ type SearchProfilesResponse struct {
 
 func (x *SearchProfilesResponse) Reset() {
 	*x = SearchProfilesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[198]
+	mi := &file_carillon_v1_chat_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16658,7 +16883,7 @@ func (x *SearchProfilesResponse) String() string {
 func (*SearchProfilesResponse) ProtoMessage() {}
 
 func (x *SearchProfilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[198]
+	mi := &file_carillon_v1_chat_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16671,7 +16896,7 @@ func (x *SearchProfilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchProfilesResponse.ProtoReflect.Descriptor instead.
 func (*SearchProfilesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{198}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *SearchProfilesResponse) GetProfiles() []*Profile {
@@ -16711,7 +16936,7 @@ type Profile struct {
 
 func (x *Profile) Reset() {
 	*x = Profile{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[199]
+	mi := &file_carillon_v1_chat_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16723,7 +16948,7 @@ func (x *Profile) String() string {
 func (*Profile) ProtoMessage() {}
 
 func (x *Profile) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[199]
+	mi := &file_carillon_v1_chat_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16736,7 +16961,7 @@ func (x *Profile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Profile.ProtoReflect.Descriptor instead.
 func (*Profile) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{199}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *Profile) GetUserId() string {
@@ -16808,7 +17033,7 @@ type ProfileUpdate struct {
 
 func (x *ProfileUpdate) Reset() {
 	*x = ProfileUpdate{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[200]
+	mi := &file_carillon_v1_chat_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16820,7 +17045,7 @@ func (x *ProfileUpdate) String() string {
 func (*ProfileUpdate) ProtoMessage() {}
 
 func (x *ProfileUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[200]
+	mi := &file_carillon_v1_chat_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16833,7 +17058,7 @@ func (x *ProfileUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileUpdate.ProtoReflect.Descriptor instead.
 func (*ProfileUpdate) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{200}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *ProfileUpdate) GetName() string {
@@ -16877,7 +17102,7 @@ type UserStatus struct {
 
 func (x *UserStatus) Reset() {
 	*x = UserStatus{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[201]
+	mi := &file_carillon_v1_chat_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16889,7 +17114,7 @@ func (x *UserStatus) String() string {
 func (*UserStatus) ProtoMessage() {}
 
 func (x *UserStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[201]
+	mi := &file_carillon_v1_chat_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16902,7 +17127,7 @@ func (x *UserStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserStatus.ProtoReflect.Descriptor instead.
 func (*UserStatus) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{201}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *UserStatus) GetText() string {
@@ -16933,7 +17158,7 @@ type QuietHours struct {
 
 func (x *QuietHours) Reset() {
 	*x = QuietHours{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[202]
+	mi := &file_carillon_v1_chat_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16945,7 +17170,7 @@ func (x *QuietHours) String() string {
 func (*QuietHours) ProtoMessage() {}
 
 func (x *QuietHours) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[202]
+	mi := &file_carillon_v1_chat_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16958,7 +17183,7 @@ func (x *QuietHours) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuietHours.ProtoReflect.Descriptor instead.
 func (*QuietHours) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{202}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{204}
 }
 
 func (x *QuietHours) GetFromMinute() uint32 {
@@ -17005,7 +17230,7 @@ type UserSettings struct {
 
 func (x *UserSettings) Reset() {
 	*x = UserSettings{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[203]
+	mi := &file_carillon_v1_chat_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17017,7 +17242,7 @@ func (x *UserSettings) String() string {
 func (*UserSettings) ProtoMessage() {}
 
 func (x *UserSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[203]
+	mi := &file_carillon_v1_chat_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17030,7 +17255,7 @@ func (x *UserSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserSettings.ProtoReflect.Descriptor instead.
 func (*UserSettings) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{203}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *UserSettings) GetCanMessage() Who {
@@ -17097,7 +17322,7 @@ type GetSettingsRequest struct {
 
 func (x *GetSettingsRequest) Reset() {
 	*x = GetSettingsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[204]
+	mi := &file_carillon_v1_chat_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17109,7 +17334,7 @@ func (x *GetSettingsRequest) String() string {
 func (*GetSettingsRequest) ProtoMessage() {}
 
 func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[204]
+	mi := &file_carillon_v1_chat_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17122,7 +17347,7 @@ func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsRequest.ProtoReflect.Descriptor instead.
 func (*GetSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{204}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{206}
 }
 
 type GetSettingsResponse struct {
@@ -17135,7 +17360,7 @@ type GetSettingsResponse struct {
 
 func (x *GetSettingsResponse) Reset() {
 	*x = GetSettingsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[205]
+	mi := &file_carillon_v1_chat_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17147,7 +17372,7 @@ func (x *GetSettingsResponse) String() string {
 func (*GetSettingsResponse) ProtoMessage() {}
 
 func (x *GetSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[205]
+	mi := &file_carillon_v1_chat_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17160,7 +17385,7 @@ func (x *GetSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsResponse.ProtoReflect.Descriptor instead.
 func (*GetSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{205}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *GetSettingsResponse) GetSettings() *UserSettings {
@@ -17180,7 +17405,7 @@ type UpdateSettingsRequest struct {
 
 func (x *UpdateSettingsRequest) Reset() {
 	*x = UpdateSettingsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[206]
+	mi := &file_carillon_v1_chat_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17192,7 +17417,7 @@ func (x *UpdateSettingsRequest) String() string {
 func (*UpdateSettingsRequest) ProtoMessage() {}
 
 func (x *UpdateSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[206]
+	mi := &file_carillon_v1_chat_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17205,7 +17430,7 @@ func (x *UpdateSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSettingsRequest.ProtoReflect.Descriptor instead.
 func (*UpdateSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{206}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *UpdateSettingsRequest) GetUpdate() *UserSettings {
@@ -17225,7 +17450,7 @@ type UpdateSettingsResponse struct {
 
 func (x *UpdateSettingsResponse) Reset() {
 	*x = UpdateSettingsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[207]
+	mi := &file_carillon_v1_chat_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17237,7 +17462,7 @@ func (x *UpdateSettingsResponse) String() string {
 func (*UpdateSettingsResponse) ProtoMessage() {}
 
 func (x *UpdateSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[207]
+	mi := &file_carillon_v1_chat_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17250,7 +17475,7 @@ func (x *UpdateSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSettingsResponse.ProtoReflect.Descriptor instead.
 func (*UpdateSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{207}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *UpdateSettingsResponse) GetSettings() *UserSettings {
@@ -17280,7 +17505,7 @@ type JoinConversationRequest struct {
 
 func (x *JoinConversationRequest) Reset() {
 	*x = JoinConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[208]
+	mi := &file_carillon_v1_chat_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17292,7 +17517,7 @@ func (x *JoinConversationRequest) String() string {
 func (*JoinConversationRequest) ProtoMessage() {}
 
 func (x *JoinConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[208]
+	mi := &file_carillon_v1_chat_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17305,7 +17530,7 @@ func (x *JoinConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinConversationRequest.ProtoReflect.Descriptor instead.
 func (*JoinConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{208}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *JoinConversationRequest) GetConversationId() string {
@@ -17339,7 +17564,7 @@ type JoinConversationResponse struct {
 
 func (x *JoinConversationResponse) Reset() {
 	*x = JoinConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[209]
+	mi := &file_carillon_v1_chat_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17351,7 +17576,7 @@ func (x *JoinConversationResponse) String() string {
 func (*JoinConversationResponse) ProtoMessage() {}
 
 func (x *JoinConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[209]
+	mi := &file_carillon_v1_chat_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17364,7 +17589,7 @@ func (x *JoinConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinConversationResponse.ProtoReflect.Descriptor instead.
 func (*JoinConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{209}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{211}
 }
 
 func (x *JoinConversationResponse) GetConversation() *Conversation {
@@ -17390,7 +17615,7 @@ type ListBansRequest struct {
 
 func (x *ListBansRequest) Reset() {
 	*x = ListBansRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[210]
+	mi := &file_carillon_v1_chat_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17402,7 +17627,7 @@ func (x *ListBansRequest) String() string {
 func (*ListBansRequest) ProtoMessage() {}
 
 func (x *ListBansRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[210]
+	mi := &file_carillon_v1_chat_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17415,7 +17640,7 @@ func (x *ListBansRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBansRequest.ProtoReflect.Descriptor instead.
 func (*ListBansRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{210}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{212}
 }
 
 func (x *ListBansRequest) GetConversationId() string {
@@ -17451,7 +17676,7 @@ type ListBansResponse struct {
 
 func (x *ListBansResponse) Reset() {
 	*x = ListBansResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[211]
+	mi := &file_carillon_v1_chat_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17463,7 +17688,7 @@ func (x *ListBansResponse) String() string {
 func (*ListBansResponse) ProtoMessage() {}
 
 func (x *ListBansResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[211]
+	mi := &file_carillon_v1_chat_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17476,7 +17701,7 @@ func (x *ListBansResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBansResponse.ProtoReflect.Descriptor instead.
 func (*ListBansResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{211}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{213}
 }
 
 func (x *ListBansResponse) GetBans() []*GroupBan {
@@ -17512,7 +17737,7 @@ type GroupBan struct {
 
 func (x *GroupBan) Reset() {
 	*x = GroupBan{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[212]
+	mi := &file_carillon_v1_chat_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17524,7 +17749,7 @@ func (x *GroupBan) String() string {
 func (*GroupBan) ProtoMessage() {}
 
 func (x *GroupBan) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[212]
+	mi := &file_carillon_v1_chat_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17537,7 +17762,7 @@ func (x *GroupBan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupBan.ProtoReflect.Descriptor instead.
 func (*GroupBan) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{212}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *GroupBan) GetUserId() string {
@@ -17584,7 +17809,7 @@ type ListJoinRequestsRequest struct {
 
 func (x *ListJoinRequestsRequest) Reset() {
 	*x = ListJoinRequestsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[213]
+	mi := &file_carillon_v1_chat_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17596,7 +17821,7 @@ func (x *ListJoinRequestsRequest) String() string {
 func (*ListJoinRequestsRequest) ProtoMessage() {}
 
 func (x *ListJoinRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[213]
+	mi := &file_carillon_v1_chat_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17609,7 +17834,7 @@ func (x *ListJoinRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJoinRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ListJoinRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{213}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{215}
 }
 
 func (x *ListJoinRequestsRequest) GetConversationId() string {
@@ -17645,7 +17870,7 @@ type ListJoinRequestsResponse struct {
 
 func (x *ListJoinRequestsResponse) Reset() {
 	*x = ListJoinRequestsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[214]
+	mi := &file_carillon_v1_chat_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17657,7 +17882,7 @@ func (x *ListJoinRequestsResponse) String() string {
 func (*ListJoinRequestsResponse) ProtoMessage() {}
 
 func (x *ListJoinRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[214]
+	mi := &file_carillon_v1_chat_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17670,7 +17895,7 @@ func (x *ListJoinRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJoinRequestsResponse.ProtoReflect.Descriptor instead.
 func (*ListJoinRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{214}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *ListJoinRequestsResponse) GetRequests() []*JoinRequest {
@@ -17702,7 +17927,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[215]
+	mi := &file_carillon_v1_chat_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17714,7 +17939,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[215]
+	mi := &file_carillon_v1_chat_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17727,7 +17952,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{215}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *JoinRequest) GetUserId() string {
@@ -17765,7 +17990,7 @@ type RejectJoinRequestsRequest struct {
 
 func (x *RejectJoinRequestsRequest) Reset() {
 	*x = RejectJoinRequestsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[216]
+	mi := &file_carillon_v1_chat_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17777,7 +18002,7 @@ func (x *RejectJoinRequestsRequest) String() string {
 func (*RejectJoinRequestsRequest) ProtoMessage() {}
 
 func (x *RejectJoinRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[216]
+	mi := &file_carillon_v1_chat_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17790,7 +18015,7 @@ func (x *RejectJoinRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectJoinRequestsRequest.ProtoReflect.Descriptor instead.
 func (*RejectJoinRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{216}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{218}
 }
 
 func (x *RejectJoinRequestsRequest) GetConversationId() string {
@@ -17817,7 +18042,7 @@ type RejectJoinRequestsResponse struct {
 
 func (x *RejectJoinRequestsResponse) Reset() {
 	*x = RejectJoinRequestsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[217]
+	mi := &file_carillon_v1_chat_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17829,7 +18054,7 @@ func (x *RejectJoinRequestsResponse) String() string {
 func (*RejectJoinRequestsResponse) ProtoMessage() {}
 
 func (x *RejectJoinRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[217]
+	mi := &file_carillon_v1_chat_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17842,7 +18067,7 @@ func (x *RejectJoinRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectJoinRequestsResponse.ProtoReflect.Descriptor instead.
 func (*RejectJoinRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{217}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{219}
 }
 
 func (x *RejectJoinRequestsResponse) GetRejectedIds() []string {
@@ -17867,7 +18092,7 @@ type ListInvitationsRequest struct {
 
 func (x *ListInvitationsRequest) Reset() {
 	*x = ListInvitationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[218]
+	mi := &file_carillon_v1_chat_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17879,7 +18104,7 @@ func (x *ListInvitationsRequest) String() string {
 func (*ListInvitationsRequest) ProtoMessage() {}
 
 func (x *ListInvitationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[218]
+	mi := &file_carillon_v1_chat_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17892,7 +18117,7 @@ func (x *ListInvitationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInvitationsRequest.ProtoReflect.Descriptor instead.
 func (*ListInvitationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{218}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{220}
 }
 
 func (x *ListInvitationsRequest) GetConversationId() string {
@@ -17928,7 +18153,7 @@ type ListInvitationsResponse struct {
 
 func (x *ListInvitationsResponse) Reset() {
 	*x = ListInvitationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[219]
+	mi := &file_carillon_v1_chat_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17940,7 +18165,7 @@ func (x *ListInvitationsResponse) String() string {
 func (*ListInvitationsResponse) ProtoMessage() {}
 
 func (x *ListInvitationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[219]
+	mi := &file_carillon_v1_chat_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17953,7 +18178,7 @@ func (x *ListInvitationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInvitationsResponse.ProtoReflect.Descriptor instead.
 func (*ListInvitationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{219}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *ListInvitationsResponse) GetInvitations() []*Invitation {
@@ -17985,7 +18210,7 @@ type Invitation struct {
 
 func (x *Invitation) Reset() {
 	*x = Invitation{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[220]
+	mi := &file_carillon_v1_chat_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17997,7 +18222,7 @@ func (x *Invitation) String() string {
 func (*Invitation) ProtoMessage() {}
 
 func (x *Invitation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[220]
+	mi := &file_carillon_v1_chat_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18010,7 +18235,7 @@ func (x *Invitation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Invitation.ProtoReflect.Descriptor instead.
 func (*Invitation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{220}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{222}
 }
 
 func (x *Invitation) GetUserId() string {
@@ -18044,7 +18269,7 @@ type CreateInviteCodeRequest struct {
 
 func (x *CreateInviteCodeRequest) Reset() {
 	*x = CreateInviteCodeRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[221]
+	mi := &file_carillon_v1_chat_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18056,7 +18281,7 @@ func (x *CreateInviteCodeRequest) String() string {
 func (*CreateInviteCodeRequest) ProtoMessage() {}
 
 func (x *CreateInviteCodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[221]
+	mi := &file_carillon_v1_chat_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18069,7 +18294,7 @@ func (x *CreateInviteCodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateInviteCodeRequest.ProtoReflect.Descriptor instead.
 func (*CreateInviteCodeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{221}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{223}
 }
 
 func (x *CreateInviteCodeRequest) GetConversationId() string {
@@ -18089,7 +18314,7 @@ type CreateInviteCodeResponse struct {
 
 func (x *CreateInviteCodeResponse) Reset() {
 	*x = CreateInviteCodeResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[222]
+	mi := &file_carillon_v1_chat_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18101,7 +18326,7 @@ func (x *CreateInviteCodeResponse) String() string {
 func (*CreateInviteCodeResponse) ProtoMessage() {}
 
 func (x *CreateInviteCodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[222]
+	mi := &file_carillon_v1_chat_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18114,7 +18339,7 @@ func (x *CreateInviteCodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateInviteCodeResponse.ProtoReflect.Descriptor instead.
 func (*CreateInviteCodeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{222}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{224}
 }
 
 func (x *CreateInviteCodeResponse) GetInviteCode() string {
@@ -18134,7 +18359,7 @@ type DeleteInviteCodeRequest struct {
 
 func (x *DeleteInviteCodeRequest) Reset() {
 	*x = DeleteInviteCodeRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[223]
+	mi := &file_carillon_v1_chat_proto_msgTypes[225]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18146,7 +18371,7 @@ func (x *DeleteInviteCodeRequest) String() string {
 func (*DeleteInviteCodeRequest) ProtoMessage() {}
 
 func (x *DeleteInviteCodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[223]
+	mi := &file_carillon_v1_chat_proto_msgTypes[225]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18159,7 +18384,7 @@ func (x *DeleteInviteCodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInviteCodeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteInviteCodeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{223}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{225}
 }
 
 func (x *DeleteInviteCodeRequest) GetConversationId() string {
@@ -18177,7 +18402,7 @@ type DeleteInviteCodeResponse struct {
 
 func (x *DeleteInviteCodeResponse) Reset() {
 	*x = DeleteInviteCodeResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[224]
+	mi := &file_carillon_v1_chat_proto_msgTypes[226]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18189,7 +18414,7 @@ func (x *DeleteInviteCodeResponse) String() string {
 func (*DeleteInviteCodeResponse) ProtoMessage() {}
 
 func (x *DeleteInviteCodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[224]
+	mi := &file_carillon_v1_chat_proto_msgTypes[226]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18202,7 +18427,7 @@ func (x *DeleteInviteCodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInviteCodeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteInviteCodeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{224}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{226}
 }
 
 type AssignSupportConversationRequest struct {
@@ -18219,7 +18444,7 @@ type AssignSupportConversationRequest struct {
 
 func (x *AssignSupportConversationRequest) Reset() {
 	*x = AssignSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[225]
+	mi := &file_carillon_v1_chat_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18231,7 +18456,7 @@ func (x *AssignSupportConversationRequest) String() string {
 func (*AssignSupportConversationRequest) ProtoMessage() {}
 
 func (x *AssignSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[225]
+	mi := &file_carillon_v1_chat_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18244,7 +18469,7 @@ func (x *AssignSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*AssignSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{225}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{227}
 }
 
 func (x *AssignSupportConversationRequest) GetConversationId() string {
@@ -18271,7 +18496,7 @@ type AssignSupportConversationResponse struct {
 
 func (x *AssignSupportConversationResponse) Reset() {
 	*x = AssignSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[226]
+	mi := &file_carillon_v1_chat_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18283,7 +18508,7 @@ func (x *AssignSupportConversationResponse) String() string {
 func (*AssignSupportConversationResponse) ProtoMessage() {}
 
 func (x *AssignSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[226]
+	mi := &file_carillon_v1_chat_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18296,7 +18521,7 @@ func (x *AssignSupportConversationResponse) ProtoReflect() protoreflect.Message 
 
 // Deprecated: Use AssignSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*AssignSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{226}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{228}
 }
 
 func (x *AssignSupportConversationResponse) GetSupport() *SupportStatus {
@@ -18316,7 +18541,7 @@ type CloseSupportConversationRequest struct {
 
 func (x *CloseSupportConversationRequest) Reset() {
 	*x = CloseSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[227]
+	mi := &file_carillon_v1_chat_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18328,7 +18553,7 @@ func (x *CloseSupportConversationRequest) String() string {
 func (*CloseSupportConversationRequest) ProtoMessage() {}
 
 func (x *CloseSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[227]
+	mi := &file_carillon_v1_chat_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18341,7 +18566,7 @@ func (x *CloseSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*CloseSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{227}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *CloseSupportConversationRequest) GetConversationId() string {
@@ -18361,7 +18586,7 @@ type CloseSupportConversationResponse struct {
 
 func (x *CloseSupportConversationResponse) Reset() {
 	*x = CloseSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[228]
+	mi := &file_carillon_v1_chat_proto_msgTypes[230]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18373,7 +18598,7 @@ func (x *CloseSupportConversationResponse) String() string {
 func (*CloseSupportConversationResponse) ProtoMessage() {}
 
 func (x *CloseSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[228]
+	mi := &file_carillon_v1_chat_proto_msgTypes[230]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18386,7 +18611,7 @@ func (x *CloseSupportConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*CloseSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{228}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{230}
 }
 
 func (x *CloseSupportConversationResponse) GetSupport() *SupportStatus {
@@ -18412,7 +18637,7 @@ type RateSupportConversationRequest struct {
 
 func (x *RateSupportConversationRequest) Reset() {
 	*x = RateSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[229]
+	mi := &file_carillon_v1_chat_proto_msgTypes[231]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18424,7 +18649,7 @@ func (x *RateSupportConversationRequest) String() string {
 func (*RateSupportConversationRequest) ProtoMessage() {}
 
 func (x *RateSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[229]
+	mi := &file_carillon_v1_chat_proto_msgTypes[231]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18437,7 +18662,7 @@ func (x *RateSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*RateSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{229}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{231}
 }
 
 func (x *RateSupportConversationRequest) GetConversationId() string {
@@ -18471,7 +18696,7 @@ type RateSupportConversationResponse struct {
 
 func (x *RateSupportConversationResponse) Reset() {
 	*x = RateSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[230]
+	mi := &file_carillon_v1_chat_proto_msgTypes[232]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18483,7 +18708,7 @@ func (x *RateSupportConversationResponse) String() string {
 func (*RateSupportConversationResponse) ProtoMessage() {}
 
 func (x *RateSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[230]
+	mi := &file_carillon_v1_chat_proto_msgTypes[232]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18496,7 +18721,7 @@ func (x *RateSupportConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*RateSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{230}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{232}
 }
 
 func (x *RateSupportConversationResponse) GetSupport() *SupportStatus {
@@ -18523,7 +18748,7 @@ type ListSupportConversationsRequest struct {
 
 func (x *ListSupportConversationsRequest) Reset() {
 	*x = ListSupportConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[231]
+	mi := &file_carillon_v1_chat_proto_msgTypes[233]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18535,7 +18760,7 @@ func (x *ListSupportConversationsRequest) String() string {
 func (*ListSupportConversationsRequest) ProtoMessage() {}
 
 func (x *ListSupportConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[231]
+	mi := &file_carillon_v1_chat_proto_msgTypes[233]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18548,7 +18773,7 @@ func (x *ListSupportConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSupportConversationsRequest.ProtoReflect.Descriptor instead.
 func (*ListSupportConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{231}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{233}
 }
 
 func (x *ListSupportConversationsRequest) GetTeamId() string {
@@ -18591,7 +18816,7 @@ type ListSupportConversationsResponse struct {
 
 func (x *ListSupportConversationsResponse) Reset() {
 	*x = ListSupportConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[232]
+	mi := &file_carillon_v1_chat_proto_msgTypes[234]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18603,7 +18828,7 @@ func (x *ListSupportConversationsResponse) String() string {
 func (*ListSupportConversationsResponse) ProtoMessage() {}
 
 func (x *ListSupportConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[232]
+	mi := &file_carillon_v1_chat_proto_msgTypes[234]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18616,7 +18841,7 @@ func (x *ListSupportConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSupportConversationsResponse.ProtoReflect.Descriptor instead.
 func (*ListSupportConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{232}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{234}
 }
 
 func (x *ListSupportConversationsResponse) GetConversations() []*SupportConversation {
@@ -18648,7 +18873,7 @@ type SupportConversation struct {
 
 func (x *SupportConversation) Reset() {
 	*x = SupportConversation{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[233]
+	mi := &file_carillon_v1_chat_proto_msgTypes[235]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18660,7 +18885,7 @@ func (x *SupportConversation) String() string {
 func (*SupportConversation) ProtoMessage() {}
 
 func (x *SupportConversation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[233]
+	mi := &file_carillon_v1_chat_proto_msgTypes[235]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18673,7 +18898,7 @@ func (x *SupportConversation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportConversation.ProtoReflect.Descriptor instead.
 func (*SupportConversation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{233}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{235}
 }
 
 func (x *SupportConversation) GetCustomerId() string {
@@ -18717,7 +18942,7 @@ type ListFeedRequest struct {
 
 func (x *ListFeedRequest) Reset() {
 	*x = ListFeedRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[234]
+	mi := &file_carillon_v1_chat_proto_msgTypes[236]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18729,7 +18954,7 @@ func (x *ListFeedRequest) String() string {
 func (*ListFeedRequest) ProtoMessage() {}
 
 func (x *ListFeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[234]
+	mi := &file_carillon_v1_chat_proto_msgTypes[236]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18742,7 +18967,7 @@ func (x *ListFeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFeedRequest.ProtoReflect.Descriptor instead.
 func (*ListFeedRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{234}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{236}
 }
 
 func (x *ListFeedRequest) GetPageSize() uint32 {
@@ -18797,7 +19022,7 @@ type ListFeedResponse struct {
 
 func (x *ListFeedResponse) Reset() {
 	*x = ListFeedResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[235]
+	mi := &file_carillon_v1_chat_proto_msgTypes[237]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18809,7 +19034,7 @@ func (x *ListFeedResponse) String() string {
 func (*ListFeedResponse) ProtoMessage() {}
 
 func (x *ListFeedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[235]
+	mi := &file_carillon_v1_chat_proto_msgTypes[237]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18822,7 +19047,7 @@ func (x *ListFeedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFeedResponse.ProtoReflect.Descriptor instead.
 func (*ListFeedResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{235}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{237}
 }
 
 func (x *ListFeedResponse) GetMessages() []*Message {
@@ -18868,7 +19093,7 @@ type KnownRun struct {
 
 func (x *KnownRun) Reset() {
 	*x = KnownRun{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[236]
+	mi := &file_carillon_v1_chat_proto_msgTypes[238]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18880,7 +19105,7 @@ func (x *KnownRun) String() string {
 func (*KnownRun) ProtoMessage() {}
 
 func (x *KnownRun) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[236]
+	mi := &file_carillon_v1_chat_proto_msgTypes[238]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18893,7 +19118,7 @@ func (x *KnownRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownRun.ProtoReflect.Descriptor instead.
 func (*KnownRun) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{236}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{238}
 }
 
 func (x *KnownRun) GetPageIndex() uint32 {
@@ -18942,7 +19167,7 @@ type Author struct {
 
 func (x *Author) Reset() {
 	*x = Author{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[237]
+	mi := &file_carillon_v1_chat_proto_msgTypes[239]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18954,7 +19179,7 @@ func (x *Author) String() string {
 func (*Author) ProtoMessage() {}
 
 func (x *Author) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[237]
+	mi := &file_carillon_v1_chat_proto_msgTypes[239]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18967,7 +19192,7 @@ func (x *Author) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Author.ProtoReflect.Descriptor instead.
 func (*Author) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{237}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{239}
 }
 
 func (x *Author) GetUserId() string {
@@ -19036,7 +19261,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[238]
+	mi := &file_carillon_v1_chat_proto_msgTypes[240]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19048,7 +19273,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[238]
+	mi := &file_carillon_v1_chat_proto_msgTypes[240]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19061,7 +19286,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{238}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{240}
 }
 
 func (x *FollowRequest) GetUserId() string {
@@ -19081,7 +19306,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[239]
+	mi := &file_carillon_v1_chat_proto_msgTypes[241]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19093,7 +19318,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[239]
+	mi := &file_carillon_v1_chat_proto_msgTypes[241]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19106,7 +19331,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{239}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{241}
 }
 
 func (x *FollowResponse) GetAuthor() *Author {
@@ -19126,7 +19351,7 @@ type UnfollowRequest struct {
 
 func (x *UnfollowRequest) Reset() {
 	*x = UnfollowRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[240]
+	mi := &file_carillon_v1_chat_proto_msgTypes[242]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19138,7 +19363,7 @@ func (x *UnfollowRequest) String() string {
 func (*UnfollowRequest) ProtoMessage() {}
 
 func (x *UnfollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[240]
+	mi := &file_carillon_v1_chat_proto_msgTypes[242]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19151,7 +19376,7 @@ func (x *UnfollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfollowRequest.ProtoReflect.Descriptor instead.
 func (*UnfollowRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{240}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{242}
 }
 
 func (x *UnfollowRequest) GetUserId() string {
@@ -19171,7 +19396,7 @@ type UnfollowResponse struct {
 
 func (x *UnfollowResponse) Reset() {
 	*x = UnfollowResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[241]
+	mi := &file_carillon_v1_chat_proto_msgTypes[243]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19183,7 +19408,7 @@ func (x *UnfollowResponse) String() string {
 func (*UnfollowResponse) ProtoMessage() {}
 
 func (x *UnfollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[241]
+	mi := &file_carillon_v1_chat_proto_msgTypes[243]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19196,7 +19421,7 @@ func (x *UnfollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfollowResponse.ProtoReflect.Descriptor instead.
 func (*UnfollowResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{241}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{243}
 }
 
 func (x *UnfollowResponse) GetAuthor() *Author {
@@ -19217,7 +19442,7 @@ type AddFollowersRequest struct {
 
 func (x *AddFollowersRequest) Reset() {
 	*x = AddFollowersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[242]
+	mi := &file_carillon_v1_chat_proto_msgTypes[244]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19229,7 +19454,7 @@ func (x *AddFollowersRequest) String() string {
 func (*AddFollowersRequest) ProtoMessage() {}
 
 func (x *AddFollowersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[242]
+	mi := &file_carillon_v1_chat_proto_msgTypes[244]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19242,7 +19467,7 @@ func (x *AddFollowersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddFollowersRequest.ProtoReflect.Descriptor instead.
 func (*AddFollowersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{242}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{244}
 }
 
 func (x *AddFollowersRequest) GetUserIds() []string {
@@ -19262,7 +19487,7 @@ type AddFollowersResponse struct {
 
 func (x *AddFollowersResponse) Reset() {
 	*x = AddFollowersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[243]
+	mi := &file_carillon_v1_chat_proto_msgTypes[245]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19274,7 +19499,7 @@ func (x *AddFollowersResponse) String() string {
 func (*AddFollowersResponse) ProtoMessage() {}
 
 func (x *AddFollowersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[243]
+	mi := &file_carillon_v1_chat_proto_msgTypes[245]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19287,7 +19512,7 @@ func (x *AddFollowersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddFollowersResponse.ProtoReflect.Descriptor instead.
 func (*AddFollowersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{243}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{245}
 }
 
 func (x *AddFollowersResponse) GetAddedIds() []string {
@@ -19308,7 +19533,7 @@ type RemoveFollowersRequest struct {
 
 func (x *RemoveFollowersRequest) Reset() {
 	*x = RemoveFollowersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[244]
+	mi := &file_carillon_v1_chat_proto_msgTypes[246]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19320,7 +19545,7 @@ func (x *RemoveFollowersRequest) String() string {
 func (*RemoveFollowersRequest) ProtoMessage() {}
 
 func (x *RemoveFollowersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[244]
+	mi := &file_carillon_v1_chat_proto_msgTypes[246]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19333,7 +19558,7 @@ func (x *RemoveFollowersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFollowersRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFollowersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{244}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{246}
 }
 
 func (x *RemoveFollowersRequest) GetUserIds() []string {
@@ -19353,7 +19578,7 @@ type RemoveFollowersResponse struct {
 
 func (x *RemoveFollowersResponse) Reset() {
 	*x = RemoveFollowersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[245]
+	mi := &file_carillon_v1_chat_proto_msgTypes[247]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19365,7 +19590,7 @@ func (x *RemoveFollowersResponse) String() string {
 func (*RemoveFollowersResponse) ProtoMessage() {}
 
 func (x *RemoveFollowersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[245]
+	mi := &file_carillon_v1_chat_proto_msgTypes[247]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19378,7 +19603,7 @@ func (x *RemoveFollowersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFollowersResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFollowersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{245}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{247}
 }
 
 func (x *RemoveFollowersResponse) GetRemovedIds() []string {
@@ -19403,7 +19628,7 @@ type ListFollowersRequest struct {
 
 func (x *ListFollowersRequest) Reset() {
 	*x = ListFollowersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[246]
+	mi := &file_carillon_v1_chat_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19415,7 +19640,7 @@ func (x *ListFollowersRequest) String() string {
 func (*ListFollowersRequest) ProtoMessage() {}
 
 func (x *ListFollowersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[246]
+	mi := &file_carillon_v1_chat_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19428,7 +19653,7 @@ func (x *ListFollowersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFollowersRequest.ProtoReflect.Descriptor instead.
 func (*ListFollowersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{246}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{248}
 }
 
 func (x *ListFollowersRequest) GetRequests() bool {
@@ -19465,7 +19690,7 @@ type ListFollowersResponse struct {
 
 func (x *ListFollowersResponse) Reset() {
 	*x = ListFollowersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[247]
+	mi := &file_carillon_v1_chat_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19477,7 +19702,7 @@ func (x *ListFollowersResponse) String() string {
 func (*ListFollowersResponse) ProtoMessage() {}
 
 func (x *ListFollowersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[247]
+	mi := &file_carillon_v1_chat_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19490,7 +19715,7 @@ func (x *ListFollowersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFollowersResponse.ProtoReflect.Descriptor instead.
 func (*ListFollowersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{247}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *ListFollowersResponse) GetUserIds() []string {
@@ -19522,7 +19747,7 @@ type ListFollowingRequest struct {
 
 func (x *ListFollowingRequest) Reset() {
 	*x = ListFollowingRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[248]
+	mi := &file_carillon_v1_chat_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19534,7 +19759,7 @@ func (x *ListFollowingRequest) String() string {
 func (*ListFollowingRequest) ProtoMessage() {}
 
 func (x *ListFollowingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[248]
+	mi := &file_carillon_v1_chat_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19547,7 +19772,7 @@ func (x *ListFollowingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFollowingRequest.ProtoReflect.Descriptor instead.
 func (*ListFollowingRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{248}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{250}
 }
 
 func (x *ListFollowingRequest) GetRequests() bool {
@@ -19583,7 +19808,7 @@ type ListFollowingResponse struct {
 
 func (x *ListFollowingResponse) Reset() {
 	*x = ListFollowingResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[249]
+	mi := &file_carillon_v1_chat_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19595,7 +19820,7 @@ func (x *ListFollowingResponse) String() string {
 func (*ListFollowingResponse) ProtoMessage() {}
 
 func (x *ListFollowingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[249]
+	mi := &file_carillon_v1_chat_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19608,7 +19833,7 @@ func (x *ListFollowingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFollowingResponse.ProtoReflect.Descriptor instead.
 func (*ListFollowingResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{249}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *ListFollowingResponse) GetUserIds() []string {
@@ -19635,7 +19860,7 @@ type GetAuthorRequest struct {
 
 func (x *GetAuthorRequest) Reset() {
 	*x = GetAuthorRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[250]
+	mi := &file_carillon_v1_chat_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19647,7 +19872,7 @@ func (x *GetAuthorRequest) String() string {
 func (*GetAuthorRequest) ProtoMessage() {}
 
 func (x *GetAuthorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[250]
+	mi := &file_carillon_v1_chat_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19660,7 +19885,7 @@ func (x *GetAuthorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAuthorRequest.ProtoReflect.Descriptor instead.
 func (*GetAuthorRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{250}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *GetAuthorRequest) GetUserId() string {
@@ -19680,7 +19905,7 @@ type GetAuthorResponse struct {
 
 func (x *GetAuthorResponse) Reset() {
 	*x = GetAuthorResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[251]
+	mi := &file_carillon_v1_chat_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19692,7 +19917,7 @@ func (x *GetAuthorResponse) String() string {
 func (*GetAuthorResponse) ProtoMessage() {}
 
 func (x *GetAuthorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[251]
+	mi := &file_carillon_v1_chat_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19705,7 +19930,7 @@ func (x *GetAuthorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAuthorResponse.ProtoReflect.Descriptor instead.
 func (*GetAuthorResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{251}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{253}
 }
 
 func (x *GetAuthorResponse) GetAuthor() *Author {
@@ -19736,7 +19961,7 @@ type ScheduleMessageRequest struct {
 
 func (x *ScheduleMessageRequest) Reset() {
 	*x = ScheduleMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[252]
+	mi := &file_carillon_v1_chat_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19748,7 +19973,7 @@ func (x *ScheduleMessageRequest) String() string {
 func (*ScheduleMessageRequest) ProtoMessage() {}
 
 func (x *ScheduleMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[252]
+	mi := &file_carillon_v1_chat_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19761,7 +19986,7 @@ func (x *ScheduleMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleMessageRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{252}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *ScheduleMessageRequest) GetConversationId() string {
@@ -19807,7 +20032,7 @@ type ScheduleMessageResponse struct {
 
 func (x *ScheduleMessageResponse) Reset() {
 	*x = ScheduleMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[253]
+	mi := &file_carillon_v1_chat_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19819,7 +20044,7 @@ func (x *ScheduleMessageResponse) String() string {
 func (*ScheduleMessageResponse) ProtoMessage() {}
 
 func (x *ScheduleMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[253]
+	mi := &file_carillon_v1_chat_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19832,7 +20057,7 @@ func (x *ScheduleMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleMessageResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{253}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{255}
 }
 
 type ListScheduledMessagesRequest struct {
@@ -19848,7 +20073,7 @@ type ListScheduledMessagesRequest struct {
 
 func (x *ListScheduledMessagesRequest) Reset() {
 	*x = ListScheduledMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[254]
+	mi := &file_carillon_v1_chat_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19860,7 +20085,7 @@ func (x *ListScheduledMessagesRequest) String() string {
 func (*ListScheduledMessagesRequest) ProtoMessage() {}
 
 func (x *ListScheduledMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[254]
+	mi := &file_carillon_v1_chat_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19873,7 +20098,7 @@ func (x *ListScheduledMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduledMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ListScheduledMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{254}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{256}
 }
 
 func (x *ListScheduledMessagesRequest) GetPageSize() uint32 {
@@ -19902,7 +20127,7 @@ type ListScheduledMessagesResponse struct {
 
 func (x *ListScheduledMessagesResponse) Reset() {
 	*x = ListScheduledMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[255]
+	mi := &file_carillon_v1_chat_proto_msgTypes[257]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19914,7 +20139,7 @@ func (x *ListScheduledMessagesResponse) String() string {
 func (*ListScheduledMessagesResponse) ProtoMessage() {}
 
 func (x *ListScheduledMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[255]
+	mi := &file_carillon_v1_chat_proto_msgTypes[257]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19927,7 +20152,7 @@ func (x *ListScheduledMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduledMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ListScheduledMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{255}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{257}
 }
 
 func (x *ListScheduledMessagesResponse) GetMessages() []*ScheduledMessage {
@@ -19965,7 +20190,7 @@ type ScheduledMessage struct {
 
 func (x *ScheduledMessage) Reset() {
 	*x = ScheduledMessage{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[256]
+	mi := &file_carillon_v1_chat_proto_msgTypes[258]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19977,7 +20202,7 @@ func (x *ScheduledMessage) String() string {
 func (*ScheduledMessage) ProtoMessage() {}
 
 func (x *ScheduledMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[256]
+	mi := &file_carillon_v1_chat_proto_msgTypes[258]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19990,7 +20215,7 @@ func (x *ScheduledMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledMessage.ProtoReflect.Descriptor instead.
 func (*ScheduledMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{256}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{258}
 }
 
 func (x *ScheduledMessage) GetConversationId() string {
@@ -20045,7 +20270,7 @@ type CancelScheduledMessageRequest struct {
 
 func (x *CancelScheduledMessageRequest) Reset() {
 	*x = CancelScheduledMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[257]
+	mi := &file_carillon_v1_chat_proto_msgTypes[259]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20057,7 +20282,7 @@ func (x *CancelScheduledMessageRequest) String() string {
 func (*CancelScheduledMessageRequest) ProtoMessage() {}
 
 func (x *CancelScheduledMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[257]
+	mi := &file_carillon_v1_chat_proto_msgTypes[259]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20070,7 +20295,7 @@ func (x *CancelScheduledMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelScheduledMessageRequest.ProtoReflect.Descriptor instead.
 func (*CancelScheduledMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{257}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{259}
 }
 
 func (x *CancelScheduledMessageRequest) GetClientMessageId() string {
@@ -20088,7 +20313,7 @@ type CancelScheduledMessageResponse struct {
 
 func (x *CancelScheduledMessageResponse) Reset() {
 	*x = CancelScheduledMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[258]
+	mi := &file_carillon_v1_chat_proto_msgTypes[260]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20100,7 +20325,7 @@ func (x *CancelScheduledMessageResponse) String() string {
 func (*CancelScheduledMessageResponse) ProtoMessage() {}
 
 func (x *CancelScheduledMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[258]
+	mi := &file_carillon_v1_chat_proto_msgTypes[260]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20113,7 +20338,7 @@ func (x *CancelScheduledMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelScheduledMessageResponse.ProtoReflect.Descriptor instead.
 func (*CancelScheduledMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{258}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{260}
 }
 
 type CreateUploadRequest struct {
@@ -20132,7 +20357,7 @@ type CreateUploadRequest struct {
 
 func (x *CreateUploadRequest) Reset() {
 	*x = CreateUploadRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[259]
+	mi := &file_carillon_v1_chat_proto_msgTypes[261]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20144,7 +20369,7 @@ func (x *CreateUploadRequest) String() string {
 func (*CreateUploadRequest) ProtoMessage() {}
 
 func (x *CreateUploadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[259]
+	mi := &file_carillon_v1_chat_proto_msgTypes[261]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20157,7 +20382,7 @@ func (x *CreateUploadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUploadRequest.ProtoReflect.Descriptor instead.
 func (*CreateUploadRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{259}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{261}
 }
 
 func (x *CreateUploadRequest) GetMimeType() string {
@@ -20193,7 +20418,7 @@ type CreateUploadResponse struct {
 
 func (x *CreateUploadResponse) Reset() {
 	*x = CreateUploadResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[260]
+	mi := &file_carillon_v1_chat_proto_msgTypes[262]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20205,7 +20430,7 @@ func (x *CreateUploadResponse) String() string {
 func (*CreateUploadResponse) ProtoMessage() {}
 
 func (x *CreateUploadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[260]
+	mi := &file_carillon_v1_chat_proto_msgTypes[262]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20218,7 +20443,7 @@ func (x *CreateUploadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUploadResponse.ProtoReflect.Descriptor instead.
 func (*CreateUploadResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{260}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{262}
 }
 
 func (x *CreateUploadResponse) GetUrl() string {
@@ -20267,7 +20492,7 @@ type GetMediaUrlsRequest struct {
 
 func (x *GetMediaUrlsRequest) Reset() {
 	*x = GetMediaUrlsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[261]
+	mi := &file_carillon_v1_chat_proto_msgTypes[263]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20279,7 +20504,7 @@ func (x *GetMediaUrlsRequest) String() string {
 func (*GetMediaUrlsRequest) ProtoMessage() {}
 
 func (x *GetMediaUrlsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[261]
+	mi := &file_carillon_v1_chat_proto_msgTypes[263]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20292,7 +20517,7 @@ func (x *GetMediaUrlsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaUrlsRequest.ProtoReflect.Descriptor instead.
 func (*GetMediaUrlsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{261}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{263}
 }
 
 func (x *GetMediaUrlsRequest) GetUrls() []string {
@@ -20316,7 +20541,7 @@ type GetMediaUrlsResponse struct {
 
 func (x *GetMediaUrlsResponse) Reset() {
 	*x = GetMediaUrlsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[262]
+	mi := &file_carillon_v1_chat_proto_msgTypes[264]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20328,7 +20553,7 @@ func (x *GetMediaUrlsResponse) String() string {
 func (*GetMediaUrlsResponse) ProtoMessage() {}
 
 func (x *GetMediaUrlsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[262]
+	mi := &file_carillon_v1_chat_proto_msgTypes[264]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20341,7 +20566,7 @@ func (x *GetMediaUrlsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaUrlsResponse.ProtoReflect.Descriptor instead.
 func (*GetMediaUrlsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{262}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{264}
 }
 
 func (x *GetMediaUrlsResponse) GetUrls() []string {
@@ -20366,7 +20591,7 @@ type GetServerInfoRequest struct {
 
 func (x *GetServerInfoRequest) Reset() {
 	*x = GetServerInfoRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[263]
+	mi := &file_carillon_v1_chat_proto_msgTypes[265]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20378,7 +20603,7 @@ func (x *GetServerInfoRequest) String() string {
 func (*GetServerInfoRequest) ProtoMessage() {}
 
 func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[263]
+	mi := &file_carillon_v1_chat_proto_msgTypes[265]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20391,7 +20616,7 @@ func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoRequest.ProtoReflect.Descriptor instead.
 func (*GetServerInfoRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{263}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{265}
 }
 
 type GetServerInfoResponse struct {
@@ -20421,7 +20646,7 @@ type GetServerInfoResponse struct {
 
 func (x *GetServerInfoResponse) Reset() {
 	*x = GetServerInfoResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[264]
+	mi := &file_carillon_v1_chat_proto_msgTypes[266]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20433,7 +20658,7 @@ func (x *GetServerInfoResponse) String() string {
 func (*GetServerInfoResponse) ProtoMessage() {}
 
 func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[264]
+	mi := &file_carillon_v1_chat_proto_msgTypes[266]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20446,7 +20671,7 @@ func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoResponse.ProtoReflect.Descriptor instead.
 func (*GetServerInfoResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{264}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{266}
 }
 
 func (x *GetServerInfoResponse) GetVersion() string {
@@ -20525,7 +20750,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\blink_url\x18\x04 \x01(\tH\x00R\alinkUrl\x12\x19\n" +
 	"\auser_id\x18\x05 \x01(\tH\x00R\x06userId\x12%\n" +
 	"\rcode_language\x18\x06 \x01(\tH\x00R\fcodeLanguageB\a\n" +
-	"\x05style\"\xc9\x04\n" +
+	"\x05style\"\xf8\x04\n" +
 	"\n" +
 	"Attachment\x12\x1a\n" +
 	"\bfallback\x18\x01 \x01(\tR\bfallback\x12*\n" +
@@ -20540,8 +20765,13 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\asticker\x18\v \x01(\v2\x14.carillon.v1.StickerH\x00R\asticker\x123\n" +
 	"\blocation\x18\f \x01(\v2\x15.carillon.v1.LocationH\x00R\blocation\x124\n" +
 	"\acontact\x18\r \x01(\v2\x18.carillon.v1.ContactCardH\x00R\acontact\x126\n" +
-	"\tforwarded\x18\x0e \x01(\v2\x16.carillon.v1.ForwardedH\x00R\tforwardedB\x06\n" +
-	"\x04kind\"\x9e\x01\n" +
+	"\tforwarded\x18\x0e \x01(\v2\x16.carillon.v1.ForwardedH\x00R\tforwarded\x12-\n" +
+	"\x06repost\x18\x0f \x01(\v2\x13.carillon.v1.RepostH\x00R\x06repostB\x06\n" +
+	"\x04kind\"u\n" +
+	"\x06Repost\x12'\n" +
+	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x10\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\x120\n" +
+	"\boriginal\x18\x03 \x01(\v2\x14.carillon.v1.MessageR\boriginal\"\x9e\x01\n" +
 	"\vLinkPreview\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x14\n" +
 	"\x05title\x18\x02 \x01(\tR\x05title\x12 \n" +
@@ -20681,7 +20911,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\bagent_id\x18\x03 \x01(\tR\aagentId\"2\n" +
 	"\x0fMessagesTrimmed\x12\x1f\n" +
 	"\vthrough_seq\x18\x01 \x01(\x04R\n" +
-	"throughSeq\"\x8a\b\n" +
+	"throughSeq\"\xd3\b\n" +
 	"\x12ConversationUpdate\x12\x17\n" +
 	"\x04name\x18\x01 \x01(\tH\x00R\x04name\x88\x01\x01\x12\"\n" +
 	"\n" +
@@ -20700,7 +20930,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x11retention_entries\x18\v \x01(\rH\x05R\x10retentionEntries\x88\x01\x01\x12#\n" +
 	"\vslow_mode_s\x18\f \x01(\rH\x06R\tslowModeS\x88\x01\x01\x12R\n" +
 	"\x16mention_all_permission\x18\r \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x14mentionAllPermission\x12T\n" +
-	"\x17list_members_permission\x18\x0e \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x15listMembersPermission\x1a=\n" +
+	"\x17list_members_permission\x18\x0e \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x15listMembersPermission\x12G\n" +
+	"\x10reply_permission\x18\x0f \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x0freplyPermission\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\a\n" +
@@ -20744,11 +20975,18 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x06HIDDEN\x10\x05\x12\n" +
 	"\n" +
 	"\x06ERASED\x10\x06\x12\x0f\n" +
-	"\vUNAVAILABLE\x10\a\"v\n" +
+	"\vUNAVAILABLE\x10\a\"\xaa\x01\n" +
 	"\vAnnotations\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x16\n" +
 	"\x06pinned\x18\x02 \x01(\bR\x06pinned\x123\n" +
-	"\treactions\x18\x03 \x03(\v2\x15.carillon.v1.ReactionR\treactions\"[\n" +
+	"\treactions\x18\x03 \x03(\v2\x15.carillon.v1.ReactionR\treactions\x122\n" +
+	"\x06thread\x18\x04 \x01(\v2\x1a.carillon.v1.ThreadSummaryR\x06thread\"z\n" +
+	"\rThreadSummary\x12\x1f\n" +
+	"\vreply_count\x18\x01 \x01(\rR\n" +
+	"replyCount\x12'\n" +
+	"\x10last_reply_at_ms\x18\x02 \x01(\x03R\rlastReplyAtMs\x12\x1f\n" +
+	"\vreplier_ids\x18\x03 \x03(\tR\n" +
+	"replierIds\"[\n" +
 	"\bReaction\x12\x1a\n" +
 	"\breaction\x18\x01 \x01(\tR\breaction\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12\x15\n" +
@@ -20794,8 +21032,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12 \n" +
 	"\freply_to_seq\x18\x02 \x01(\x04R\n" +
 	"replyToSeq\x12\"\n" +
-	"\rupdated_at_ms\x18\x03 \x01(\x03R\vupdatedAtMs\"\xb7\n" +
-	"\n" +
+	"\rupdated_at_ms\x18\x03 \x01(\x03R\vupdatedAtMs\"\xaa\v\n" +
 	"\fConversation\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.carillon.v1.ConversationKindR\x04kind\x12\x12\n" +
@@ -20830,7 +21067,9 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"inviteCode\x12\x1e\n" +
 	"\vslow_mode_s\x18\x19 \x01(\rR\tslowModeS\x12R\n" +
 	"\x16mention_all_permission\x18\x1a \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x14mentionAllPermission\x12T\n" +
-	"\x17list_members_permission\x18\x1b \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x15listMembersPermission\x1a=\n" +
+	"\x17list_members_permission\x18\x1b \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x15listMembersPermission\x12G\n" +
+	"\x10reply_permission\x18\x1c \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x0freplyPermission\x12(\n" +
+	"\x04root\x18\x1d \x01(\v2\x14.carillon.v1.MessageR\x04root\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbc\x01\n" +
@@ -21259,7 +21498,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x129\n" +
 	"\x06filter\x18\x03 \x01(\x0e2\x1f.carillon.v1.ConversationFilterH\x00R\x06filter\x12%\n" +
 	"\rchanged_after\x18\x04 \x01(\tH\x00R\fchangedAfterB\a\n" +
-	"\x05which\"\xe2\x04\n" +
+	"\x05which\"\x8c\x05\n" +
 	"\x13ConversationSummary\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.carillon.v1.ConversationKindR\x04kind\x12\x12\n" +
@@ -21278,7 +21517,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	" \x01(\v2\x14.carillon.v1.ProfileR\ainviter\x12P\n" +
 	"\n" +
 	"attributes\x18\v \x03(\v20.carillon.v1.ConversationSummary.AttributesEntryR\n" +
-	"attributes\x1a=\n" +
+	"attributes\x12(\n" +
+	"\x04root\x18\f \x01(\v2\x14.carillon.v1.MessageR\x04root\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb5\x02\n" +
@@ -21309,7 +21549,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"~\n" +
 	"\x11ConversationMatch\x12=\n" +
 	"\fconversation\x18\x01 \x01(\v2\x19.carillon.v1.ConversationR\fconversation\x12*\n" +
-	"\x05other\x18\x02 \x01(\v2\x14.carillon.v1.ProfileR\x05other\"\xb3\x02\n" +
+	"\x05other\x18\x02 \x01(\v2\x14.carillon.v1.ProfileR\x05other\"\xc9\x02\n" +
 	"\rSearchRequest\x12\x14\n" +
 	"\x05query\x18\x01 \x01(\tR\x05query\x12'\n" +
 	"\x0fconversation_id\x18\x02 \x01(\tR\x0econversationId\x12.\n" +
@@ -21319,7 +21559,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"page_token\x18\x05 \x01(\tR\tpageToken\x12\x1b\n" +
 	"\ttime_zone\x18\x06 \x01(\tR\btimeZone\x121\n" +
 	"\x06filter\x18\a \x01(\v2\x19.carillon.v1.SearchFilterR\x06filter\x12'\n" +
-	"\x0forder_attribute\x18\b \x01(\tR\x0eorderAttribute\"\xdb\x02\n" +
+	"\x0forder_attribute\x18\b \x01(\tR\x0eorderAttribute\x12\x14\n" +
+	"\x05posts\x18\t \x01(\bR\x05posts\"\xdb\x02\n" +
 	"\fSearchFilter\x123\n" +
 	"\x06all_of\x18\x01 \x01(\v2\x1a.carillon.v1.SearchFiltersH\x00R\x05allOf\x123\n" +
 	"\x06any_of\x18\x02 \x01(\v2\x1a.carillon.v1.SearchFiltersH\x00R\x05anyOf\x125\n" +
@@ -21901,7 +22142,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x13web_push_public_key\x18\x04 \x01(\fR\x10webPushPublicKey\x12%\n" +
 	"\x0ereserved_calls\x18\x05 \x03(\tR\rreservedCalls\x12D\n" +
 	"\x0ereserved_kinds\x18\x06 \x03(\x0e2\x1d.carillon.v1.ConversationKindR\rreservedKinds\x12/\n" +
-	"\x13reserved_attributes\x18\a \x03(\tR\x12reservedAttributes*\xac\x02\n" +
+	"\x13reserved_attributes\x18\a \x03(\tR\x12reservedAttributes*\xca\x02\n" +
 	"\x10ConversationKind\x12!\n" +
 	"\x1dCONVERSATION_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CONVERSATION_KIND_DIRECT\x10\x01\x12\x1b\n" +
@@ -21911,7 +22152,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x1eCONVERSATION_KIND_SUPPORT_TEAM\x10\x05\x12\x1d\n" +
 	"\x19CONVERSATION_KIND_SUPPORT\x10\x06\x12\x1f\n" +
 	"\x1bCONVERSATION_KIND_BROADCAST\x10\a\x12\x1b\n" +
-	"\x17CONVERSATION_KIND_POSTS\x10\b*z\n" +
+	"\x17CONVERSATION_KIND_POSTS\x10\b\x12\x1c\n" +
+	"\x18CONVERSATION_KIND_THREAD\x10\t*z\n" +
 	"\fSupportState\x12\x1d\n" +
 	"\x19SUPPORT_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15SUPPORT_STATE_WAITING\x10\x01\x12\x16\n" +
@@ -22106,7 +22348,7 @@ func file_carillon_v1_chat_proto_rawDescGZIP() []byte {
 }
 
 var file_carillon_v1_chat_proto_enumTypes = make([]protoimpl.EnumInfo, 24)
-var file_carillon_v1_chat_proto_msgTypes = make([]protoimpl.MessageInfo, 273)
+var file_carillon_v1_chat_proto_msgTypes = make([]protoimpl.MessageInfo, 275)
 var file_carillon_v1_chat_proto_goTypes = []any{
 	(ConversationKind)(0),                     // 0: carillon.v1.ConversationKind
 	(SupportState)(0),                         // 1: carillon.v1.SupportState
@@ -22135,679 +22377,688 @@ var file_carillon_v1_chat_proto_goTypes = []any{
 	(*Content)(nil),                           // 24: carillon.v1.Content
 	(*TextStyle)(nil),                         // 25: carillon.v1.TextStyle
 	(*Attachment)(nil),                        // 26: carillon.v1.Attachment
-	(*LinkPreview)(nil),                       // 27: carillon.v1.LinkPreview
-	(*Media)(nil),                             // 28: carillon.v1.Media
-	(*Image)(nil),                             // 29: carillon.v1.Image
-	(*Audio)(nil),                             // 30: carillon.v1.Audio
-	(*Video)(nil),                             // 31: carillon.v1.Video
-	(*File)(nil),                              // 32: carillon.v1.File
-	(*Sticker)(nil),                           // 33: carillon.v1.Sticker
-	(*Location)(nil),                          // 34: carillon.v1.Location
-	(*ContactCard)(nil),                       // 35: carillon.v1.ContactCard
-	(*Forwarded)(nil),                         // 36: carillon.v1.Forwarded
-	(*ForwardedMessage)(nil),                  // 37: carillon.v1.ForwardedMessage
-	(*ForwardSource)(nil),                     // 38: carillon.v1.ForwardSource
-	(*Encrypted)(nil),                         // 39: carillon.v1.Encrypted
-	(*Custom)(nil),                            // 40: carillon.v1.Custom
-	(*SystemMessage)(nil),                     // 41: carillon.v1.SystemMessage
-	(*ConversationCreated)(nil),               // 42: carillon.v1.ConversationCreated
-	(*MembersAdded)(nil),                      // 43: carillon.v1.MembersAdded
-	(*MembersRemoved)(nil),                    // 44: carillon.v1.MembersRemoved
-	(*ConversationUpdated)(nil),               // 45: carillon.v1.ConversationUpdated
-	(*MemberRoleChanged)(nil),                 // 46: carillon.v1.MemberRoleChanged
-	(*MemberMuted)(nil),                       // 47: carillon.v1.MemberMuted
-	(*ConversationDeleted)(nil),               // 48: carillon.v1.ConversationDeleted
-	(*MessageDeleted)(nil),                    // 49: carillon.v1.MessageDeleted
-	(*MessageEdited)(nil),                     // 50: carillon.v1.MessageEdited
-	(*ContactRequested)(nil),                  // 51: carillon.v1.ContactRequested
-	(*ContactAccepted)(nil),                   // 52: carillon.v1.ContactAccepted
-	(*JoinRequested)(nil),                     // 53: carillon.v1.JoinRequested
-	(*MembersInvited)(nil),                    // 54: carillon.v1.MembersInvited
-	(*InvitationsEnded)(nil),                  // 55: carillon.v1.InvitationsEnded
-	(*SupportChanged)(nil),                    // 56: carillon.v1.SupportChanged
-	(*MessagesTrimmed)(nil),                   // 57: carillon.v1.MessagesTrimmed
-	(*ConversationUpdate)(nil),                // 58: carillon.v1.ConversationUpdate
-	(*Message)(nil),                           // 59: carillon.v1.Message
-	(*Deletion)(nil),                          // 60: carillon.v1.Deletion
-	(*Annotations)(nil),                       // 61: carillon.v1.Annotations
-	(*Reaction)(nil),                          // 62: carillon.v1.Reaction
-	(*InboxEntry)(nil),                        // 63: carillon.v1.InboxEntry
-	(*Contact)(nil),                           // 64: carillon.v1.Contact
-	(*ConversationState)(nil),                 // 65: carillon.v1.ConversationState
-	(*NotificationSetting)(nil),               // 66: carillon.v1.NotificationSetting
-	(*Draft)(nil),                             // 67: carillon.v1.Draft
-	(*Conversation)(nil),                      // 68: carillon.v1.Conversation
-	(*SupportStatus)(nil),                     // 69: carillon.v1.SupportStatus
-	(*Member)(nil),                            // 70: carillon.v1.Member
-	(*WebhookBatch)(nil),                      // 71: carillon.v1.WebhookBatch
-	(*WebhookEvent)(nil),                      // 72: carillon.v1.WebhookEvent
-	(*WebhookTest)(nil),                       // 73: carillon.v1.WebhookTest
-	(*AnnotationChange)(nil),                  // 74: carillon.v1.AnnotationChange
-	(*ReadPosition)(nil),                      // 75: carillon.v1.ReadPosition
-	(*DevicePresence)(nil),                    // 76: carillon.v1.DevicePresence
-	(*MissedMessage)(nil),                     // 77: carillon.v1.MissedMessage
-	(*ReviewRequest)(nil),                     // 78: carillon.v1.ReviewRequest
-	(*ReviewText)(nil),                        // 79: carillon.v1.ReviewText
-	(*ReviewResponse)(nil),                    // 80: carillon.v1.ReviewResponse
-	(*ClientFrame)(nil),                       // 81: carillon.v1.ClientFrame
-	(*Watch)(nil),                             // 82: carillon.v1.Watch
-	(*Hello)(nil),                             // 83: carillon.v1.Hello
-	(*Expiry)(nil),                            // 84: carillon.v1.Expiry
-	(*CursorAck)(nil),                         // 85: carillon.v1.CursorAck
-	(*MarkReadAck)(nil),                       // 86: carillon.v1.MarkReadAck
-	(*Heartbeat)(nil),                         // 87: carillon.v1.Heartbeat
-	(*ServerFrame)(nil),                       // 88: carillon.v1.ServerFrame
-	(*FeedChanged)(nil),                       // 89: carillon.v1.FeedChanged
-	(*SupportQueueChanged)(nil),               // 90: carillon.v1.SupportQueueChanged
-	(*WatchAck)(nil),                          // 91: carillon.v1.WatchAck
-	(*MessagesUpdated)(nil),                   // 92: carillon.v1.MessagesUpdated
-	(*RoomMessagesSkipped)(nil),               // 93: carillon.v1.RoomMessagesSkipped
-	(*TimelineHead)(nil),                      // 94: carillon.v1.TimelineHead
-	(*EphemeralEvent)(nil),                    // 95: carillon.v1.EphemeralEvent
-	(*Typing)(nil),                            // 96: carillon.v1.Typing
-	(*Welcome)(nil),                           // 97: carillon.v1.Welcome
-	(*NodeAddress)(nil),                       // 98: carillon.v1.NodeAddress
-	(*RoundTrips)(nil),                        // 99: carillon.v1.RoundTrips
-	(*RoundTrip)(nil),                         // 100: carillon.v1.RoundTrip
-	(*Limits)(nil),                            // 101: carillon.v1.Limits
-	(*SendAck)(nil),                           // 102: carillon.v1.SendAck
-	(*HeartbeatAck)(nil),                      // 103: carillon.v1.HeartbeatAck
-	(*Resync)(nil),                            // 104: carillon.v1.Resync
-	(*Disconnect)(nil),                        // 105: carillon.v1.Disconnect
-	(*RequestError)(nil),                      // 106: carillon.v1.RequestError
-	(*SendMessageRequest)(nil),                // 107: carillon.v1.SendMessageRequest
-	(*SendMessageResponse)(nil),               // 108: carillon.v1.SendMessageResponse
-	(*PartialMessage)(nil),                    // 109: carillon.v1.PartialMessage
-	(*SendPartialMessageRequest)(nil),         // 110: carillon.v1.SendPartialMessageRequest
-	(*SendPartialMessageResponse)(nil),        // 111: carillon.v1.SendPartialMessageResponse
-	(*EditMessageRequest)(nil),                // 112: carillon.v1.EditMessageRequest
-	(*EditMessageResponse)(nil),               // 113: carillon.v1.EditMessageResponse
-	(*DeleteMessageRequest)(nil),              // 114: carillon.v1.DeleteMessageRequest
-	(*DeleteMessageResponse)(nil),             // 115: carillon.v1.DeleteMessageResponse
-	(*ListEditsRequest)(nil),                  // 116: carillon.v1.ListEditsRequest
-	(*ListEditsResponse)(nil),                 // 117: carillon.v1.ListEditsResponse
-	(*Edit)(nil),                              // 118: carillon.v1.Edit
-	(*AddReactionRequest)(nil),                // 119: carillon.v1.AddReactionRequest
-	(*AddReactionResponse)(nil),               // 120: carillon.v1.AddReactionResponse
-	(*DeleteReactionRequest)(nil),             // 121: carillon.v1.DeleteReactionRequest
-	(*DeleteReactionResponse)(nil),            // 122: carillon.v1.DeleteReactionResponse
-	(*ListReactionsRequest)(nil),              // 123: carillon.v1.ListReactionsRequest
-	(*ListReactionsResponse)(nil),             // 124: carillon.v1.ListReactionsResponse
-	(*ReactionUser)(nil),                      // 125: carillon.v1.ReactionUser
-	(*PinMessageRequest)(nil),                 // 126: carillon.v1.PinMessageRequest
-	(*PinMessageResponse)(nil),                // 127: carillon.v1.PinMessageResponse
-	(*UnpinMessageRequest)(nil),               // 128: carillon.v1.UnpinMessageRequest
-	(*UnpinMessageResponse)(nil),              // 129: carillon.v1.UnpinMessageResponse
-	(*ListPinsRequest)(nil),                   // 130: carillon.v1.ListPinsRequest
-	(*ListPinsResponse)(nil),                  // 131: carillon.v1.ListPinsResponse
-	(*Pin)(nil),                               // 132: carillon.v1.Pin
-	(*HideMessagesRequest)(nil),               // 133: carillon.v1.HideMessagesRequest
-	(*HideMessagesResponse)(nil),              // 134: carillon.v1.HideMessagesResponse
-	(*HideConversationRequest)(nil),           // 135: carillon.v1.HideConversationRequest
-	(*HideConversationResponse)(nil),          // 136: carillon.v1.HideConversationResponse
-	(*ListReceiptsRequest)(nil),               // 137: carillon.v1.ListReceiptsRequest
-	(*ListReceiptsResponse)(nil),              // 138: carillon.v1.ListReceiptsResponse
-	(*Receipt)(nil),                           // 139: carillon.v1.Receipt
-	(*ListMessagesRequest)(nil),               // 140: carillon.v1.ListMessagesRequest
-	(*Seqs)(nil),                              // 141: carillon.v1.Seqs
-	(*ListMessagesResponse)(nil),              // 142: carillon.v1.ListMessagesResponse
-	(*SyncRequest)(nil),                       // 143: carillon.v1.SyncRequest
-	(*SyncResponse)(nil),                      // 144: carillon.v1.SyncResponse
-	(*ListConversationsRequest)(nil),          // 145: carillon.v1.ListConversationsRequest
-	(*ConversationSummary)(nil),               // 146: carillon.v1.ConversationSummary
-	(*ListConversationsResponse)(nil),         // 147: carillon.v1.ListConversationsResponse
-	(*SearchConversationsRequest)(nil),        // 148: carillon.v1.SearchConversationsRequest
-	(*SearchConversationsResponse)(nil),       // 149: carillon.v1.SearchConversationsResponse
-	(*SearchPublicGroupsRequest)(nil),         // 150: carillon.v1.SearchPublicGroupsRequest
-	(*SearchPublicGroupsResponse)(nil),        // 151: carillon.v1.SearchPublicGroupsResponse
-	(*ConversationMatch)(nil),                 // 152: carillon.v1.ConversationMatch
-	(*SearchRequest)(nil),                     // 153: carillon.v1.SearchRequest
-	(*SearchFilter)(nil),                      // 154: carillon.v1.SearchFilter
-	(*SearchFilters)(nil),                     // 155: carillon.v1.SearchFilters
-	(*AttributeFilter)(nil),                   // 156: carillon.v1.AttributeFilter
-	(*AttributeRange)(nil),                    // 157: carillon.v1.AttributeRange
-	(*SentFilter)(nil),                        // 158: carillon.v1.SentFilter
-	(*SearchResponse)(nil),                    // 159: carillon.v1.SearchResponse
-	(*SearchHit)(nil),                         // 160: carillon.v1.SearchHit
-	(*TextRange)(nil),                         // 161: carillon.v1.TextRange
-	(*ConversationHits)(nil),                  // 162: carillon.v1.ConversationHits
-	(*MarkReadRequest)(nil),                   // 163: carillon.v1.MarkReadRequest
-	(*MarkReadResponse)(nil),                  // 164: carillon.v1.MarkReadResponse
-	(*UpdateConversationStateRequest)(nil),    // 165: carillon.v1.UpdateConversationStateRequest
-	(*UpdateConversationStateResponse)(nil),   // 166: carillon.v1.UpdateConversationStateResponse
-	(*CreateConversationRequest)(nil),         // 167: carillon.v1.CreateConversationRequest
-	(*CreateConversationResponse)(nil),        // 168: carillon.v1.CreateConversationResponse
-	(*GetConversationRequest)(nil),            // 169: carillon.v1.GetConversationRequest
-	(*GetConversationResponse)(nil),           // 170: carillon.v1.GetConversationResponse
-	(*UpdateConversationRequest)(nil),         // 171: carillon.v1.UpdateConversationRequest
-	(*UpdateConversationResponse)(nil),        // 172: carillon.v1.UpdateConversationResponse
-	(*DeleteConversationRequest)(nil),         // 173: carillon.v1.DeleteConversationRequest
-	(*DeleteConversationResponse)(nil),        // 174: carillon.v1.DeleteConversationResponse
-	(*UpdateMemberRequest)(nil),               // 175: carillon.v1.UpdateMemberRequest
-	(*UpdateMemberResponse)(nil),              // 176: carillon.v1.UpdateMemberResponse
-	(*AddMembersRequest)(nil),                 // 177: carillon.v1.AddMembersRequest
-	(*AddMembersResponse)(nil),                // 178: carillon.v1.AddMembersResponse
-	(*RemoveMembersRequest)(nil),              // 179: carillon.v1.RemoveMembersRequest
-	(*RemoveMembersResponse)(nil),             // 180: carillon.v1.RemoveMembersResponse
-	(*ListMembersRequest)(nil),                // 181: carillon.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),               // 182: carillon.v1.ListMembersResponse
-	(*AddContactRequest)(nil),                 // 183: carillon.v1.AddContactRequest
-	(*AddContactResponse)(nil),                // 184: carillon.v1.AddContactResponse
-	(*DeleteContactRequest)(nil),              // 185: carillon.v1.DeleteContactRequest
-	(*DeleteContactResponse)(nil),             // 186: carillon.v1.DeleteContactResponse
-	(*UpdateContactRequest)(nil),              // 187: carillon.v1.UpdateContactRequest
-	(*Tags)(nil),                              // 188: carillon.v1.Tags
-	(*UpdateContactResponse)(nil),             // 189: carillon.v1.UpdateContactResponse
-	(*BlockUserRequest)(nil),                  // 190: carillon.v1.BlockUserRequest
-	(*BlockUserResponse)(nil),                 // 191: carillon.v1.BlockUserResponse
-	(*UnblockUserRequest)(nil),                // 192: carillon.v1.UnblockUserRequest
-	(*UnblockUserResponse)(nil),               // 193: carillon.v1.UnblockUserResponse
-	(*UnverifiedText)(nil),                    // 194: carillon.v1.UnverifiedText
-	(*CreateReportRequest)(nil),               // 195: carillon.v1.CreateReportRequest
-	(*CreateReportResponse)(nil),              // 196: carillon.v1.CreateReportResponse
-	(*ReportCreated)(nil),                     // 197: carillon.v1.ReportCreated
-	(*ListContactsRequest)(nil),               // 198: carillon.v1.ListContactsRequest
-	(*ListContactsResponse)(nil),              // 199: carillon.v1.ListContactsResponse
-	(*ListDevicesRequest)(nil),                // 200: carillon.v1.ListDevicesRequest
-	(*ListDevicesResponse)(nil),               // 201: carillon.v1.ListDevicesResponse
-	(*Device)(nil),                            // 202: carillon.v1.Device
-	(*DeleteDeviceRequest)(nil),               // 203: carillon.v1.DeleteDeviceRequest
-	(*DeleteDeviceResponse)(nil),              // 204: carillon.v1.DeleteDeviceResponse
-	(*SetPushTargetRequest)(nil),              // 205: carillon.v1.SetPushTargetRequest
-	(*Apns)(nil),                              // 206: carillon.v1.Apns
-	(*Fcm)(nil),                               // 207: carillon.v1.Fcm
-	(*SetPushTargetResponse)(nil),             // 208: carillon.v1.SetPushTargetResponse
-	(*PushTarget)(nil),                        // 209: carillon.v1.PushTarget
-	(*PushResult)(nil),                        // 210: carillon.v1.PushResult
-	(*Activity)(nil),                          // 211: carillon.v1.Activity
-	(*Notification)(nil),                      // 212: carillon.v1.Notification
-	(*NotificationCreated)(nil),               // 213: carillon.v1.NotificationCreated
-	(*GetPresenceRequest)(nil),                // 214: carillon.v1.GetPresenceRequest
-	(*GetPresenceResponse)(nil),               // 215: carillon.v1.GetPresenceResponse
-	(*Presence)(nil),                          // 216: carillon.v1.Presence
-	(*UpdateProfileRequest)(nil),              // 217: carillon.v1.UpdateProfileRequest
-	(*UpdateProfileResponse)(nil),             // 218: carillon.v1.UpdateProfileResponse
-	(*GetProfilesRequest)(nil),                // 219: carillon.v1.GetProfilesRequest
-	(*GetProfilesResponse)(nil),               // 220: carillon.v1.GetProfilesResponse
-	(*SearchProfilesRequest)(nil),             // 221: carillon.v1.SearchProfilesRequest
-	(*SearchProfilesResponse)(nil),            // 222: carillon.v1.SearchProfilesResponse
-	(*Profile)(nil),                           // 223: carillon.v1.Profile
-	(*ProfileUpdate)(nil),                     // 224: carillon.v1.ProfileUpdate
-	(*UserStatus)(nil),                        // 225: carillon.v1.UserStatus
-	(*QuietHours)(nil),                        // 226: carillon.v1.QuietHours
-	(*UserSettings)(nil),                      // 227: carillon.v1.UserSettings
-	(*GetSettingsRequest)(nil),                // 228: carillon.v1.GetSettingsRequest
-	(*GetSettingsResponse)(nil),               // 229: carillon.v1.GetSettingsResponse
-	(*UpdateSettingsRequest)(nil),             // 230: carillon.v1.UpdateSettingsRequest
-	(*UpdateSettingsResponse)(nil),            // 231: carillon.v1.UpdateSettingsResponse
-	(*JoinConversationRequest)(nil),           // 232: carillon.v1.JoinConversationRequest
-	(*JoinConversationResponse)(nil),          // 233: carillon.v1.JoinConversationResponse
-	(*ListBansRequest)(nil),                   // 234: carillon.v1.ListBansRequest
-	(*ListBansResponse)(nil),                  // 235: carillon.v1.ListBansResponse
-	(*GroupBan)(nil),                          // 236: carillon.v1.GroupBan
-	(*ListJoinRequestsRequest)(nil),           // 237: carillon.v1.ListJoinRequestsRequest
-	(*ListJoinRequestsResponse)(nil),          // 238: carillon.v1.ListJoinRequestsResponse
-	(*JoinRequest)(nil),                       // 239: carillon.v1.JoinRequest
-	(*RejectJoinRequestsRequest)(nil),         // 240: carillon.v1.RejectJoinRequestsRequest
-	(*RejectJoinRequestsResponse)(nil),        // 241: carillon.v1.RejectJoinRequestsResponse
-	(*ListInvitationsRequest)(nil),            // 242: carillon.v1.ListInvitationsRequest
-	(*ListInvitationsResponse)(nil),           // 243: carillon.v1.ListInvitationsResponse
-	(*Invitation)(nil),                        // 244: carillon.v1.Invitation
-	(*CreateInviteCodeRequest)(nil),           // 245: carillon.v1.CreateInviteCodeRequest
-	(*CreateInviteCodeResponse)(nil),          // 246: carillon.v1.CreateInviteCodeResponse
-	(*DeleteInviteCodeRequest)(nil),           // 247: carillon.v1.DeleteInviteCodeRequest
-	(*DeleteInviteCodeResponse)(nil),          // 248: carillon.v1.DeleteInviteCodeResponse
-	(*AssignSupportConversationRequest)(nil),  // 249: carillon.v1.AssignSupportConversationRequest
-	(*AssignSupportConversationResponse)(nil), // 250: carillon.v1.AssignSupportConversationResponse
-	(*CloseSupportConversationRequest)(nil),   // 251: carillon.v1.CloseSupportConversationRequest
-	(*CloseSupportConversationResponse)(nil),  // 252: carillon.v1.CloseSupportConversationResponse
-	(*RateSupportConversationRequest)(nil),    // 253: carillon.v1.RateSupportConversationRequest
-	(*RateSupportConversationResponse)(nil),   // 254: carillon.v1.RateSupportConversationResponse
-	(*ListSupportConversationsRequest)(nil),   // 255: carillon.v1.ListSupportConversationsRequest
-	(*ListSupportConversationsResponse)(nil),  // 256: carillon.v1.ListSupportConversationsResponse
-	(*SupportConversation)(nil),               // 257: carillon.v1.SupportConversation
-	(*ListFeedRequest)(nil),                   // 258: carillon.v1.ListFeedRequest
-	(*ListFeedResponse)(nil),                  // 259: carillon.v1.ListFeedResponse
-	(*KnownRun)(nil),                          // 260: carillon.v1.KnownRun
-	(*Author)(nil),                            // 261: carillon.v1.Author
-	(*FollowRequest)(nil),                     // 262: carillon.v1.FollowRequest
-	(*FollowResponse)(nil),                    // 263: carillon.v1.FollowResponse
-	(*UnfollowRequest)(nil),                   // 264: carillon.v1.UnfollowRequest
-	(*UnfollowResponse)(nil),                  // 265: carillon.v1.UnfollowResponse
-	(*AddFollowersRequest)(nil),               // 266: carillon.v1.AddFollowersRequest
-	(*AddFollowersResponse)(nil),              // 267: carillon.v1.AddFollowersResponse
-	(*RemoveFollowersRequest)(nil),            // 268: carillon.v1.RemoveFollowersRequest
-	(*RemoveFollowersResponse)(nil),           // 269: carillon.v1.RemoveFollowersResponse
-	(*ListFollowersRequest)(nil),              // 270: carillon.v1.ListFollowersRequest
-	(*ListFollowersResponse)(nil),             // 271: carillon.v1.ListFollowersResponse
-	(*ListFollowingRequest)(nil),              // 272: carillon.v1.ListFollowingRequest
-	(*ListFollowingResponse)(nil),             // 273: carillon.v1.ListFollowingResponse
-	(*GetAuthorRequest)(nil),                  // 274: carillon.v1.GetAuthorRequest
-	(*GetAuthorResponse)(nil),                 // 275: carillon.v1.GetAuthorResponse
-	(*ScheduleMessageRequest)(nil),            // 276: carillon.v1.ScheduleMessageRequest
-	(*ScheduleMessageResponse)(nil),           // 277: carillon.v1.ScheduleMessageResponse
-	(*ListScheduledMessagesRequest)(nil),      // 278: carillon.v1.ListScheduledMessagesRequest
-	(*ListScheduledMessagesResponse)(nil),     // 279: carillon.v1.ListScheduledMessagesResponse
-	(*ScheduledMessage)(nil),                  // 280: carillon.v1.ScheduledMessage
-	(*CancelScheduledMessageRequest)(nil),     // 281: carillon.v1.CancelScheduledMessageRequest
-	(*CancelScheduledMessageResponse)(nil),    // 282: carillon.v1.CancelScheduledMessageResponse
-	(*CreateUploadRequest)(nil),               // 283: carillon.v1.CreateUploadRequest
-	(*CreateUploadResponse)(nil),              // 284: carillon.v1.CreateUploadResponse
-	(*GetMediaUrlsRequest)(nil),               // 285: carillon.v1.GetMediaUrlsRequest
-	(*GetMediaUrlsResponse)(nil),              // 286: carillon.v1.GetMediaUrlsResponse
-	(*GetServerInfoRequest)(nil),              // 287: carillon.v1.GetServerInfoRequest
-	(*GetServerInfoResponse)(nil),             // 288: carillon.v1.GetServerInfoResponse
-	nil,                                       // 289: carillon.v1.Content.AttributesEntry
-	nil,                                       // 290: carillon.v1.ConversationUpdate.AttributesEntry
-	nil,                                       // 291: carillon.v1.Conversation.AttributesEntry
-	nil,                                       // 292: carillon.v1.RequestError.MetadataEntry
-	nil,                                       // 293: carillon.v1.ConversationSummary.AttributesEntry
-	nil,                                       // 294: carillon.v1.Profile.AttributesEntry
-	nil,                                       // 295: carillon.v1.ProfileUpdate.AttributesEntry
-	nil,                                       // 296: carillon.v1.CreateUploadResponse.HeadersEntry
+	(*Repost)(nil),                            // 27: carillon.v1.Repost
+	(*LinkPreview)(nil),                       // 28: carillon.v1.LinkPreview
+	(*Media)(nil),                             // 29: carillon.v1.Media
+	(*Image)(nil),                             // 30: carillon.v1.Image
+	(*Audio)(nil),                             // 31: carillon.v1.Audio
+	(*Video)(nil),                             // 32: carillon.v1.Video
+	(*File)(nil),                              // 33: carillon.v1.File
+	(*Sticker)(nil),                           // 34: carillon.v1.Sticker
+	(*Location)(nil),                          // 35: carillon.v1.Location
+	(*ContactCard)(nil),                       // 36: carillon.v1.ContactCard
+	(*Forwarded)(nil),                         // 37: carillon.v1.Forwarded
+	(*ForwardedMessage)(nil),                  // 38: carillon.v1.ForwardedMessage
+	(*ForwardSource)(nil),                     // 39: carillon.v1.ForwardSource
+	(*Encrypted)(nil),                         // 40: carillon.v1.Encrypted
+	(*Custom)(nil),                            // 41: carillon.v1.Custom
+	(*SystemMessage)(nil),                     // 42: carillon.v1.SystemMessage
+	(*ConversationCreated)(nil),               // 43: carillon.v1.ConversationCreated
+	(*MembersAdded)(nil),                      // 44: carillon.v1.MembersAdded
+	(*MembersRemoved)(nil),                    // 45: carillon.v1.MembersRemoved
+	(*ConversationUpdated)(nil),               // 46: carillon.v1.ConversationUpdated
+	(*MemberRoleChanged)(nil),                 // 47: carillon.v1.MemberRoleChanged
+	(*MemberMuted)(nil),                       // 48: carillon.v1.MemberMuted
+	(*ConversationDeleted)(nil),               // 49: carillon.v1.ConversationDeleted
+	(*MessageDeleted)(nil),                    // 50: carillon.v1.MessageDeleted
+	(*MessageEdited)(nil),                     // 51: carillon.v1.MessageEdited
+	(*ContactRequested)(nil),                  // 52: carillon.v1.ContactRequested
+	(*ContactAccepted)(nil),                   // 53: carillon.v1.ContactAccepted
+	(*JoinRequested)(nil),                     // 54: carillon.v1.JoinRequested
+	(*MembersInvited)(nil),                    // 55: carillon.v1.MembersInvited
+	(*InvitationsEnded)(nil),                  // 56: carillon.v1.InvitationsEnded
+	(*SupportChanged)(nil),                    // 57: carillon.v1.SupportChanged
+	(*MessagesTrimmed)(nil),                   // 58: carillon.v1.MessagesTrimmed
+	(*ConversationUpdate)(nil),                // 59: carillon.v1.ConversationUpdate
+	(*Message)(nil),                           // 60: carillon.v1.Message
+	(*Deletion)(nil),                          // 61: carillon.v1.Deletion
+	(*Annotations)(nil),                       // 62: carillon.v1.Annotations
+	(*ThreadSummary)(nil),                     // 63: carillon.v1.ThreadSummary
+	(*Reaction)(nil),                          // 64: carillon.v1.Reaction
+	(*InboxEntry)(nil),                        // 65: carillon.v1.InboxEntry
+	(*Contact)(nil),                           // 66: carillon.v1.Contact
+	(*ConversationState)(nil),                 // 67: carillon.v1.ConversationState
+	(*NotificationSetting)(nil),               // 68: carillon.v1.NotificationSetting
+	(*Draft)(nil),                             // 69: carillon.v1.Draft
+	(*Conversation)(nil),                      // 70: carillon.v1.Conversation
+	(*SupportStatus)(nil),                     // 71: carillon.v1.SupportStatus
+	(*Member)(nil),                            // 72: carillon.v1.Member
+	(*WebhookBatch)(nil),                      // 73: carillon.v1.WebhookBatch
+	(*WebhookEvent)(nil),                      // 74: carillon.v1.WebhookEvent
+	(*WebhookTest)(nil),                       // 75: carillon.v1.WebhookTest
+	(*AnnotationChange)(nil),                  // 76: carillon.v1.AnnotationChange
+	(*ReadPosition)(nil),                      // 77: carillon.v1.ReadPosition
+	(*DevicePresence)(nil),                    // 78: carillon.v1.DevicePresence
+	(*MissedMessage)(nil),                     // 79: carillon.v1.MissedMessage
+	(*ReviewRequest)(nil),                     // 80: carillon.v1.ReviewRequest
+	(*ReviewText)(nil),                        // 81: carillon.v1.ReviewText
+	(*ReviewResponse)(nil),                    // 82: carillon.v1.ReviewResponse
+	(*ClientFrame)(nil),                       // 83: carillon.v1.ClientFrame
+	(*Watch)(nil),                             // 84: carillon.v1.Watch
+	(*Hello)(nil),                             // 85: carillon.v1.Hello
+	(*Expiry)(nil),                            // 86: carillon.v1.Expiry
+	(*CursorAck)(nil),                         // 87: carillon.v1.CursorAck
+	(*MarkReadAck)(nil),                       // 88: carillon.v1.MarkReadAck
+	(*Heartbeat)(nil),                         // 89: carillon.v1.Heartbeat
+	(*ServerFrame)(nil),                       // 90: carillon.v1.ServerFrame
+	(*FeedChanged)(nil),                       // 91: carillon.v1.FeedChanged
+	(*SupportQueueChanged)(nil),               // 92: carillon.v1.SupportQueueChanged
+	(*WatchAck)(nil),                          // 93: carillon.v1.WatchAck
+	(*MessagesUpdated)(nil),                   // 94: carillon.v1.MessagesUpdated
+	(*RoomMessagesSkipped)(nil),               // 95: carillon.v1.RoomMessagesSkipped
+	(*TimelineHead)(nil),                      // 96: carillon.v1.TimelineHead
+	(*EphemeralEvent)(nil),                    // 97: carillon.v1.EphemeralEvent
+	(*Typing)(nil),                            // 98: carillon.v1.Typing
+	(*Welcome)(nil),                           // 99: carillon.v1.Welcome
+	(*NodeAddress)(nil),                       // 100: carillon.v1.NodeAddress
+	(*RoundTrips)(nil),                        // 101: carillon.v1.RoundTrips
+	(*RoundTrip)(nil),                         // 102: carillon.v1.RoundTrip
+	(*Limits)(nil),                            // 103: carillon.v1.Limits
+	(*SendAck)(nil),                           // 104: carillon.v1.SendAck
+	(*HeartbeatAck)(nil),                      // 105: carillon.v1.HeartbeatAck
+	(*Resync)(nil),                            // 106: carillon.v1.Resync
+	(*Disconnect)(nil),                        // 107: carillon.v1.Disconnect
+	(*RequestError)(nil),                      // 108: carillon.v1.RequestError
+	(*SendMessageRequest)(nil),                // 109: carillon.v1.SendMessageRequest
+	(*SendMessageResponse)(nil),               // 110: carillon.v1.SendMessageResponse
+	(*PartialMessage)(nil),                    // 111: carillon.v1.PartialMessage
+	(*SendPartialMessageRequest)(nil),         // 112: carillon.v1.SendPartialMessageRequest
+	(*SendPartialMessageResponse)(nil),        // 113: carillon.v1.SendPartialMessageResponse
+	(*EditMessageRequest)(nil),                // 114: carillon.v1.EditMessageRequest
+	(*EditMessageResponse)(nil),               // 115: carillon.v1.EditMessageResponse
+	(*DeleteMessageRequest)(nil),              // 116: carillon.v1.DeleteMessageRequest
+	(*DeleteMessageResponse)(nil),             // 117: carillon.v1.DeleteMessageResponse
+	(*ListEditsRequest)(nil),                  // 118: carillon.v1.ListEditsRequest
+	(*ListEditsResponse)(nil),                 // 119: carillon.v1.ListEditsResponse
+	(*Edit)(nil),                              // 120: carillon.v1.Edit
+	(*AddReactionRequest)(nil),                // 121: carillon.v1.AddReactionRequest
+	(*AddReactionResponse)(nil),               // 122: carillon.v1.AddReactionResponse
+	(*DeleteReactionRequest)(nil),             // 123: carillon.v1.DeleteReactionRequest
+	(*DeleteReactionResponse)(nil),            // 124: carillon.v1.DeleteReactionResponse
+	(*ListReactionsRequest)(nil),              // 125: carillon.v1.ListReactionsRequest
+	(*ListReactionsResponse)(nil),             // 126: carillon.v1.ListReactionsResponse
+	(*ReactionUser)(nil),                      // 127: carillon.v1.ReactionUser
+	(*PinMessageRequest)(nil),                 // 128: carillon.v1.PinMessageRequest
+	(*PinMessageResponse)(nil),                // 129: carillon.v1.PinMessageResponse
+	(*UnpinMessageRequest)(nil),               // 130: carillon.v1.UnpinMessageRequest
+	(*UnpinMessageResponse)(nil),              // 131: carillon.v1.UnpinMessageResponse
+	(*ListPinsRequest)(nil),                   // 132: carillon.v1.ListPinsRequest
+	(*ListPinsResponse)(nil),                  // 133: carillon.v1.ListPinsResponse
+	(*Pin)(nil),                               // 134: carillon.v1.Pin
+	(*HideMessagesRequest)(nil),               // 135: carillon.v1.HideMessagesRequest
+	(*HideMessagesResponse)(nil),              // 136: carillon.v1.HideMessagesResponse
+	(*HideConversationRequest)(nil),           // 137: carillon.v1.HideConversationRequest
+	(*HideConversationResponse)(nil),          // 138: carillon.v1.HideConversationResponse
+	(*ListReceiptsRequest)(nil),               // 139: carillon.v1.ListReceiptsRequest
+	(*ListReceiptsResponse)(nil),              // 140: carillon.v1.ListReceiptsResponse
+	(*Receipt)(nil),                           // 141: carillon.v1.Receipt
+	(*ListMessagesRequest)(nil),               // 142: carillon.v1.ListMessagesRequest
+	(*Seqs)(nil),                              // 143: carillon.v1.Seqs
+	(*ListMessagesResponse)(nil),              // 144: carillon.v1.ListMessagesResponse
+	(*SyncRequest)(nil),                       // 145: carillon.v1.SyncRequest
+	(*SyncResponse)(nil),                      // 146: carillon.v1.SyncResponse
+	(*ListConversationsRequest)(nil),          // 147: carillon.v1.ListConversationsRequest
+	(*ConversationSummary)(nil),               // 148: carillon.v1.ConversationSummary
+	(*ListConversationsResponse)(nil),         // 149: carillon.v1.ListConversationsResponse
+	(*SearchConversationsRequest)(nil),        // 150: carillon.v1.SearchConversationsRequest
+	(*SearchConversationsResponse)(nil),       // 151: carillon.v1.SearchConversationsResponse
+	(*SearchPublicGroupsRequest)(nil),         // 152: carillon.v1.SearchPublicGroupsRequest
+	(*SearchPublicGroupsResponse)(nil),        // 153: carillon.v1.SearchPublicGroupsResponse
+	(*ConversationMatch)(nil),                 // 154: carillon.v1.ConversationMatch
+	(*SearchRequest)(nil),                     // 155: carillon.v1.SearchRequest
+	(*SearchFilter)(nil),                      // 156: carillon.v1.SearchFilter
+	(*SearchFilters)(nil),                     // 157: carillon.v1.SearchFilters
+	(*AttributeFilter)(nil),                   // 158: carillon.v1.AttributeFilter
+	(*AttributeRange)(nil),                    // 159: carillon.v1.AttributeRange
+	(*SentFilter)(nil),                        // 160: carillon.v1.SentFilter
+	(*SearchResponse)(nil),                    // 161: carillon.v1.SearchResponse
+	(*SearchHit)(nil),                         // 162: carillon.v1.SearchHit
+	(*TextRange)(nil),                         // 163: carillon.v1.TextRange
+	(*ConversationHits)(nil),                  // 164: carillon.v1.ConversationHits
+	(*MarkReadRequest)(nil),                   // 165: carillon.v1.MarkReadRequest
+	(*MarkReadResponse)(nil),                  // 166: carillon.v1.MarkReadResponse
+	(*UpdateConversationStateRequest)(nil),    // 167: carillon.v1.UpdateConversationStateRequest
+	(*UpdateConversationStateResponse)(nil),   // 168: carillon.v1.UpdateConversationStateResponse
+	(*CreateConversationRequest)(nil),         // 169: carillon.v1.CreateConversationRequest
+	(*CreateConversationResponse)(nil),        // 170: carillon.v1.CreateConversationResponse
+	(*GetConversationRequest)(nil),            // 171: carillon.v1.GetConversationRequest
+	(*GetConversationResponse)(nil),           // 172: carillon.v1.GetConversationResponse
+	(*UpdateConversationRequest)(nil),         // 173: carillon.v1.UpdateConversationRequest
+	(*UpdateConversationResponse)(nil),        // 174: carillon.v1.UpdateConversationResponse
+	(*DeleteConversationRequest)(nil),         // 175: carillon.v1.DeleteConversationRequest
+	(*DeleteConversationResponse)(nil),        // 176: carillon.v1.DeleteConversationResponse
+	(*UpdateMemberRequest)(nil),               // 177: carillon.v1.UpdateMemberRequest
+	(*UpdateMemberResponse)(nil),              // 178: carillon.v1.UpdateMemberResponse
+	(*AddMembersRequest)(nil),                 // 179: carillon.v1.AddMembersRequest
+	(*AddMembersResponse)(nil),                // 180: carillon.v1.AddMembersResponse
+	(*RemoveMembersRequest)(nil),              // 181: carillon.v1.RemoveMembersRequest
+	(*RemoveMembersResponse)(nil),             // 182: carillon.v1.RemoveMembersResponse
+	(*ListMembersRequest)(nil),                // 183: carillon.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),               // 184: carillon.v1.ListMembersResponse
+	(*AddContactRequest)(nil),                 // 185: carillon.v1.AddContactRequest
+	(*AddContactResponse)(nil),                // 186: carillon.v1.AddContactResponse
+	(*DeleteContactRequest)(nil),              // 187: carillon.v1.DeleteContactRequest
+	(*DeleteContactResponse)(nil),             // 188: carillon.v1.DeleteContactResponse
+	(*UpdateContactRequest)(nil),              // 189: carillon.v1.UpdateContactRequest
+	(*Tags)(nil),                              // 190: carillon.v1.Tags
+	(*UpdateContactResponse)(nil),             // 191: carillon.v1.UpdateContactResponse
+	(*BlockUserRequest)(nil),                  // 192: carillon.v1.BlockUserRequest
+	(*BlockUserResponse)(nil),                 // 193: carillon.v1.BlockUserResponse
+	(*UnblockUserRequest)(nil),                // 194: carillon.v1.UnblockUserRequest
+	(*UnblockUserResponse)(nil),               // 195: carillon.v1.UnblockUserResponse
+	(*UnverifiedText)(nil),                    // 196: carillon.v1.UnverifiedText
+	(*CreateReportRequest)(nil),               // 197: carillon.v1.CreateReportRequest
+	(*CreateReportResponse)(nil),              // 198: carillon.v1.CreateReportResponse
+	(*ReportCreated)(nil),                     // 199: carillon.v1.ReportCreated
+	(*ListContactsRequest)(nil),               // 200: carillon.v1.ListContactsRequest
+	(*ListContactsResponse)(nil),              // 201: carillon.v1.ListContactsResponse
+	(*ListDevicesRequest)(nil),                // 202: carillon.v1.ListDevicesRequest
+	(*ListDevicesResponse)(nil),               // 203: carillon.v1.ListDevicesResponse
+	(*Device)(nil),                            // 204: carillon.v1.Device
+	(*DeleteDeviceRequest)(nil),               // 205: carillon.v1.DeleteDeviceRequest
+	(*DeleteDeviceResponse)(nil),              // 206: carillon.v1.DeleteDeviceResponse
+	(*SetPushTargetRequest)(nil),              // 207: carillon.v1.SetPushTargetRequest
+	(*Apns)(nil),                              // 208: carillon.v1.Apns
+	(*Fcm)(nil),                               // 209: carillon.v1.Fcm
+	(*SetPushTargetResponse)(nil),             // 210: carillon.v1.SetPushTargetResponse
+	(*PushTarget)(nil),                        // 211: carillon.v1.PushTarget
+	(*PushResult)(nil),                        // 212: carillon.v1.PushResult
+	(*Activity)(nil),                          // 213: carillon.v1.Activity
+	(*Notification)(nil),                      // 214: carillon.v1.Notification
+	(*NotificationCreated)(nil),               // 215: carillon.v1.NotificationCreated
+	(*GetPresenceRequest)(nil),                // 216: carillon.v1.GetPresenceRequest
+	(*GetPresenceResponse)(nil),               // 217: carillon.v1.GetPresenceResponse
+	(*Presence)(nil),                          // 218: carillon.v1.Presence
+	(*UpdateProfileRequest)(nil),              // 219: carillon.v1.UpdateProfileRequest
+	(*UpdateProfileResponse)(nil),             // 220: carillon.v1.UpdateProfileResponse
+	(*GetProfilesRequest)(nil),                // 221: carillon.v1.GetProfilesRequest
+	(*GetProfilesResponse)(nil),               // 222: carillon.v1.GetProfilesResponse
+	(*SearchProfilesRequest)(nil),             // 223: carillon.v1.SearchProfilesRequest
+	(*SearchProfilesResponse)(nil),            // 224: carillon.v1.SearchProfilesResponse
+	(*Profile)(nil),                           // 225: carillon.v1.Profile
+	(*ProfileUpdate)(nil),                     // 226: carillon.v1.ProfileUpdate
+	(*UserStatus)(nil),                        // 227: carillon.v1.UserStatus
+	(*QuietHours)(nil),                        // 228: carillon.v1.QuietHours
+	(*UserSettings)(nil),                      // 229: carillon.v1.UserSettings
+	(*GetSettingsRequest)(nil),                // 230: carillon.v1.GetSettingsRequest
+	(*GetSettingsResponse)(nil),               // 231: carillon.v1.GetSettingsResponse
+	(*UpdateSettingsRequest)(nil),             // 232: carillon.v1.UpdateSettingsRequest
+	(*UpdateSettingsResponse)(nil),            // 233: carillon.v1.UpdateSettingsResponse
+	(*JoinConversationRequest)(nil),           // 234: carillon.v1.JoinConversationRequest
+	(*JoinConversationResponse)(nil),          // 235: carillon.v1.JoinConversationResponse
+	(*ListBansRequest)(nil),                   // 236: carillon.v1.ListBansRequest
+	(*ListBansResponse)(nil),                  // 237: carillon.v1.ListBansResponse
+	(*GroupBan)(nil),                          // 238: carillon.v1.GroupBan
+	(*ListJoinRequestsRequest)(nil),           // 239: carillon.v1.ListJoinRequestsRequest
+	(*ListJoinRequestsResponse)(nil),          // 240: carillon.v1.ListJoinRequestsResponse
+	(*JoinRequest)(nil),                       // 241: carillon.v1.JoinRequest
+	(*RejectJoinRequestsRequest)(nil),         // 242: carillon.v1.RejectJoinRequestsRequest
+	(*RejectJoinRequestsResponse)(nil),        // 243: carillon.v1.RejectJoinRequestsResponse
+	(*ListInvitationsRequest)(nil),            // 244: carillon.v1.ListInvitationsRequest
+	(*ListInvitationsResponse)(nil),           // 245: carillon.v1.ListInvitationsResponse
+	(*Invitation)(nil),                        // 246: carillon.v1.Invitation
+	(*CreateInviteCodeRequest)(nil),           // 247: carillon.v1.CreateInviteCodeRequest
+	(*CreateInviteCodeResponse)(nil),          // 248: carillon.v1.CreateInviteCodeResponse
+	(*DeleteInviteCodeRequest)(nil),           // 249: carillon.v1.DeleteInviteCodeRequest
+	(*DeleteInviteCodeResponse)(nil),          // 250: carillon.v1.DeleteInviteCodeResponse
+	(*AssignSupportConversationRequest)(nil),  // 251: carillon.v1.AssignSupportConversationRequest
+	(*AssignSupportConversationResponse)(nil), // 252: carillon.v1.AssignSupportConversationResponse
+	(*CloseSupportConversationRequest)(nil),   // 253: carillon.v1.CloseSupportConversationRequest
+	(*CloseSupportConversationResponse)(nil),  // 254: carillon.v1.CloseSupportConversationResponse
+	(*RateSupportConversationRequest)(nil),    // 255: carillon.v1.RateSupportConversationRequest
+	(*RateSupportConversationResponse)(nil),   // 256: carillon.v1.RateSupportConversationResponse
+	(*ListSupportConversationsRequest)(nil),   // 257: carillon.v1.ListSupportConversationsRequest
+	(*ListSupportConversationsResponse)(nil),  // 258: carillon.v1.ListSupportConversationsResponse
+	(*SupportConversation)(nil),               // 259: carillon.v1.SupportConversation
+	(*ListFeedRequest)(nil),                   // 260: carillon.v1.ListFeedRequest
+	(*ListFeedResponse)(nil),                  // 261: carillon.v1.ListFeedResponse
+	(*KnownRun)(nil),                          // 262: carillon.v1.KnownRun
+	(*Author)(nil),                            // 263: carillon.v1.Author
+	(*FollowRequest)(nil),                     // 264: carillon.v1.FollowRequest
+	(*FollowResponse)(nil),                    // 265: carillon.v1.FollowResponse
+	(*UnfollowRequest)(nil),                   // 266: carillon.v1.UnfollowRequest
+	(*UnfollowResponse)(nil),                  // 267: carillon.v1.UnfollowResponse
+	(*AddFollowersRequest)(nil),               // 268: carillon.v1.AddFollowersRequest
+	(*AddFollowersResponse)(nil),              // 269: carillon.v1.AddFollowersResponse
+	(*RemoveFollowersRequest)(nil),            // 270: carillon.v1.RemoveFollowersRequest
+	(*RemoveFollowersResponse)(nil),           // 271: carillon.v1.RemoveFollowersResponse
+	(*ListFollowersRequest)(nil),              // 272: carillon.v1.ListFollowersRequest
+	(*ListFollowersResponse)(nil),             // 273: carillon.v1.ListFollowersResponse
+	(*ListFollowingRequest)(nil),              // 274: carillon.v1.ListFollowingRequest
+	(*ListFollowingResponse)(nil),             // 275: carillon.v1.ListFollowingResponse
+	(*GetAuthorRequest)(nil),                  // 276: carillon.v1.GetAuthorRequest
+	(*GetAuthorResponse)(nil),                 // 277: carillon.v1.GetAuthorResponse
+	(*ScheduleMessageRequest)(nil),            // 278: carillon.v1.ScheduleMessageRequest
+	(*ScheduleMessageResponse)(nil),           // 279: carillon.v1.ScheduleMessageResponse
+	(*ListScheduledMessagesRequest)(nil),      // 280: carillon.v1.ListScheduledMessagesRequest
+	(*ListScheduledMessagesResponse)(nil),     // 281: carillon.v1.ListScheduledMessagesResponse
+	(*ScheduledMessage)(nil),                  // 282: carillon.v1.ScheduledMessage
+	(*CancelScheduledMessageRequest)(nil),     // 283: carillon.v1.CancelScheduledMessageRequest
+	(*CancelScheduledMessageResponse)(nil),    // 284: carillon.v1.CancelScheduledMessageResponse
+	(*CreateUploadRequest)(nil),               // 285: carillon.v1.CreateUploadRequest
+	(*CreateUploadResponse)(nil),              // 286: carillon.v1.CreateUploadResponse
+	(*GetMediaUrlsRequest)(nil),               // 287: carillon.v1.GetMediaUrlsRequest
+	(*GetMediaUrlsResponse)(nil),              // 288: carillon.v1.GetMediaUrlsResponse
+	(*GetServerInfoRequest)(nil),              // 289: carillon.v1.GetServerInfoRequest
+	(*GetServerInfoResponse)(nil),             // 290: carillon.v1.GetServerInfoResponse
+	nil,                                       // 291: carillon.v1.Content.AttributesEntry
+	nil,                                       // 292: carillon.v1.ConversationUpdate.AttributesEntry
+	nil,                                       // 293: carillon.v1.Conversation.AttributesEntry
+	nil,                                       // 294: carillon.v1.RequestError.MetadataEntry
+	nil,                                       // 295: carillon.v1.ConversationSummary.AttributesEntry
+	nil,                                       // 296: carillon.v1.Profile.AttributesEntry
+	nil,                                       // 297: carillon.v1.ProfileUpdate.AttributesEntry
+	nil,                                       // 298: carillon.v1.CreateUploadResponse.HeadersEntry
 }
 var file_carillon_v1_chat_proto_depIdxs = []int32{
 	25,  // 0: carillon.v1.Content.styles:type_name -> carillon.v1.TextStyle
 	26,  // 1: carillon.v1.Content.attachments:type_name -> carillon.v1.Attachment
-	289, // 2: carillon.v1.Content.attributes:type_name -> carillon.v1.Content.AttributesEntry
+	291, // 2: carillon.v1.Content.attributes:type_name -> carillon.v1.Content.AttributesEntry
 	7,   // 3: carillon.v1.TextStyle.emphasis:type_name -> carillon.v1.Emphasis
-	29,  // 4: carillon.v1.Attachment.image:type_name -> carillon.v1.Image
-	32,  // 5: carillon.v1.Attachment.file:type_name -> carillon.v1.File
-	27,  // 6: carillon.v1.Attachment.link:type_name -> carillon.v1.LinkPreview
-	39,  // 7: carillon.v1.Attachment.encrypted:type_name -> carillon.v1.Encrypted
-	40,  // 8: carillon.v1.Attachment.custom:type_name -> carillon.v1.Custom
-	30,  // 9: carillon.v1.Attachment.audio:type_name -> carillon.v1.Audio
-	31,  // 10: carillon.v1.Attachment.video:type_name -> carillon.v1.Video
-	33,  // 11: carillon.v1.Attachment.sticker:type_name -> carillon.v1.Sticker
-	34,  // 12: carillon.v1.Attachment.location:type_name -> carillon.v1.Location
-	35,  // 13: carillon.v1.Attachment.contact:type_name -> carillon.v1.ContactCard
-	36,  // 14: carillon.v1.Attachment.forwarded:type_name -> carillon.v1.Forwarded
-	29,  // 15: carillon.v1.LinkPreview.image:type_name -> carillon.v1.Image
-	28,  // 16: carillon.v1.Image.media:type_name -> carillon.v1.Media
-	28,  // 17: carillon.v1.Audio.media:type_name -> carillon.v1.Media
-	28,  // 18: carillon.v1.Video.media:type_name -> carillon.v1.Media
-	28,  // 19: carillon.v1.File.media:type_name -> carillon.v1.Media
-	37,  // 20: carillon.v1.Forwarded.messages:type_name -> carillon.v1.ForwardedMessage
-	24,  // 21: carillon.v1.ForwardedMessage.content:type_name -> carillon.v1.Content
-	38,  // 22: carillon.v1.ForwardedMessage.source:type_name -> carillon.v1.ForwardSource
-	42,  // 23: carillon.v1.SystemMessage.created:type_name -> carillon.v1.ConversationCreated
-	43,  // 24: carillon.v1.SystemMessage.members_added:type_name -> carillon.v1.MembersAdded
-	44,  // 25: carillon.v1.SystemMessage.members_removed:type_name -> carillon.v1.MembersRemoved
-	45,  // 26: carillon.v1.SystemMessage.updated:type_name -> carillon.v1.ConversationUpdated
-	46,  // 27: carillon.v1.SystemMessage.role_changed:type_name -> carillon.v1.MemberRoleChanged
-	47,  // 28: carillon.v1.SystemMessage.muted:type_name -> carillon.v1.MemberMuted
-	48,  // 29: carillon.v1.SystemMessage.deleted:type_name -> carillon.v1.ConversationDeleted
-	49,  // 30: carillon.v1.SystemMessage.message_deleted:type_name -> carillon.v1.MessageDeleted
-	50,  // 31: carillon.v1.SystemMessage.message_edited:type_name -> carillon.v1.MessageEdited
-	51,  // 32: carillon.v1.SystemMessage.contact_requested:type_name -> carillon.v1.ContactRequested
-	52,  // 33: carillon.v1.SystemMessage.contact_accepted:type_name -> carillon.v1.ContactAccepted
-	53,  // 34: carillon.v1.SystemMessage.join_requested:type_name -> carillon.v1.JoinRequested
-	57,  // 35: carillon.v1.SystemMessage.trimmed:type_name -> carillon.v1.MessagesTrimmed
-	56,  // 36: carillon.v1.SystemMessage.support_changed:type_name -> carillon.v1.SupportChanged
-	54,  // 37: carillon.v1.SystemMessage.members_invited:type_name -> carillon.v1.MembersInvited
-	55,  // 38: carillon.v1.SystemMessage.invitations_ended:type_name -> carillon.v1.InvitationsEnded
-	6,   // 39: carillon.v1.SystemMessage.size:type_name -> carillon.v1.GroupSize
-	58,  // 40: carillon.v1.ConversationUpdated.update:type_name -> carillon.v1.ConversationUpdate
-	2,   // 41: carillon.v1.MemberRoleChanged.role:type_name -> carillon.v1.MemberRole
-	59,  // 42: carillon.v1.MessageDeleted.message:type_name -> carillon.v1.Message
-	59,  // 43: carillon.v1.MessageEdited.message:type_name -> carillon.v1.Message
-	1,   // 44: carillon.v1.SupportChanged.state:type_name -> carillon.v1.SupportState
-	290, // 45: carillon.v1.ConversationUpdate.attributes:type_name -> carillon.v1.ConversationUpdate.AttributesEntry
-	3,   // 46: carillon.v1.ConversationUpdate.send_permission:type_name -> carillon.v1.GroupPermission
-	3,   // 47: carillon.v1.ConversationUpdate.add_members_permission:type_name -> carillon.v1.GroupPermission
-	4,   // 48: carillon.v1.ConversationUpdate.history_visibility:type_name -> carillon.v1.HistoryVisibility
-	5,   // 49: carillon.v1.ConversationUpdate.join_rule:type_name -> carillon.v1.JoinRule
-	3,   // 50: carillon.v1.ConversationUpdate.mention_all_permission:type_name -> carillon.v1.GroupPermission
-	3,   // 51: carillon.v1.ConversationUpdate.list_members_permission:type_name -> carillon.v1.GroupPermission
-	24,  // 52: carillon.v1.Message.content:type_name -> carillon.v1.Content
-	41,  // 53: carillon.v1.Message.system:type_name -> carillon.v1.SystemMessage
-	60,  // 54: carillon.v1.Message.deletion:type_name -> carillon.v1.Deletion
-	61,  // 55: carillon.v1.Message.annotations:type_name -> carillon.v1.Annotations
-	19,  // 56: carillon.v1.Deletion.reason:type_name -> carillon.v1.Deletion.Reason
-	62,  // 57: carillon.v1.Annotations.reactions:type_name -> carillon.v1.Reaction
-	59,  // 58: carillon.v1.InboxEntry.message:type_name -> carillon.v1.Message
-	65,  // 59: carillon.v1.InboxEntry.state:type_name -> carillon.v1.ConversationState
-	64,  // 60: carillon.v1.InboxEntry.contact:type_name -> carillon.v1.Contact
-	8,   // 61: carillon.v1.Contact.state:type_name -> carillon.v1.ContactState
-	9,   // 62: carillon.v1.Contact.block_mode:type_name -> carillon.v1.BlockMode
-	66,  // 63: carillon.v1.ConversationState.notifications:type_name -> carillon.v1.NotificationSetting
-	67,  // 64: carillon.v1.ConversationState.draft:type_name -> carillon.v1.Draft
-	10,  // 65: carillon.v1.NotificationSetting.level:type_name -> carillon.v1.NotificationLevel
-	0,   // 66: carillon.v1.Conversation.kind:type_name -> carillon.v1.ConversationKind
-	291, // 67: carillon.v1.Conversation.attributes:type_name -> carillon.v1.Conversation.AttributesEntry
-	3,   // 68: carillon.v1.Conversation.send_permission:type_name -> carillon.v1.GroupPermission
-	3,   // 69: carillon.v1.Conversation.add_members_permission:type_name -> carillon.v1.GroupPermission
-	4,   // 70: carillon.v1.Conversation.history_visibility:type_name -> carillon.v1.HistoryVisibility
-	5,   // 71: carillon.v1.Conversation.join_rule:type_name -> carillon.v1.JoinRule
-	69,  // 72: carillon.v1.Conversation.support:type_name -> carillon.v1.SupportStatus
-	3,   // 73: carillon.v1.Conversation.mention_all_permission:type_name -> carillon.v1.GroupPermission
-	3,   // 74: carillon.v1.Conversation.list_members_permission:type_name -> carillon.v1.GroupPermission
-	1,   // 75: carillon.v1.SupportStatus.state:type_name -> carillon.v1.SupportState
-	2,   // 76: carillon.v1.Member.role:type_name -> carillon.v1.MemberRole
-	72,  // 77: carillon.v1.WebhookBatch.events:type_name -> carillon.v1.WebhookEvent
-	59,  // 78: carillon.v1.WebhookEvent.message_created:type_name -> carillon.v1.Message
-	77,  // 79: carillon.v1.WebhookEvent.message_missed:type_name -> carillon.v1.MissedMessage
-	75,  // 80: carillon.v1.WebhookEvent.message_read:type_name -> carillon.v1.ReadPosition
-	76,  // 81: carillon.v1.WebhookEvent.presence_changed:type_name -> carillon.v1.DevicePresence
-	74,  // 82: carillon.v1.WebhookEvent.message_annotated:type_name -> carillon.v1.AnnotationChange
-	213, // 83: carillon.v1.WebhookEvent.notification_created:type_name -> carillon.v1.NotificationCreated
-	197, // 84: carillon.v1.WebhookEvent.report_created:type_name -> carillon.v1.ReportCreated
-	73,  // 85: carillon.v1.WebhookEvent.test:type_name -> carillon.v1.WebhookTest
-	59,  // 86: carillon.v1.MissedMessage.message:type_name -> carillon.v1.Message
-	68,  // 87: carillon.v1.MissedMessage.conversation:type_name -> carillon.v1.Conversation
-	24,  // 88: carillon.v1.ReviewRequest.content:type_name -> carillon.v1.Content
-	11,  // 89: carillon.v1.ReviewRequest.kind:type_name -> carillon.v1.ReviewKind
-	79,  // 90: carillon.v1.ReviewRequest.texts:type_name -> carillon.v1.ReviewText
-	24,  // 91: carillon.v1.ReviewResponse.content:type_name -> carillon.v1.Content
-	83,  // 92: carillon.v1.ClientFrame.hello:type_name -> carillon.v1.Hello
-	107, // 93: carillon.v1.ClientFrame.send:type_name -> carillon.v1.SendMessageRequest
-	82,  // 94: carillon.v1.ClientFrame.watch:type_name -> carillon.v1.Watch
-	211, // 95: carillon.v1.ClientFrame.activity:type_name -> carillon.v1.Activity
-	95,  // 96: carillon.v1.ClientFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
-	85,  // 97: carillon.v1.ClientFrame.cursor_ack:type_name -> carillon.v1.CursorAck
-	87,  // 98: carillon.v1.ClientFrame.heartbeat:type_name -> carillon.v1.Heartbeat
-	99,  // 99: carillon.v1.ClientFrame.round_trips:type_name -> carillon.v1.RoundTrips
-	163, // 100: carillon.v1.ClientFrame.mark_read:type_name -> carillon.v1.MarkReadRequest
-	97,  // 101: carillon.v1.ServerFrame.welcome:type_name -> carillon.v1.Welcome
-	102, // 102: carillon.v1.ServerFrame.send_ack:type_name -> carillon.v1.SendAck
-	63,  // 103: carillon.v1.ServerFrame.inbox_entry:type_name -> carillon.v1.InboxEntry
-	103, // 104: carillon.v1.ServerFrame.heartbeat_ack:type_name -> carillon.v1.HeartbeatAck
-	104, // 105: carillon.v1.ServerFrame.resync:type_name -> carillon.v1.Resync
-	105, // 106: carillon.v1.ServerFrame.disconnect:type_name -> carillon.v1.Disconnect
-	106, // 107: carillon.v1.ServerFrame.error:type_name -> carillon.v1.RequestError
-	95,  // 108: carillon.v1.ServerFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
-	59,  // 109: carillon.v1.ServerFrame.timeline_message:type_name -> carillon.v1.Message
-	94,  // 110: carillon.v1.ServerFrame.timeline_head:type_name -> carillon.v1.TimelineHead
-	91,  // 111: carillon.v1.ServerFrame.watch_ack:type_name -> carillon.v1.WatchAck
-	93,  // 112: carillon.v1.ServerFrame.room_messages_skipped:type_name -> carillon.v1.RoomMessagesSkipped
-	216, // 113: carillon.v1.ServerFrame.presence:type_name -> carillon.v1.Presence
-	92,  // 114: carillon.v1.ServerFrame.messages_updated:type_name -> carillon.v1.MessagesUpdated
-	59,  // 115: carillon.v1.ServerFrame.live_message:type_name -> carillon.v1.Message
-	86,  // 116: carillon.v1.ServerFrame.mark_read_ack:type_name -> carillon.v1.MarkReadAck
-	89,  // 117: carillon.v1.ServerFrame.feed_changed:type_name -> carillon.v1.FeedChanged
-	90,  // 118: carillon.v1.ServerFrame.support_queue_changed:type_name -> carillon.v1.SupportQueueChanged
-	68,  // 119: carillon.v1.WatchAck.conversations:type_name -> carillon.v1.Conversation
-	59,  // 120: carillon.v1.MessagesUpdated.messages:type_name -> carillon.v1.Message
-	96,  // 121: carillon.v1.EphemeralEvent.typing:type_name -> carillon.v1.Typing
-	40,  // 122: carillon.v1.EphemeralEvent.custom:type_name -> carillon.v1.Custom
-	109, // 123: carillon.v1.EphemeralEvent.partial:type_name -> carillon.v1.PartialMessage
-	101, // 124: carillon.v1.Welcome.limits:type_name -> carillon.v1.Limits
-	98,  // 125: carillon.v1.Welcome.nodes:type_name -> carillon.v1.NodeAddress
-	100, // 126: carillon.v1.RoundTrips.zones:type_name -> carillon.v1.RoundTrip
-	20,  // 127: carillon.v1.Resync.reason:type_name -> carillon.v1.Resync.Reason
-	21,  // 128: carillon.v1.Disconnect.reason:type_name -> carillon.v1.Disconnect.Reason
-	98,  // 129: carillon.v1.Disconnect.next_node:type_name -> carillon.v1.NodeAddress
-	292, // 130: carillon.v1.RequestError.metadata:type_name -> carillon.v1.RequestError.MetadataEntry
-	24,  // 131: carillon.v1.SendMessageRequest.content:type_name -> carillon.v1.Content
-	84,  // 132: carillon.v1.SendMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	109, // 133: carillon.v1.SendPartialMessageRequest.partial:type_name -> carillon.v1.PartialMessage
-	24,  // 134: carillon.v1.EditMessageRequest.content:type_name -> carillon.v1.Content
-	118, // 135: carillon.v1.ListEditsResponse.edits:type_name -> carillon.v1.Edit
-	24,  // 136: carillon.v1.Edit.content:type_name -> carillon.v1.Content
-	125, // 137: carillon.v1.ListReactionsResponse.users:type_name -> carillon.v1.ReactionUser
-	132, // 138: carillon.v1.ListPinsResponse.pins:type_name -> carillon.v1.Pin
-	59,  // 139: carillon.v1.Pin.message:type_name -> carillon.v1.Message
-	65,  // 140: carillon.v1.HideMessagesResponse.state:type_name -> carillon.v1.ConversationState
-	65,  // 141: carillon.v1.HideConversationResponse.state:type_name -> carillon.v1.ConversationState
-	139, // 142: carillon.v1.ListReceiptsResponse.receipts:type_name -> carillon.v1.Receipt
-	141, // 143: carillon.v1.ListMessagesRequest.seqs:type_name -> carillon.v1.Seqs
-	59,  // 144: carillon.v1.ListMessagesResponse.messages:type_name -> carillon.v1.Message
-	223, // 145: carillon.v1.ListMessagesResponse.profiles:type_name -> carillon.v1.Profile
-	63,  // 146: carillon.v1.SyncResponse.entries:type_name -> carillon.v1.InboxEntry
-	65,  // 147: carillon.v1.SyncResponse.large_groups:type_name -> carillon.v1.ConversationState
-	12,  // 148: carillon.v1.ListConversationsRequest.filter:type_name -> carillon.v1.ConversationFilter
-	0,   // 149: carillon.v1.ConversationSummary.kind:type_name -> carillon.v1.ConversationKind
-	223, // 150: carillon.v1.ConversationSummary.other_user:type_name -> carillon.v1.Profile
-	59,  // 151: carillon.v1.ConversationSummary.last_message:type_name -> carillon.v1.Message
-	223, // 152: carillon.v1.ConversationSummary.last_sender:type_name -> carillon.v1.Profile
-	65,  // 153: carillon.v1.ConversationSummary.state:type_name -> carillon.v1.ConversationState
-	223, // 154: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
-	293, // 155: carillon.v1.ConversationSummary.attributes:type_name -> carillon.v1.ConversationSummary.AttributesEntry
-	146, // 156: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
-	152, // 157: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
-	68,  // 158: carillon.v1.SearchPublicGroupsResponse.groups:type_name -> carillon.v1.Conversation
-	68,  // 159: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
-	223, // 160: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
-	13,  // 161: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
-	154, // 162: carillon.v1.SearchRequest.filter:type_name -> carillon.v1.SearchFilter
-	155, // 163: carillon.v1.SearchFilter.all_of:type_name -> carillon.v1.SearchFilters
-	155, // 164: carillon.v1.SearchFilter.any_of:type_name -> carillon.v1.SearchFilters
-	155, // 165: carillon.v1.SearchFilter.none_of:type_name -> carillon.v1.SearchFilters
-	156, // 166: carillon.v1.SearchFilter.attribute:type_name -> carillon.v1.AttributeFilter
-	158, // 167: carillon.v1.SearchFilter.sent:type_name -> carillon.v1.SentFilter
-	154, // 168: carillon.v1.SearchFilters.filters:type_name -> carillon.v1.SearchFilter
-	157, // 169: carillon.v1.AttributeFilter.range:type_name -> carillon.v1.AttributeRange
-	160, // 170: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
-	162, // 171: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
-	59,  // 172: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
-	161, // 173: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
-	66,  // 174: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
-	67,  // 175: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
-	65,  // 176: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
-	0,   // 177: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
-	58,  // 178: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	68,  // 179: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	68,  // 180: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	58,  // 181: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	68,  // 182: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	2,   // 183: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
-	68,  // 184: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
-	68,  // 185: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	68,  // 186: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	70,  // 187: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
-	223, // 188: carillon.v1.ListMembersResponse.profiles:type_name -> carillon.v1.Profile
-	64,  // 189: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
-	64,  // 190: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
-	188, // 191: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
-	64,  // 192: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
-	9,   // 193: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
-	64,  // 194: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
-	64,  // 195: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
-	14,  // 196: carillon.v1.CreateReportRequest.reason:type_name -> carillon.v1.ReportReason
-	194, // 197: carillon.v1.CreateReportRequest.unverified_texts:type_name -> carillon.v1.UnverifiedText
-	14,  // 198: carillon.v1.ReportCreated.reason:type_name -> carillon.v1.ReportReason
-	15,  // 199: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
-	64,  // 200: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
-	202, // 201: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
-	209, // 202: carillon.v1.Device.push_target:type_name -> carillon.v1.PushTarget
-	206, // 203: carillon.v1.SetPushTargetRequest.apns:type_name -> carillon.v1.Apns
-	207, // 204: carillon.v1.SetPushTargetRequest.fcm:type_name -> carillon.v1.Fcm
-	16,  // 205: carillon.v1.PushTarget.transport:type_name -> carillon.v1.PushTransport
-	210, // 206: carillon.v1.PushTarget.last_result:type_name -> carillon.v1.PushResult
-	22,  // 207: carillon.v1.PushResult.outcome:type_name -> carillon.v1.PushResult.Outcome
-	23,  // 208: carillon.v1.Notification.kind:type_name -> carillon.v1.Notification.Kind
-	0,   // 209: carillon.v1.Notification.conversation_kind:type_name -> carillon.v1.ConversationKind
-	212, // 210: carillon.v1.NotificationCreated.notification:type_name -> carillon.v1.Notification
-	216, // 211: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
-	224, // 212: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
-	223, // 213: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
-	223, // 214: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
-	223, // 215: carillon.v1.SearchProfilesResponse.profiles:type_name -> carillon.v1.Profile
-	225, // 216: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
-	294, // 217: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
-	225, // 218: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
-	295, // 219: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
-	17,  // 220: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
-	17,  // 221: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
-	66,  // 222: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
-	226, // 223: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
-	227, // 224: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	227, // 225: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
-	227, // 226: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	68,  // 227: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	236, // 228: carillon.v1.ListBansResponse.bans:type_name -> carillon.v1.GroupBan
-	239, // 229: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
-	244, // 230: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
-	69,  // 231: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	69,  // 232: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	69,  // 233: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	1,   // 234: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
-	257, // 235: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
-	69,  // 236: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
-	59,  // 237: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
-	260, // 238: carillon.v1.ListFeedResponse.known_runs:type_name -> carillon.v1.KnownRun
-	5,   // 239: carillon.v1.Author.join_rule:type_name -> carillon.v1.JoinRule
-	18,  // 240: carillon.v1.Author.state:type_name -> carillon.v1.FollowState
-	261, // 241: carillon.v1.FollowResponse.author:type_name -> carillon.v1.Author
-	261, // 242: carillon.v1.UnfollowResponse.author:type_name -> carillon.v1.Author
-	261, // 243: carillon.v1.GetAuthorResponse.author:type_name -> carillon.v1.Author
-	24,  // 244: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
-	84,  // 245: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	280, // 246: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
-	24,  // 247: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
-	84,  // 248: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
-	296, // 249: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
-	101, // 250: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
-	0,   // 251: carillon.v1.GetServerInfoResponse.reserved_kinds:type_name -> carillon.v1.ConversationKind
-	81,  // 252: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
-	107, // 253: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
-	110, // 254: carillon.v1.Chat.SendPartialMessage:input_type -> carillon.v1.SendPartialMessageRequest
-	112, // 255: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
-	114, // 256: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
-	116, // 257: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
-	119, // 258: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
-	121, // 259: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
-	123, // 260: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
-	126, // 261: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
-	128, // 262: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
-	130, // 263: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
-	133, // 264: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
-	135, // 265: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
-	137, // 266: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
-	140, // 267: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
-	153, // 268: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
-	148, // 269: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
-	150, // 270: carillon.v1.Chat.SearchPublicGroups:input_type -> carillon.v1.SearchPublicGroupsRequest
-	143, // 271: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
-	145, // 272: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
-	163, // 273: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
-	165, // 274: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
-	167, // 275: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
-	169, // 276: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
-	171, // 277: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
-	173, // 278: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
-	177, // 279: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
-	179, // 280: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
-	175, // 281: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
-	181, // 282: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
-	232, // 283: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
-	237, // 284: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
-	234, // 285: carillon.v1.Chat.ListBans:input_type -> carillon.v1.ListBansRequest
-	240, // 286: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
-	242, // 287: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
-	245, // 288: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
-	247, // 289: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
-	249, // 290: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
-	251, // 291: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
-	253, // 292: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
-	255, // 293: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
-	258, // 294: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
-	262, // 295: carillon.v1.Chat.Follow:input_type -> carillon.v1.FollowRequest
-	264, // 296: carillon.v1.Chat.Unfollow:input_type -> carillon.v1.UnfollowRequest
-	266, // 297: carillon.v1.Chat.AddFollowers:input_type -> carillon.v1.AddFollowersRequest
-	268, // 298: carillon.v1.Chat.RemoveFollowers:input_type -> carillon.v1.RemoveFollowersRequest
-	270, // 299: carillon.v1.Chat.ListFollowers:input_type -> carillon.v1.ListFollowersRequest
-	272, // 300: carillon.v1.Chat.ListFollowing:input_type -> carillon.v1.ListFollowingRequest
-	274, // 301: carillon.v1.Chat.GetAuthor:input_type -> carillon.v1.GetAuthorRequest
-	276, // 302: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
-	278, // 303: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
-	281, // 304: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
-	183, // 305: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
-	185, // 306: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
-	187, // 307: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
-	190, // 308: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
-	192, // 309: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
-	195, // 310: carillon.v1.Chat.CreateReport:input_type -> carillon.v1.CreateReportRequest
-	198, // 311: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
-	200, // 312: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
-	203, // 313: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
-	205, // 314: carillon.v1.Chat.SetPushTarget:input_type -> carillon.v1.SetPushTargetRequest
-	214, // 315: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
-	217, // 316: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
-	228, // 317: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
-	230, // 318: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
-	219, // 319: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
-	221, // 320: carillon.v1.Chat.SearchProfiles:input_type -> carillon.v1.SearchProfilesRequest
-	283, // 321: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
-	285, // 322: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
-	287, // 323: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
-	88,  // 324: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
-	108, // 325: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
-	111, // 326: carillon.v1.Chat.SendPartialMessage:output_type -> carillon.v1.SendPartialMessageResponse
-	113, // 327: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
-	115, // 328: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
-	117, // 329: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
-	120, // 330: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
-	122, // 331: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
-	124, // 332: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
-	127, // 333: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
-	129, // 334: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
-	131, // 335: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
-	134, // 336: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
-	136, // 337: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
-	138, // 338: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
-	142, // 339: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
-	159, // 340: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
-	149, // 341: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
-	151, // 342: carillon.v1.Chat.SearchPublicGroups:output_type -> carillon.v1.SearchPublicGroupsResponse
-	144, // 343: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
-	147, // 344: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
-	164, // 345: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
-	166, // 346: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
-	168, // 347: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
-	170, // 348: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
-	172, // 349: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
-	174, // 350: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
-	178, // 351: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
-	180, // 352: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
-	176, // 353: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
-	182, // 354: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
-	233, // 355: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
-	238, // 356: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
-	235, // 357: carillon.v1.Chat.ListBans:output_type -> carillon.v1.ListBansResponse
-	241, // 358: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
-	243, // 359: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
-	246, // 360: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
-	248, // 361: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
-	250, // 362: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
-	252, // 363: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
-	254, // 364: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
-	256, // 365: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
-	259, // 366: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
-	263, // 367: carillon.v1.Chat.Follow:output_type -> carillon.v1.FollowResponse
-	265, // 368: carillon.v1.Chat.Unfollow:output_type -> carillon.v1.UnfollowResponse
-	267, // 369: carillon.v1.Chat.AddFollowers:output_type -> carillon.v1.AddFollowersResponse
-	269, // 370: carillon.v1.Chat.RemoveFollowers:output_type -> carillon.v1.RemoveFollowersResponse
-	271, // 371: carillon.v1.Chat.ListFollowers:output_type -> carillon.v1.ListFollowersResponse
-	273, // 372: carillon.v1.Chat.ListFollowing:output_type -> carillon.v1.ListFollowingResponse
-	275, // 373: carillon.v1.Chat.GetAuthor:output_type -> carillon.v1.GetAuthorResponse
-	277, // 374: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
-	279, // 375: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
-	282, // 376: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
-	184, // 377: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
-	186, // 378: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
-	189, // 379: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
-	191, // 380: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
-	193, // 381: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
-	196, // 382: carillon.v1.Chat.CreateReport:output_type -> carillon.v1.CreateReportResponse
-	199, // 383: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
-	201, // 384: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
-	204, // 385: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
-	208, // 386: carillon.v1.Chat.SetPushTarget:output_type -> carillon.v1.SetPushTargetResponse
-	215, // 387: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
-	218, // 388: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
-	229, // 389: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
-	231, // 390: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
-	220, // 391: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
-	222, // 392: carillon.v1.Chat.SearchProfiles:output_type -> carillon.v1.SearchProfilesResponse
-	284, // 393: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
-	286, // 394: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
-	288, // 395: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
-	324, // [324:396] is the sub-list for method output_type
-	252, // [252:324] is the sub-list for method input_type
-	252, // [252:252] is the sub-list for extension type_name
-	252, // [252:252] is the sub-list for extension extendee
-	0,   // [0:252] is the sub-list for field type_name
+	30,  // 4: carillon.v1.Attachment.image:type_name -> carillon.v1.Image
+	33,  // 5: carillon.v1.Attachment.file:type_name -> carillon.v1.File
+	28,  // 6: carillon.v1.Attachment.link:type_name -> carillon.v1.LinkPreview
+	40,  // 7: carillon.v1.Attachment.encrypted:type_name -> carillon.v1.Encrypted
+	41,  // 8: carillon.v1.Attachment.custom:type_name -> carillon.v1.Custom
+	31,  // 9: carillon.v1.Attachment.audio:type_name -> carillon.v1.Audio
+	32,  // 10: carillon.v1.Attachment.video:type_name -> carillon.v1.Video
+	34,  // 11: carillon.v1.Attachment.sticker:type_name -> carillon.v1.Sticker
+	35,  // 12: carillon.v1.Attachment.location:type_name -> carillon.v1.Location
+	36,  // 13: carillon.v1.Attachment.contact:type_name -> carillon.v1.ContactCard
+	37,  // 14: carillon.v1.Attachment.forwarded:type_name -> carillon.v1.Forwarded
+	27,  // 15: carillon.v1.Attachment.repost:type_name -> carillon.v1.Repost
+	60,  // 16: carillon.v1.Repost.original:type_name -> carillon.v1.Message
+	30,  // 17: carillon.v1.LinkPreview.image:type_name -> carillon.v1.Image
+	29,  // 18: carillon.v1.Image.media:type_name -> carillon.v1.Media
+	29,  // 19: carillon.v1.Audio.media:type_name -> carillon.v1.Media
+	29,  // 20: carillon.v1.Video.media:type_name -> carillon.v1.Media
+	29,  // 21: carillon.v1.File.media:type_name -> carillon.v1.Media
+	38,  // 22: carillon.v1.Forwarded.messages:type_name -> carillon.v1.ForwardedMessage
+	24,  // 23: carillon.v1.ForwardedMessage.content:type_name -> carillon.v1.Content
+	39,  // 24: carillon.v1.ForwardedMessage.source:type_name -> carillon.v1.ForwardSource
+	43,  // 25: carillon.v1.SystemMessage.created:type_name -> carillon.v1.ConversationCreated
+	44,  // 26: carillon.v1.SystemMessage.members_added:type_name -> carillon.v1.MembersAdded
+	45,  // 27: carillon.v1.SystemMessage.members_removed:type_name -> carillon.v1.MembersRemoved
+	46,  // 28: carillon.v1.SystemMessage.updated:type_name -> carillon.v1.ConversationUpdated
+	47,  // 29: carillon.v1.SystemMessage.role_changed:type_name -> carillon.v1.MemberRoleChanged
+	48,  // 30: carillon.v1.SystemMessage.muted:type_name -> carillon.v1.MemberMuted
+	49,  // 31: carillon.v1.SystemMessage.deleted:type_name -> carillon.v1.ConversationDeleted
+	50,  // 32: carillon.v1.SystemMessage.message_deleted:type_name -> carillon.v1.MessageDeleted
+	51,  // 33: carillon.v1.SystemMessage.message_edited:type_name -> carillon.v1.MessageEdited
+	52,  // 34: carillon.v1.SystemMessage.contact_requested:type_name -> carillon.v1.ContactRequested
+	53,  // 35: carillon.v1.SystemMessage.contact_accepted:type_name -> carillon.v1.ContactAccepted
+	54,  // 36: carillon.v1.SystemMessage.join_requested:type_name -> carillon.v1.JoinRequested
+	58,  // 37: carillon.v1.SystemMessage.trimmed:type_name -> carillon.v1.MessagesTrimmed
+	57,  // 38: carillon.v1.SystemMessage.support_changed:type_name -> carillon.v1.SupportChanged
+	55,  // 39: carillon.v1.SystemMessage.members_invited:type_name -> carillon.v1.MembersInvited
+	56,  // 40: carillon.v1.SystemMessage.invitations_ended:type_name -> carillon.v1.InvitationsEnded
+	6,   // 41: carillon.v1.SystemMessage.size:type_name -> carillon.v1.GroupSize
+	59,  // 42: carillon.v1.ConversationUpdated.update:type_name -> carillon.v1.ConversationUpdate
+	2,   // 43: carillon.v1.MemberRoleChanged.role:type_name -> carillon.v1.MemberRole
+	60,  // 44: carillon.v1.MessageDeleted.message:type_name -> carillon.v1.Message
+	60,  // 45: carillon.v1.MessageEdited.message:type_name -> carillon.v1.Message
+	1,   // 46: carillon.v1.SupportChanged.state:type_name -> carillon.v1.SupportState
+	292, // 47: carillon.v1.ConversationUpdate.attributes:type_name -> carillon.v1.ConversationUpdate.AttributesEntry
+	3,   // 48: carillon.v1.ConversationUpdate.send_permission:type_name -> carillon.v1.GroupPermission
+	3,   // 49: carillon.v1.ConversationUpdate.add_members_permission:type_name -> carillon.v1.GroupPermission
+	4,   // 50: carillon.v1.ConversationUpdate.history_visibility:type_name -> carillon.v1.HistoryVisibility
+	5,   // 51: carillon.v1.ConversationUpdate.join_rule:type_name -> carillon.v1.JoinRule
+	3,   // 52: carillon.v1.ConversationUpdate.mention_all_permission:type_name -> carillon.v1.GroupPermission
+	3,   // 53: carillon.v1.ConversationUpdate.list_members_permission:type_name -> carillon.v1.GroupPermission
+	3,   // 54: carillon.v1.ConversationUpdate.reply_permission:type_name -> carillon.v1.GroupPermission
+	24,  // 55: carillon.v1.Message.content:type_name -> carillon.v1.Content
+	42,  // 56: carillon.v1.Message.system:type_name -> carillon.v1.SystemMessage
+	61,  // 57: carillon.v1.Message.deletion:type_name -> carillon.v1.Deletion
+	62,  // 58: carillon.v1.Message.annotations:type_name -> carillon.v1.Annotations
+	19,  // 59: carillon.v1.Deletion.reason:type_name -> carillon.v1.Deletion.Reason
+	64,  // 60: carillon.v1.Annotations.reactions:type_name -> carillon.v1.Reaction
+	63,  // 61: carillon.v1.Annotations.thread:type_name -> carillon.v1.ThreadSummary
+	60,  // 62: carillon.v1.InboxEntry.message:type_name -> carillon.v1.Message
+	67,  // 63: carillon.v1.InboxEntry.state:type_name -> carillon.v1.ConversationState
+	66,  // 64: carillon.v1.InboxEntry.contact:type_name -> carillon.v1.Contact
+	8,   // 65: carillon.v1.Contact.state:type_name -> carillon.v1.ContactState
+	9,   // 66: carillon.v1.Contact.block_mode:type_name -> carillon.v1.BlockMode
+	68,  // 67: carillon.v1.ConversationState.notifications:type_name -> carillon.v1.NotificationSetting
+	69,  // 68: carillon.v1.ConversationState.draft:type_name -> carillon.v1.Draft
+	10,  // 69: carillon.v1.NotificationSetting.level:type_name -> carillon.v1.NotificationLevel
+	0,   // 70: carillon.v1.Conversation.kind:type_name -> carillon.v1.ConversationKind
+	293, // 71: carillon.v1.Conversation.attributes:type_name -> carillon.v1.Conversation.AttributesEntry
+	3,   // 72: carillon.v1.Conversation.send_permission:type_name -> carillon.v1.GroupPermission
+	3,   // 73: carillon.v1.Conversation.add_members_permission:type_name -> carillon.v1.GroupPermission
+	4,   // 74: carillon.v1.Conversation.history_visibility:type_name -> carillon.v1.HistoryVisibility
+	5,   // 75: carillon.v1.Conversation.join_rule:type_name -> carillon.v1.JoinRule
+	71,  // 76: carillon.v1.Conversation.support:type_name -> carillon.v1.SupportStatus
+	3,   // 77: carillon.v1.Conversation.mention_all_permission:type_name -> carillon.v1.GroupPermission
+	3,   // 78: carillon.v1.Conversation.list_members_permission:type_name -> carillon.v1.GroupPermission
+	3,   // 79: carillon.v1.Conversation.reply_permission:type_name -> carillon.v1.GroupPermission
+	60,  // 80: carillon.v1.Conversation.root:type_name -> carillon.v1.Message
+	1,   // 81: carillon.v1.SupportStatus.state:type_name -> carillon.v1.SupportState
+	2,   // 82: carillon.v1.Member.role:type_name -> carillon.v1.MemberRole
+	74,  // 83: carillon.v1.WebhookBatch.events:type_name -> carillon.v1.WebhookEvent
+	60,  // 84: carillon.v1.WebhookEvent.message_created:type_name -> carillon.v1.Message
+	79,  // 85: carillon.v1.WebhookEvent.message_missed:type_name -> carillon.v1.MissedMessage
+	77,  // 86: carillon.v1.WebhookEvent.message_read:type_name -> carillon.v1.ReadPosition
+	78,  // 87: carillon.v1.WebhookEvent.presence_changed:type_name -> carillon.v1.DevicePresence
+	76,  // 88: carillon.v1.WebhookEvent.message_annotated:type_name -> carillon.v1.AnnotationChange
+	215, // 89: carillon.v1.WebhookEvent.notification_created:type_name -> carillon.v1.NotificationCreated
+	199, // 90: carillon.v1.WebhookEvent.report_created:type_name -> carillon.v1.ReportCreated
+	75,  // 91: carillon.v1.WebhookEvent.test:type_name -> carillon.v1.WebhookTest
+	60,  // 92: carillon.v1.MissedMessage.message:type_name -> carillon.v1.Message
+	70,  // 93: carillon.v1.MissedMessage.conversation:type_name -> carillon.v1.Conversation
+	24,  // 94: carillon.v1.ReviewRequest.content:type_name -> carillon.v1.Content
+	11,  // 95: carillon.v1.ReviewRequest.kind:type_name -> carillon.v1.ReviewKind
+	81,  // 96: carillon.v1.ReviewRequest.texts:type_name -> carillon.v1.ReviewText
+	24,  // 97: carillon.v1.ReviewResponse.content:type_name -> carillon.v1.Content
+	85,  // 98: carillon.v1.ClientFrame.hello:type_name -> carillon.v1.Hello
+	109, // 99: carillon.v1.ClientFrame.send:type_name -> carillon.v1.SendMessageRequest
+	84,  // 100: carillon.v1.ClientFrame.watch:type_name -> carillon.v1.Watch
+	213, // 101: carillon.v1.ClientFrame.activity:type_name -> carillon.v1.Activity
+	97,  // 102: carillon.v1.ClientFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
+	87,  // 103: carillon.v1.ClientFrame.cursor_ack:type_name -> carillon.v1.CursorAck
+	89,  // 104: carillon.v1.ClientFrame.heartbeat:type_name -> carillon.v1.Heartbeat
+	101, // 105: carillon.v1.ClientFrame.round_trips:type_name -> carillon.v1.RoundTrips
+	165, // 106: carillon.v1.ClientFrame.mark_read:type_name -> carillon.v1.MarkReadRequest
+	99,  // 107: carillon.v1.ServerFrame.welcome:type_name -> carillon.v1.Welcome
+	104, // 108: carillon.v1.ServerFrame.send_ack:type_name -> carillon.v1.SendAck
+	65,  // 109: carillon.v1.ServerFrame.inbox_entry:type_name -> carillon.v1.InboxEntry
+	105, // 110: carillon.v1.ServerFrame.heartbeat_ack:type_name -> carillon.v1.HeartbeatAck
+	106, // 111: carillon.v1.ServerFrame.resync:type_name -> carillon.v1.Resync
+	107, // 112: carillon.v1.ServerFrame.disconnect:type_name -> carillon.v1.Disconnect
+	108, // 113: carillon.v1.ServerFrame.error:type_name -> carillon.v1.RequestError
+	97,  // 114: carillon.v1.ServerFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
+	60,  // 115: carillon.v1.ServerFrame.timeline_message:type_name -> carillon.v1.Message
+	96,  // 116: carillon.v1.ServerFrame.timeline_head:type_name -> carillon.v1.TimelineHead
+	93,  // 117: carillon.v1.ServerFrame.watch_ack:type_name -> carillon.v1.WatchAck
+	95,  // 118: carillon.v1.ServerFrame.room_messages_skipped:type_name -> carillon.v1.RoomMessagesSkipped
+	218, // 119: carillon.v1.ServerFrame.presence:type_name -> carillon.v1.Presence
+	94,  // 120: carillon.v1.ServerFrame.messages_updated:type_name -> carillon.v1.MessagesUpdated
+	60,  // 121: carillon.v1.ServerFrame.live_message:type_name -> carillon.v1.Message
+	88,  // 122: carillon.v1.ServerFrame.mark_read_ack:type_name -> carillon.v1.MarkReadAck
+	91,  // 123: carillon.v1.ServerFrame.feed_changed:type_name -> carillon.v1.FeedChanged
+	92,  // 124: carillon.v1.ServerFrame.support_queue_changed:type_name -> carillon.v1.SupportQueueChanged
+	70,  // 125: carillon.v1.WatchAck.conversations:type_name -> carillon.v1.Conversation
+	60,  // 126: carillon.v1.MessagesUpdated.messages:type_name -> carillon.v1.Message
+	98,  // 127: carillon.v1.EphemeralEvent.typing:type_name -> carillon.v1.Typing
+	41,  // 128: carillon.v1.EphemeralEvent.custom:type_name -> carillon.v1.Custom
+	111, // 129: carillon.v1.EphemeralEvent.partial:type_name -> carillon.v1.PartialMessage
+	103, // 130: carillon.v1.Welcome.limits:type_name -> carillon.v1.Limits
+	100, // 131: carillon.v1.Welcome.nodes:type_name -> carillon.v1.NodeAddress
+	102, // 132: carillon.v1.RoundTrips.zones:type_name -> carillon.v1.RoundTrip
+	20,  // 133: carillon.v1.Resync.reason:type_name -> carillon.v1.Resync.Reason
+	21,  // 134: carillon.v1.Disconnect.reason:type_name -> carillon.v1.Disconnect.Reason
+	100, // 135: carillon.v1.Disconnect.next_node:type_name -> carillon.v1.NodeAddress
+	294, // 136: carillon.v1.RequestError.metadata:type_name -> carillon.v1.RequestError.MetadataEntry
+	24,  // 137: carillon.v1.SendMessageRequest.content:type_name -> carillon.v1.Content
+	86,  // 138: carillon.v1.SendMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	111, // 139: carillon.v1.SendPartialMessageRequest.partial:type_name -> carillon.v1.PartialMessage
+	24,  // 140: carillon.v1.EditMessageRequest.content:type_name -> carillon.v1.Content
+	120, // 141: carillon.v1.ListEditsResponse.edits:type_name -> carillon.v1.Edit
+	24,  // 142: carillon.v1.Edit.content:type_name -> carillon.v1.Content
+	127, // 143: carillon.v1.ListReactionsResponse.users:type_name -> carillon.v1.ReactionUser
+	134, // 144: carillon.v1.ListPinsResponse.pins:type_name -> carillon.v1.Pin
+	60,  // 145: carillon.v1.Pin.message:type_name -> carillon.v1.Message
+	67,  // 146: carillon.v1.HideMessagesResponse.state:type_name -> carillon.v1.ConversationState
+	67,  // 147: carillon.v1.HideConversationResponse.state:type_name -> carillon.v1.ConversationState
+	141, // 148: carillon.v1.ListReceiptsResponse.receipts:type_name -> carillon.v1.Receipt
+	143, // 149: carillon.v1.ListMessagesRequest.seqs:type_name -> carillon.v1.Seqs
+	60,  // 150: carillon.v1.ListMessagesResponse.messages:type_name -> carillon.v1.Message
+	225, // 151: carillon.v1.ListMessagesResponse.profiles:type_name -> carillon.v1.Profile
+	65,  // 152: carillon.v1.SyncResponse.entries:type_name -> carillon.v1.InboxEntry
+	67,  // 153: carillon.v1.SyncResponse.large_groups:type_name -> carillon.v1.ConversationState
+	12,  // 154: carillon.v1.ListConversationsRequest.filter:type_name -> carillon.v1.ConversationFilter
+	0,   // 155: carillon.v1.ConversationSummary.kind:type_name -> carillon.v1.ConversationKind
+	225, // 156: carillon.v1.ConversationSummary.other_user:type_name -> carillon.v1.Profile
+	60,  // 157: carillon.v1.ConversationSummary.last_message:type_name -> carillon.v1.Message
+	225, // 158: carillon.v1.ConversationSummary.last_sender:type_name -> carillon.v1.Profile
+	67,  // 159: carillon.v1.ConversationSummary.state:type_name -> carillon.v1.ConversationState
+	225, // 160: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
+	295, // 161: carillon.v1.ConversationSummary.attributes:type_name -> carillon.v1.ConversationSummary.AttributesEntry
+	60,  // 162: carillon.v1.ConversationSummary.root:type_name -> carillon.v1.Message
+	148, // 163: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
+	154, // 164: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
+	70,  // 165: carillon.v1.SearchPublicGroupsResponse.groups:type_name -> carillon.v1.Conversation
+	70,  // 166: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
+	225, // 167: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
+	13,  // 168: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
+	156, // 169: carillon.v1.SearchRequest.filter:type_name -> carillon.v1.SearchFilter
+	157, // 170: carillon.v1.SearchFilter.all_of:type_name -> carillon.v1.SearchFilters
+	157, // 171: carillon.v1.SearchFilter.any_of:type_name -> carillon.v1.SearchFilters
+	157, // 172: carillon.v1.SearchFilter.none_of:type_name -> carillon.v1.SearchFilters
+	158, // 173: carillon.v1.SearchFilter.attribute:type_name -> carillon.v1.AttributeFilter
+	160, // 174: carillon.v1.SearchFilter.sent:type_name -> carillon.v1.SentFilter
+	156, // 175: carillon.v1.SearchFilters.filters:type_name -> carillon.v1.SearchFilter
+	159, // 176: carillon.v1.AttributeFilter.range:type_name -> carillon.v1.AttributeRange
+	162, // 177: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
+	164, // 178: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
+	60,  // 179: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
+	163, // 180: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
+	68,  // 181: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
+	69,  // 182: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
+	67,  // 183: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
+	0,   // 184: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
+	59,  // 185: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	70,  // 186: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	70,  // 187: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	59,  // 188: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	70,  // 189: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	2,   // 190: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
+	70,  // 191: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
+	70,  // 192: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	70,  // 193: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	72,  // 194: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
+	225, // 195: carillon.v1.ListMembersResponse.profiles:type_name -> carillon.v1.Profile
+	66,  // 196: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
+	66,  // 197: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
+	190, // 198: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
+	66,  // 199: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
+	9,   // 200: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
+	66,  // 201: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
+	66,  // 202: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
+	14,  // 203: carillon.v1.CreateReportRequest.reason:type_name -> carillon.v1.ReportReason
+	196, // 204: carillon.v1.CreateReportRequest.unverified_texts:type_name -> carillon.v1.UnverifiedText
+	14,  // 205: carillon.v1.ReportCreated.reason:type_name -> carillon.v1.ReportReason
+	15,  // 206: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
+	66,  // 207: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
+	204, // 208: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
+	211, // 209: carillon.v1.Device.push_target:type_name -> carillon.v1.PushTarget
+	208, // 210: carillon.v1.SetPushTargetRequest.apns:type_name -> carillon.v1.Apns
+	209, // 211: carillon.v1.SetPushTargetRequest.fcm:type_name -> carillon.v1.Fcm
+	16,  // 212: carillon.v1.PushTarget.transport:type_name -> carillon.v1.PushTransport
+	212, // 213: carillon.v1.PushTarget.last_result:type_name -> carillon.v1.PushResult
+	22,  // 214: carillon.v1.PushResult.outcome:type_name -> carillon.v1.PushResult.Outcome
+	23,  // 215: carillon.v1.Notification.kind:type_name -> carillon.v1.Notification.Kind
+	0,   // 216: carillon.v1.Notification.conversation_kind:type_name -> carillon.v1.ConversationKind
+	214, // 217: carillon.v1.NotificationCreated.notification:type_name -> carillon.v1.Notification
+	218, // 218: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
+	226, // 219: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
+	225, // 220: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
+	225, // 221: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
+	225, // 222: carillon.v1.SearchProfilesResponse.profiles:type_name -> carillon.v1.Profile
+	227, // 223: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
+	296, // 224: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
+	227, // 225: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
+	297, // 226: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
+	17,  // 227: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
+	17,  // 228: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
+	68,  // 229: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
+	228, // 230: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
+	229, // 231: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	229, // 232: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
+	229, // 233: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	70,  // 234: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	238, // 235: carillon.v1.ListBansResponse.bans:type_name -> carillon.v1.GroupBan
+	241, // 236: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
+	246, // 237: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
+	71,  // 238: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	71,  // 239: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	71,  // 240: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	1,   // 241: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
+	259, // 242: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
+	71,  // 243: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
+	60,  // 244: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
+	262, // 245: carillon.v1.ListFeedResponse.known_runs:type_name -> carillon.v1.KnownRun
+	5,   // 246: carillon.v1.Author.join_rule:type_name -> carillon.v1.JoinRule
+	18,  // 247: carillon.v1.Author.state:type_name -> carillon.v1.FollowState
+	263, // 248: carillon.v1.FollowResponse.author:type_name -> carillon.v1.Author
+	263, // 249: carillon.v1.UnfollowResponse.author:type_name -> carillon.v1.Author
+	263, // 250: carillon.v1.GetAuthorResponse.author:type_name -> carillon.v1.Author
+	24,  // 251: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
+	86,  // 252: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	282, // 253: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
+	24,  // 254: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
+	86,  // 255: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
+	298, // 256: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
+	103, // 257: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
+	0,   // 258: carillon.v1.GetServerInfoResponse.reserved_kinds:type_name -> carillon.v1.ConversationKind
+	83,  // 259: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
+	109, // 260: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
+	112, // 261: carillon.v1.Chat.SendPartialMessage:input_type -> carillon.v1.SendPartialMessageRequest
+	114, // 262: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
+	116, // 263: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
+	118, // 264: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
+	121, // 265: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
+	123, // 266: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
+	125, // 267: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
+	128, // 268: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
+	130, // 269: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
+	132, // 270: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
+	135, // 271: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
+	137, // 272: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
+	139, // 273: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
+	142, // 274: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
+	155, // 275: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
+	150, // 276: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
+	152, // 277: carillon.v1.Chat.SearchPublicGroups:input_type -> carillon.v1.SearchPublicGroupsRequest
+	145, // 278: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
+	147, // 279: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
+	165, // 280: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
+	167, // 281: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
+	169, // 282: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
+	171, // 283: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
+	173, // 284: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
+	175, // 285: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
+	179, // 286: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
+	181, // 287: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
+	177, // 288: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
+	183, // 289: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
+	234, // 290: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
+	239, // 291: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
+	236, // 292: carillon.v1.Chat.ListBans:input_type -> carillon.v1.ListBansRequest
+	242, // 293: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
+	244, // 294: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
+	247, // 295: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
+	249, // 296: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
+	251, // 297: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
+	253, // 298: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
+	255, // 299: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
+	257, // 300: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
+	260, // 301: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
+	264, // 302: carillon.v1.Chat.Follow:input_type -> carillon.v1.FollowRequest
+	266, // 303: carillon.v1.Chat.Unfollow:input_type -> carillon.v1.UnfollowRequest
+	268, // 304: carillon.v1.Chat.AddFollowers:input_type -> carillon.v1.AddFollowersRequest
+	270, // 305: carillon.v1.Chat.RemoveFollowers:input_type -> carillon.v1.RemoveFollowersRequest
+	272, // 306: carillon.v1.Chat.ListFollowers:input_type -> carillon.v1.ListFollowersRequest
+	274, // 307: carillon.v1.Chat.ListFollowing:input_type -> carillon.v1.ListFollowingRequest
+	276, // 308: carillon.v1.Chat.GetAuthor:input_type -> carillon.v1.GetAuthorRequest
+	278, // 309: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
+	280, // 310: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
+	283, // 311: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
+	185, // 312: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
+	187, // 313: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
+	189, // 314: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
+	192, // 315: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
+	194, // 316: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
+	197, // 317: carillon.v1.Chat.CreateReport:input_type -> carillon.v1.CreateReportRequest
+	200, // 318: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
+	202, // 319: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
+	205, // 320: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
+	207, // 321: carillon.v1.Chat.SetPushTarget:input_type -> carillon.v1.SetPushTargetRequest
+	216, // 322: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
+	219, // 323: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
+	230, // 324: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
+	232, // 325: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
+	221, // 326: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
+	223, // 327: carillon.v1.Chat.SearchProfiles:input_type -> carillon.v1.SearchProfilesRequest
+	285, // 328: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
+	287, // 329: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
+	289, // 330: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
+	90,  // 331: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
+	110, // 332: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
+	113, // 333: carillon.v1.Chat.SendPartialMessage:output_type -> carillon.v1.SendPartialMessageResponse
+	115, // 334: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
+	117, // 335: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
+	119, // 336: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
+	122, // 337: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
+	124, // 338: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
+	126, // 339: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
+	129, // 340: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
+	131, // 341: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
+	133, // 342: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
+	136, // 343: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
+	138, // 344: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
+	140, // 345: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
+	144, // 346: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
+	161, // 347: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
+	151, // 348: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
+	153, // 349: carillon.v1.Chat.SearchPublicGroups:output_type -> carillon.v1.SearchPublicGroupsResponse
+	146, // 350: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
+	149, // 351: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
+	166, // 352: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
+	168, // 353: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
+	170, // 354: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
+	172, // 355: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
+	174, // 356: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
+	176, // 357: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
+	180, // 358: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
+	182, // 359: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
+	178, // 360: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
+	184, // 361: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
+	235, // 362: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
+	240, // 363: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
+	237, // 364: carillon.v1.Chat.ListBans:output_type -> carillon.v1.ListBansResponse
+	243, // 365: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
+	245, // 366: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
+	248, // 367: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
+	250, // 368: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
+	252, // 369: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
+	254, // 370: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
+	256, // 371: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
+	258, // 372: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
+	261, // 373: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
+	265, // 374: carillon.v1.Chat.Follow:output_type -> carillon.v1.FollowResponse
+	267, // 375: carillon.v1.Chat.Unfollow:output_type -> carillon.v1.UnfollowResponse
+	269, // 376: carillon.v1.Chat.AddFollowers:output_type -> carillon.v1.AddFollowersResponse
+	271, // 377: carillon.v1.Chat.RemoveFollowers:output_type -> carillon.v1.RemoveFollowersResponse
+	273, // 378: carillon.v1.Chat.ListFollowers:output_type -> carillon.v1.ListFollowersResponse
+	275, // 379: carillon.v1.Chat.ListFollowing:output_type -> carillon.v1.ListFollowingResponse
+	277, // 380: carillon.v1.Chat.GetAuthor:output_type -> carillon.v1.GetAuthorResponse
+	279, // 381: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
+	281, // 382: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
+	284, // 383: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
+	186, // 384: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
+	188, // 385: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
+	191, // 386: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
+	193, // 387: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
+	195, // 388: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
+	198, // 389: carillon.v1.Chat.CreateReport:output_type -> carillon.v1.CreateReportResponse
+	201, // 390: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
+	203, // 391: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
+	206, // 392: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
+	210, // 393: carillon.v1.Chat.SetPushTarget:output_type -> carillon.v1.SetPushTargetResponse
+	217, // 394: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
+	220, // 395: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
+	231, // 396: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
+	233, // 397: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
+	222, // 398: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
+	224, // 399: carillon.v1.Chat.SearchProfiles:output_type -> carillon.v1.SearchProfilesResponse
+	286, // 400: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
+	288, // 401: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
+	290, // 402: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
+	331, // [331:403] is the sub-list for method output_type
+	259, // [259:331] is the sub-list for method input_type
+	259, // [259:259] is the sub-list for extension type_name
+	259, // [259:259] is the sub-list for extension extendee
+	0,   // [0:259] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_chat_proto_init() }
@@ -22833,8 +23084,9 @@ func file_carillon_v1_chat_proto_init() {
 		(*Attachment_Location)(nil),
 		(*Attachment_Contact)(nil),
 		(*Attachment_Forwarded)(nil),
+		(*Attachment_Repost)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[17].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[18].OneofWrappers = []any{
 		(*SystemMessage_Created)(nil),
 		(*SystemMessage_MembersAdded)(nil),
 		(*SystemMessage_MembersRemoved)(nil),
@@ -22852,14 +23104,14 @@ func file_carillon_v1_chat_proto_init() {
 		(*SystemMessage_MembersInvited)(nil),
 		(*SystemMessage_InvitationsEnded)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[34].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[35].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[35].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[36].OneofWrappers = []any{
 		(*Message_Content)(nil),
 		(*Message_System)(nil),
 		(*Message_Deletion)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[38].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[48].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[40].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[50].OneofWrappers = []any{
 		(*WebhookEvent_MessageCreated)(nil),
 		(*WebhookEvent_MessageMissed)(nil),
 		(*WebhookEvent_MessageRead)(nil),
@@ -22869,12 +23121,12 @@ func file_carillon_v1_chat_proto_init() {
 		(*WebhookEvent_ReportCreated)(nil),
 		(*WebhookEvent_Test)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[50].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[52].OneofWrappers = []any{
 		(*AnnotationChange_ReactionAdded)(nil),
 		(*AnnotationChange_ReactionDeleted)(nil),
 		(*AnnotationChange_Pinned)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[57].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[59].OneofWrappers = []any{
 		(*ClientFrame_Hello)(nil),
 		(*ClientFrame_Send)(nil),
 		(*ClientFrame_Watch)(nil),
@@ -22885,8 +23137,8 @@ func file_carillon_v1_chat_proto_init() {
 		(*ClientFrame_RoundTrips)(nil),
 		(*ClientFrame_MarkRead)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[59].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[64].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[61].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[66].OneofWrappers = []any{
 		(*ServerFrame_Welcome)(nil),
 		(*ServerFrame_SendAck)(nil),
 		(*ServerFrame_InboxEntry)(nil),
@@ -22906,7 +23158,7 @@ func file_carillon_v1_chat_proto_init() {
 		(*ServerFrame_FeedChanged)(nil),
 		(*ServerFrame_SupportQueueChanged)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[71].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[73].OneofWrappers = []any{
 		(*EphemeralEvent_Typing)(nil),
 		(*EphemeralEvent_ReadSeq)(nil),
 		(*EphemeralEvent_Custom)(nil),
@@ -22914,19 +23166,19 @@ func file_carillon_v1_chat_proto_init() {
 		(*EphemeralEvent_Partial)(nil),
 		(*EphemeralEvent_StopClientMessageId)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[82].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[116].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[84].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[118].OneofWrappers = []any{
 		(*ListMessagesRequest_BeforeSeq)(nil),
 		(*ListMessagesRequest_AfterSeq)(nil),
 		(*ListMessagesRequest_AroundSeq)(nil),
 		(*ListMessagesRequest_ChangedAfterRevision)(nil),
 		(*ListMessagesRequest_Seqs)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[121].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[123].OneofWrappers = []any{
 		(*ListConversationsRequest_Filter)(nil),
 		(*ListConversationsRequest_ChangedAfter)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[130].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[132].OneofWrappers = []any{
 		(*SearchFilter_AllOf)(nil),
 		(*SearchFilter_AnyOf)(nil),
 		(*SearchFilter_NoneOf)(nil),
@@ -22935,40 +23187,40 @@ func file_carillon_v1_chat_proto_init() {
 		(*SearchFilter_SenderId)(nil),
 		(*SearchFilter_Sent)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[132].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[134].OneofWrappers = []any{
 		(*AttributeFilter_Equals)(nil),
 		(*AttributeFilter_Prefix)(nil),
 		(*AttributeFilter_Range)(nil),
 		(*AttributeFilter_Words)(nil),
 		(*AttributeFilter_Exists)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[141].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[146].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[151].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[143].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[148].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[153].OneofWrappers = []any{
 		(*UpdateMemberRequest_Role)(nil),
 		(*UpdateMemberRequest_MuteSeconds)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[163].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[181].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[165].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[183].OneofWrappers = []any{
 		(*SetPushTargetRequest_Apns)(nil),
 		(*SetPushTargetRequest_Fcm)(nil),
 		(*SetPushTargetRequest_WebPushUrl)(nil),
 		(*SetPushTargetRequest_WebhookToken)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[183].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[185].OneofWrappers = []any{
 		(*Fcm_Fid)(nil),
 		(*Fcm_Token)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[188].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[200].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[203].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[190].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[202].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[205].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_chat_proto_rawDesc), len(file_carillon_v1_chat_proto_rawDesc)),
 			NumEnums:      24,
-			NumMessages:   273,
+			NumMessages:   275,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -166,9 +166,9 @@ type ChatClient interface {
 	ListReceipts(ctx context.Context, in *ListReceiptsRequest, opts ...grpc.CallOption) (*ListReceiptsResponse, error)
 	// Lists the messages of a conversation as the caller sees them, or those that have changed.
 	ListMessages(ctx context.Context, in *ListMessagesRequest, opts ...grpc.CallOption) (*ListMessagesResponse, error)
-	// Searches messages by their words, in one of the caller's conversations or in all of them. New
-	// messages appear after a second or two. Deleted and hidden messages are left out, and
-	// so are messages that the caller was never allowed to see. FAILED_PRECONDITION, reason
+	// Searches messages by their words, in one of the caller's conversations or in all of them, with
+	// their threads. New messages appear after a second or two. Deleted and hidden messages are left
+	// out, and so are messages that the caller was never allowed to see. FAILED_PRECONDITION, reason
 	// SEARCH_NOT_CONFIGURED: the cluster has no search index.
 	Search(ctx context.Context, in *SearchRequest, opts ...grpc.CallOption) (*SearchResponse, error)
 	// Searches the caller's conversations by name.
@@ -1101,9 +1101,9 @@ type ChatServer interface {
 	ListReceipts(context.Context, *ListReceiptsRequest) (*ListReceiptsResponse, error)
 	// Lists the messages of a conversation as the caller sees them, or those that have changed.
 	ListMessages(context.Context, *ListMessagesRequest) (*ListMessagesResponse, error)
-	// Searches messages by their words, in one of the caller's conversations or in all of them. New
-	// messages appear after a second or two. Deleted and hidden messages are left out, and
-	// so are messages that the caller was never allowed to see. FAILED_PRECONDITION, reason
+	// Searches messages by their words, in one of the caller's conversations or in all of them, with
+	// their threads. New messages appear after a second or two. Deleted and hidden messages are left
+	// out, and so are messages that the caller was never allowed to see. FAILED_PRECONDITION, reason
 	// SEARCH_NOT_CONFIGURED: the cluster has no search index.
 	Search(context.Context, *SearchRequest) (*SearchResponse, error)
 	// Searches the caller's conversations by name.

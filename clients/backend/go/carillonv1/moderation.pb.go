@@ -1004,7 +1004,7 @@ type ListReportsRequest struct {
 	PageToken string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Only reports with this `reason`; unspecified: all.
 	Reason ReportReason `protobuf:"varint,5,opt,name=reason,proto3,enum=carillon.v1.ReportReason" json:"reason,omitempty"`
-	// Only reports of this conversation; empty: all.
+	// Only reports of this conversation and its threads; empty: all.
 	ConversationId string `protobuf:"bytes,6,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
 	// Only reports of this user; empty: all.
 	UserId        string `protobuf:"bytes,7,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
@@ -1474,8 +1474,8 @@ func (x *ReadMessagesResponse) GetNextPageToken() string {
 // INVALID_REQUEST).
 type DeleteMessagesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The conversation (NOT_FOUND, reason CONVERSATION_NOT_FOUND). With `sender_id`, empty means all
-	// conversations.
+	// The conversation (NOT_FOUND, reason CONVERSATION_NOT_FOUND). With `sender_id`, it includes its
+	// threads, and empty means all conversations.
 	ConversationId string `protobuf:"bytes,1,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
 	// The messages, at most 500 (INVALID_ARGUMENT, reason TOO_LARGE, limit seqs_max).
 	Seqs []uint64 `protobuf:"varint,2,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`
