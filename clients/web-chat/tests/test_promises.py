@@ -124,6 +124,8 @@ def test_rejected_and_unfinished_edits_return_to_the_field(site, alice, bob, vis
     page.sees(".carillon-composer [role=alert]")
     page.wait_for(f"{INPUT}.value", "Hello zounds")
     page.shows(TEXTS, "Hello")
+    # A browser may drop a write that begins while its page unloads.
+    wait_until(lambda: "my draft" in str(alice.call("ListConversations")), "the draft")
     page.load()
     page.wait_for(f"{INPUT}?.value", "Hello zounds")
     page.click(".carillon-input")
