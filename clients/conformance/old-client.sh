@@ -4,17 +4,17 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/environment.sh
-# The last commit before the feature `push`. Apps with its SDK must work with every later node.
-COMMIT=54c91deff4c8b4cc0bd12e500bf7c6c80797b4f2
+# The previous release. Apps with its SDK must work with every later node.
+COMMIT=$(cat tests/baseline/commit)
 out=$CARILLON_CACHE/clients/old-node
 
 if ! git cat-file -e "$COMMIT^{commit}" 2>/dev/null; then
-    printf 'skipped: the old client, because this clone lacks the commit %s\n' $COMMIT >&2
-    echo "  do:  git fetch --unshallow; if the history was rewritten, set COMMIT in $0" >&2
+    printf 'skipped: the old client, because this clone lacks the commit %s\n' "$COMMIT" >&2
+    echo "  do:  git fetch --unshallow" >&2
     exit 77
 fi
 rm -rf "$out"
 mkdir -p "$out"
-git archive $COMMIT:clients/typescript src test/runner | tar --extract --directory "$out"
+git archive "$COMMIT:clients/typescript" src test/runner | tar --extract --directory "$out"
 PATH=$(scripts/build/node.sh):$PATH clients/typescript/node_modules/.bin/esbuild "$out/test/runner/node.ts" \
     --bundle --platform=node --format=esm --log-level=warning --outfile="$out/runner.mjs"
