@@ -159,8 +159,8 @@ reasons! {
             "the id is taken by another request";
 
         NotAGroup = "NOT_A_GROUP": FailedPrecondition, No,
-            "direct conversations, support conversations and broadcasts have no members and \
-             settings to change";
+            "the call does not apply to this kind of conversation: for example, a direct \
+             conversation has no members to change, and the messages of a room have no threads";
         MessageDeleted = "MESSAGE_DELETED": FailedPrecondition, No,
             "a deleted message cannot be edited, pinned or reacted to";
         ChangeWindowExpired = "CHANGE_WINDOW_EXPIRED": FailedPrecondition, No,
