@@ -1,6 +1,6 @@
-//! The second load of a soak run: edits, deletions, reactions, pins, imports, offloaded messages,
-//! searches, a large group and notifications, through the Rust SDK. A model says what each message
-//! must look like.
+//! The second load of a soak run: edits, deletions, reactions, pins, threads, imports, offloaded
+//! messages, searches, a large group and notifications, through the Rust SDK. A model says what
+//! each message must look like.
 //!
 //! The load repeats each call until it succeeds, and no call undoes another. So an attempt that
 //! arrives late changes nothing, and the model is exact after each call.
@@ -16,6 +16,7 @@ use carillon_client::{Api, BackendClient, Client, ClientError, Credentials, Even
 use carillon_proto::v1;
 use carillon_tests::harness::Cluster;
 use carillon_tests::push::FakeProviders;
+use carillon_tests::{eventually, rpc};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -54,20 +55,22 @@ pub const CALL_LIMIT: Duration = Duration::from_secs(150);
 /// A conversation and a `seq`.
 type Position = (String, u64);
 
-/// What a member sees of a message. A deleted one has the default.
+/// What a member sees of a message. A deleted one keeps only its replies.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct MessageState {
     /// One word that no other message has.
     text: Option<String>,
     /// The count of each reaction.
     reactions: BTreeMap<String, u32>,
+    /// The replies in its thread that are not deleted.
+    reply_count: u32,
 }
 
 impl MessageState {
     fn new(text: String) -> Self {
         Self {
             text: Some(text),
-            reactions: BTreeMap::new(),
+            ..Self::default()
         }
     }
 
@@ -78,6 +81,7 @@ impl MessageState {
             reactions: reactions
                 .map(|count| (count.reaction.clone(), count.count))
                 .collect(),
+            reply_count: rpc::reply_count(message).unwrap_or(0),
         }
     }
 }
@@ -120,6 +124,8 @@ pub struct FeatureLoad {
     steps: u32,
     messages: BTreeMap<Position, MessageState>,
     pins: Vec<Position>,
+    /// The root of each thread.
+    roots: BTreeMap<String, Position>,
     pushed: watch::Receiver<Pushed>,
     busy_group: Rc<BusyGroup>,
     pub notifications: NotificationLoad,
@@ -155,6 +161,7 @@ impl FeatureLoad {
             steps: 0,
             messages: BTreeMap::new(),
             pins: Vec::new(),
+            roots: BTreeMap::new(),
             pushed: receive_pushes(cluster).await?,
             busy_group: Rc::new(BusyGroup::create(cluster).await?),
             notifications: NotificationLoad::start(cluster, providers).await?,
@@ -188,19 +195,21 @@ impl FeatureLoad {
         let existing = existing
             .map(|(position, _)| position.clone())
             .choose(&mut self.rng);
-        match (self.rng.random_range(0..23), existing) {
+        match (self.rng.random_range(0..27), existing) {
             (0, _) => self.import().await,
             (1..=10, Some(position)) => self.change(position).await,
-            (11..=14, _) => self.send(LARGE_GROUP, word).await,
-            (20.., _) => self.notifications.step(&mut self.rng, &word).await,
-            _ => self.send(SMALL_GROUP, word).await,
+            (11..=14, _) => self.send(LARGE_GROUP, text(word)).await,
+            (20..=23, Some(position)) => self.reply(position, word).await,
+            (24.., _) => self.notifications.step(&mut self.rng, &word).await,
+            _ => self.send(SMALL_GROUP, text(word)).await,
         }
     }
 
-    async fn send(&mut self, group: &str, word: String) -> Result<()> {
+    async fn send(&mut self, group: &str, content: v1::Content) -> Result<()> {
+        let word = content.text.clone();
         let send = async || {
             self.author
-                .send_with_id(group, word.clone(), text(word.clone()))
+                .send_with_id(group, word.clone(), content.clone())
                 .await
         };
         let position = (group.to_owned(), retried("send", send).await?.seq);
@@ -209,6 +218,20 @@ impl FeatureLoad {
             .insert(position.clone(), MessageState::new(word));
         ensure!(earlier.is_none(), "{position:?} was acknowledged twice");
         self.check_message(&position).await
+    }
+
+    /// Replies in the thread of a message, which may be cold, or in the thread that it is part of.
+    async fn reply(&mut self, position: Position, word: String) -> Result<()> {
+        let root = self.roots.get(&position.0).cloned().unwrap_or(position);
+        let thread = rpc::thread_id(&root.0, root.1);
+        let content = v1::Content {
+            mentioned_user_ids: vec![READER.to_owned()],
+            ..text(word)
+        };
+        self.send(&thread, content).await?;
+        self.roots.insert(thread, root.clone());
+        state_of(&mut self.messages, &root)?.reply_count += 1;
+        self.check_message(&root).await
     }
 
     /// Imports a new group with old messages.
@@ -247,10 +270,7 @@ impl FeatureLoad {
 
     async fn change(&mut self, position: Position) -> Result<()> {
         let (author, group, seq) = (&self.author, position.0.as_str(), position.1);
-        let state = self
-            .messages
-            .get_mut(&position)
-            .context("the model has no such message")?;
+        let state = state_of(&mut self.messages, &position)?;
         let is_editable = state
             .text
             .as_ref()
@@ -267,7 +287,11 @@ impl FeatureLoad {
             // The unread count of the large group must stay the number of its messages.
             3 | 4 if group != LARGE_GROUP && !self.pins.contains(&position) => {
                 retried("delete", async || author.delete_message(group, seq).await).await?;
-                *state = MessageState::default();
+                state.text = None;
+                state.reactions.clear();
+                if let Some(root) = self.roots.get(group) {
+                    state_of(&mut self.messages, root)?.reply_count -= 1;
+                }
             }
             5 if self.pins.len() < PINS_MAX && group != LARGE_GROUP => {
                 retried("pin", async || author.pin_message(group, seq).await).await?;
@@ -336,7 +360,9 @@ impl FeatureLoad {
     /// Checks that the backend gets an event for each message that the load has sent.
     pub async fn check_webhooks(&self, events: &mut ReceivedEvents) -> Result<()> {
         let mut missing = BTreeSet::from_iter(self.messages.keys().cloned());
-        missing.retain(|(group, _)| [SMALL_GROUP, LARGE_GROUP].contains(&group.as_str()));
+        missing.retain(|(group, _)| {
+            [SMALL_GROUP, LARGE_GROUP].contains(&group.as_str()) || self.roots.contains_key(group)
+        });
         count("WebhookEvent", missing.len());
         let all = async {
             while !missing.is_empty() {
@@ -406,6 +432,8 @@ impl FeatureLoad {
             unread == Some(expected),
             "an offline member has {unread:?} unread, not {expected}"
         );
+        eventually(CALL_LIMIT, async || self.check_threads(&reader).await).await?;
+        count("Thread", self.roots.len());
 
         let words = self
             .messages
@@ -416,6 +444,39 @@ impl FeatureLoad {
         }
         Ok(())
     }
+
+    /// Checks that the mentions have added each thread to the reader's list, with its replies.
+    async fn check_threads(&self, reader: &Api) -> Result<()> {
+        let (mut unread, mut token) = (BTreeMap::new(), String::new());
+        loop {
+            let page = reader.list_conversations(0, &token).await?;
+            let states = page.conversations.into_iter().filter_map(|row| row.state);
+            unread.extend(states.map(|state| (state.conversation_id, state.unread as usize)));
+            token = page.next_page_token;
+            if token.is_empty() {
+                break;
+            }
+        }
+        for (thread, root) in &self.roots {
+            let sent = self.messages.keys().filter(|(id, _)| id == thread).count();
+            // A deleted reply may still count as unread.
+            let expected = self.messages[root].reply_count as usize..=sent;
+            let found = unread.get(thread);
+            ensure!(
+                found.is_some_and(|found| expected.contains(found)),
+                "the reader has {found:?} unread in {thread}, not {expected:?}"
+            );
+        }
+        Ok(())
+    }
+}
+
+fn state_of<'a>(
+    messages: &'a mut BTreeMap<Position, MessageState>,
+    position: &Position,
+) -> Result<&'a mut MessageState> {
+    let state = messages.get_mut(position);
+    state.with_context(|| format!("the model has no message at {position:?}"))
 }
 
 /// Waits until a search for the word finds exactly this message.
