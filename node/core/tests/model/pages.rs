@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use carillon_core::annotations::Revision;
 use carillon_core::read::{self, PageLimit, PageQuery, PageStart, TimelinePage};
 use carillon_core::records::MessageRecord;
+use carillon_core::system_message::without_request_text;
 use carillon_core::{ConversationId, Seq, UserId};
 
 use crate::model::driver::{Driver, user};
@@ -207,6 +208,15 @@ impl Driver {
         assert_eq!(changed, expected, "the changes for {who} in {of}");
         assert_eq!(device.revision.0, model.revision);
         self.read_on(device);
+        // A request that a moderator clears gets no revision, so a device may keep its text.
+        for (seq, known) in &mut device.messages {
+            if let Some((content, _)) = &mut known.content
+                && let Some(cleared) = without_request_text(content)
+                && model.entry(*seq).content.as_ref() == Some(&cleared)
+            {
+                *content = cleared;
+            }
+        }
         let new = self.open(of, who, first);
         assert_eq!(device.messages, new.messages, "{who} in {of}");
     }
