@@ -27,7 +27,9 @@ echo "logs: $logs"
 if [ -z "${2:-}" ]; then
     CARILLON_TEST_SOAK=1 run_nextest "$logs/plans.xml" simulated_clusters_ members_are_bounded rotations_complete
     for _ in $(seq $MODEL_RUNS); do
-        CARILLON_TEST_SEED=$SRANDOM run_nextest "$logs/models.xml" --filterset "$RANDOM_TESTS"
+        seed=$SRANDOM
+        echo "models with seed $seed; to repeat a test: CARILLON_TEST_SEED=$seed make test TESTS=NAME"
+        CARILLON_TEST_SEED=$seed PROPTEST_RNG_SEED=$seed run_nextest "$logs/models.xml" --filterset "$RANDOM_TESTS"
     done
 fi
 SECONDS=0
