@@ -150,10 +150,13 @@ impl Writer {
                 std::thread::sleep(MERGE_CHECK_INTERVAL);
             }
             for id in dirty {
-                // This fails, too, if an earlier merge has replaced the segment meanwhile.
-                if let Err(error) = self.writer.merge(&[id]).wait()
-                    && self.segment_ids()?.1.contains(&id)
-                {
+                let Err(error) = self.writer.merge(&[id]).wait() else {
+                    continue;
+                };
+                // An earlier merge may have replaced the segment, and not have saved the list of
+                // segments yet. The collection runs on the same thread, so it waits for that.
+                self.writer.garbage_collect_files().wait()?;
+                if self.segment_ids()?.1.contains(&id) {
                     return Err(error.into());
                 }
             }
