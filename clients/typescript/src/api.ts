@@ -32,7 +32,7 @@ export interface Limits {
 export interface ChatOptions {
   /** The URLs of the nodes' web ports, or of a proxy. Default: the page's origin. */
   endpoints?: string[];
-  /** Tries the first endpoint first. Default: a random one, so that clients spread. */
+  /** Tries the endpoints in their order. Default: in a random order, so that clients spread. */
   preferFirst?: boolean;
   /** The zone whose nodes the chat prefers. Default: the nearest zones. */
   zone?: string;

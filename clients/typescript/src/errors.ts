@@ -48,6 +48,14 @@ export function retryMs(tried: number, error?: CarillonError) {
   return Math.max(backoffMs, error?.retryDelayMs ?? 0);
 }
 
+/**
+ * The delay after this number of rounds in which no endpoint accepted a stream. It is uniformly random from
+ * the nodes' `delayMs` on, so that clients that have failed together do not return together.
+ */
+export const reconnectMs = (rounds: number, delayMs: number) =>
+  delayMs +
+  Math.random() * (Math.min(RETRY_MS_MAX, Math.max(RETRY_MS * 2 ** (rounds - 1), 2 * delayMs)) - delayMs);
+
 /** The error of an unsent message to a thread, whose id may name another root after a restore. */
 export function lostRootError() {
   const message = "cannot send the reply: the cluster was restored from a backup; check its root, and retry";

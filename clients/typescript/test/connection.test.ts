@@ -17,6 +17,7 @@ let answer: Answer;
 class Stream {
   static OPEN = 1;
   readyState = 1;
+  createdAt = Date.now();
   said: ClientFrame[] = [];
   url: URL;
   protocols: string[];
@@ -67,6 +68,11 @@ class Stream {
     this.receive({ error: { code, ...error } });
     this.onclose?.({ code: 4_000 + code, reason: error.reason });
   }
+
+  /** Rejects the hello as an overloaded node does. A node of release 0.4 names no spread. */
+  turnAway(spread_ms?: string) {
+    this.fail(14, { reason: "OVERLOADED", retry_delay_ms: 2_000, metadata: spread_ms ? { spread_ms } : {} });
+  }
 }
 
 const entry = (seq: number) => ({ inbox_seq: seq, message: { seq } });
@@ -90,7 +96,10 @@ beforeEach(() => {
     return respond(response, status);
   });
 });
-afterEach(() => void vi.useRealTimers());
+afterEach(() => {
+  vi.useRealTimers();
+  vi.restoreAllMocks();
+});
 
 const until = <Value>(find: () => Value) => vi.waitUntil(find, { timeout: 10_000, interval: 5 });
 
@@ -702,11 +711,157 @@ test("upload returns the media of an attachment, or tells whether to retry", asy
 
 const limits = { sends_in_flight_max: 256 };
 
-test("clients begin at any endpoint", async () => {
-  const chats = Array.from({ length: 40 }, () => create({ preferFirst: false }));
-  await opened(39);
-  assert.equal(new Set(streams.map(stream => stream.url.host)).size, 2);
-  for (const chat of chats) chat.close();
+test("clients try the endpoints in any order, so those of a lost node go to all others", async () => {
+  const endpoints = ["http://a", "http://b", "http://c"];
+  const orders = new Set();
+  useFakeTimers();
+  for (let client = 0; client < 200; client++) {
+    const chat = create({ endpoints, preferFirst: false });
+    await vi.advanceTimersByTimeAsync(0);
+    await waitAfter(stream => (stream.welcome(0, 0), stream.drop()));
+    orders.add(streams.splice(0).reduce((order, stream) => order + stream.url.host, ""));
+    chat.close();
+  }
+  assert.deepEqual([...orders].sort(), ["ab", "ac", "ba", "bc", "ca", "cb"]);
+});
+
+/** Starts a client with fake timers, whose random numbers are all `random`. Its first stream has a welcome. */
+async function beginWithRandom(random: number) {
+  useFakeTimers();
+  vi.spyOn(Math, "random").mockReturnValue(random);
+  const chat = create();
+  await vi.advanceTimersByTimeAsync(0);
+  streams[0]!.welcome(0, 0);
+  await vi.advanceTimersByTimeAsync(10_000);
+  return chat;
+}
+
+/** Ends the newest stream. Returns the milliseconds until the client opens the next one. */
+async function waitAfter(end: (stream: Stream) => unknown) {
+  const [count, began] = [streams.length, Date.now()];
+  await end(streams.at(-1)!);
+  await vi.advanceTimersByTimeAsync(0);
+  while (streams.length === count) await vi.advanceTimersToNextTimerAsync();
+  assert.equal(streams[count - 1]!.readyState, 3, "the previous attempt is still open");
+  return streams[count]!.createdAt - began;
+}
+
+const drop = (stream: Stream) => stream.drop();
+const sendAway = (stream: Stream) => stream.receive({ disconnect: { reason: "DRAINING" } });
+
+test.each([
+  [0, "40000", 0],
+  [0.25, "40000", 10_000],
+  [0.5, "3600000", 30_000],
+  [0.5, "soon", 25],
+  [0.5, "-1", 25],
+])(
+  "with the random number %d, a spread of %s ms delays the next attempt by %d ms",
+  async (random, spread, ms) => {
+    const chat = await beginWithRandom(random);
+    await waitAfter(drop);
+    assert.equal(await waitAfter(stream => stream.turnAway(spread)), ms);
+    chat.close();
+  },
+);
+
+test("a send, a watch or activity does not shorten the wait of a client that is turned away", async () => {
+  const chat = await beginWithRandom(0.5);
+  await waitAfter(drop);
+  const waitMs = await waitAfter(async stream => {
+    stream.turnAway("20000");
+    await nextTurn();
+    chat.send("team", text("one")).catch(() => {});
+    chat.watch({ user_ids: ["bob"] });
+    chat.setActive(false);
+  });
+  assert.equal(waitMs, 10_000);
+  chat.close();
+});
+
+test("the backoff between rounds has full jitter, and starts over when a node turns the client away", async () => {
+  const chat = await beginWithRandom(0.2);
+  await waitAfter(drop);
+  const waits = [];
+  for (let attempt = 0; attempt < 16; attempt++) waits.push(await waitAfter(drop));
+  assert.deepEqual(
+    waits,
+    [20, 40, 80, 160, 320, 640, 1_000, 1_000].flatMap(afterRound => [10, afterRound]),
+  );
+  await waitAfter(stream => stream.turnAway("1000"));
+  assert.deepEqual([await waitAfter(drop), await waitAfter(drop)], [10, 20]);
+  chat.close();
+});
+
+test("a retry delay without a spread applies once all endpoints have failed, with jitter", async () => {
+  const chat = await beginWithRandom(0.5);
+  await waitAfter(drop);
+  assert.deepEqual([await waitAfter(stream => stream.turnAway()), await waitAfter(drop)], [25, 3_000]);
+  assert.deepEqual([await waitAfter(drop), await waitAfter(drop)], [25, 100]);
+  chat.close();
+});
+
+test("an attempt without a welcome is closed before the next one", async () => {
+  const chat = await beginWithRandom(0);
+  await waitAfter(drop);
+  assert.equal(await waitAfter(() => {}), 3_000);
+  chat.close();
+});
+
+test("a handover begins at once, outlasts rejections, and is a disconnect only if it takes long", async () => {
+  const chat = await beginWithRandom(0.5);
+  const seen: string[] = [];
+  (async () => {
+    for await (const { type, data } of chat) if (type === "disconnected") seen.push(data.reason);
+  })();
+  assert.equal(await waitAfter(sendAway), 0);
+  await waitAfter(stream => stream.turnAway("2000"));
+  assert.deepEqual(seen, []);
+  await waitAfter(stream => stream.turnAway("40000"));
+  assert.deepEqual(seen, ["OVERLOADED"]);
+  await waitAfter(stream => (stream.welcome(0, 0), stream.drop()));
+  assert.deepEqual(
+    streams.map(stream => stream.said[0]!.hello!.handover),
+    [false, true, true, true, false],
+  );
+  chat.close();
+});
+
+test("DRAINING before a welcome counts as a failed attempt", async () => {
+  const chat = await beginWithRandom(0.2);
+  assert.deepEqual(
+    [await waitAfter(sendAway), await waitAfter(sendAway), await waitAfter(sendAway)],
+    [0, 10, 20],
+  );
+  chat.close();
+});
+
+test("one Sync runs at a time, and none is repeated without a stream", async () => {
+  const chat = await beginWithRandom(0.5);
+  let [calls, running, runningMax] = [0, 0, 0];
+  vi.stubGlobal("fetch", async () => {
+    calls++;
+    runningMax = Math.max(runningMax, ++running);
+    await new Promise(resolve => setTimeout(resolve, 1_000));
+    running--;
+    throw new Error("no connection");
+  });
+  for (let stream = 0; stream < 3; stream++) {
+    await waitAfter(drop);
+    streams.at(-1)!.welcome(0, 5);
+  }
+  await waitAfter(drop);
+  streams.at(-1)!.turnAway("60000");
+  // The running call ends within its 10 s.
+  await vi.advanceTimersByTimeAsync(12_000);
+  const callsBefore = calls;
+  await vi.advanceTimersByTimeAsync(15_000);
+  assert.deepEqual([calls, runningMax], [callsBefore, 1]);
+  await waitAfter(() => {});
+  streams.at(-1)!.welcome(0, 5);
+  await vi.advanceTimersByTimeAsync(0);
+  assert.equal(calls, callsBefore + 1);
+  chat.close();
 });
 
 test("a redirect keeps TLS, the sends and the configured endpoints, and is no disconnect", async () => {

@@ -3,7 +3,9 @@
 import type { contract } from "@carillon/client";
 import { useEffect, useEffectEvent, useRef, useState } from "react";
 
+/** The next attempt comes at a random moment within this time, unless an overloaded node names a spread. */
 const RETRY_MS = 3_000;
+const SPREAD_MS_MAX = 60_000;
 /** As in the node: a stream without a frame for so many heartbeat intervals is dead. */
 const SILENT_INTERVALS_MAX = 3;
 
@@ -20,6 +22,7 @@ export function useQueueStream(user_id: string, team: string | undefined, onChan
     // A reload stays the same device, because a user has only 100 of them.
     const device_id = (sessionStorage.queueDevice ??= `console-queue-${crypto.randomUUID().slice(0, 8)}`);
     let [socket, timer] = [undefined as WebSocket | undefined, 0];
+    let spreadMs = 0;
     const send = (frame: contract.ClientFrame) => socket!.send(JSON.stringify(frame));
     function end(reconnects: boolean) {
       socket!.onopen = socket!.onmessage = socket!.onclose = null;
@@ -28,10 +31,12 @@ export function useQueueStream(user_id: string, team: string | undefined, onChan
       clearTimeout(timer);
       setStarted(true);
       setLiveTeam(undefined);
-      if (reconnects) timer = window.setTimeout(connect, RETRY_MS);
+      if (reconnects)
+        timer = window.setTimeout(connect, Math.random() * (spreadMs > 0 ? spreadMs : RETRY_MS));
     }
     function connect() {
       let silentIntervals = 0;
+      spreadMs = 0;
       const beat = () => (++silentIntervals > SILENT_INTERVALS_MAX ? end(true) : send({ heartbeat: {} }));
       socket = new WebSocket(
         `${location.origin.replace("http", "ws")}/carillon.v1.Chat/Connect`,
@@ -40,8 +45,10 @@ export function useQueueStream(user_id: string, team: string | undefined, onChan
       socket.onopen = () => send({ hello: { user_id, device_id, platform: "console-queue", pinned: true } });
       socket.onclose = () => end(true);
       socket.onmessage = ({ data }) => {
-        const { welcome, disconnect, support_queue_changed: change }: contract.ServerFrame = JSON.parse(data);
+        const frame: contract.ServerFrame = JSON.parse(data);
+        const { welcome, disconnect, error, support_queue_changed: change } = frame;
         silentIntervals = 0;
+        spreadMs = Math.min(Number(error?.metadata?.spread_ms), SPREAD_MS_MAX);
         if (disconnect) end(!/REPLACED|DEVICE_REMOVED/.test(disconnect.reason ?? ""));
         if (change) (setLiveTeam(change.team_id), changed());
         if (!welcome) return;

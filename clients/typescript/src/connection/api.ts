@@ -5,7 +5,7 @@ import type { CarillonError } from "../errors.ts";
 export interface ConnectionOptions {
   /** The URLs of the nodes' web ports, or of a proxy. Default: the page's origin. */
   endpoints?: string[];
-  /** Tries the first endpoint first. Default: a random one, so that clients spread. */
+  /** Tries the endpoints in their order. Default: in a random order, so that clients spread. */
   preferFirst?: boolean;
   /** The zone whose nodes the stream prefers. Default: the nearest zones. */
   zone?: string;

@@ -1,5 +1,5 @@
 import type * as contract from "../contract.ts";
-import { closedError, lostRootError, retryMs, type CarillonError } from "../errors.ts";
+import { closedError, lostRootError, reconnectMs, retryMs, type CarillonError } from "../errors.ts";
 import { randomId, threadRoot } from "../ids.ts";
 import { pause, type Timer } from "../tasks.ts";
 import type { ConnectionEvent, ConnectionOptions, SendOptions } from "./api.ts";
@@ -15,6 +15,9 @@ const LIBRARY = "carillon-js/0.5.0";
 const STABLE_MS = 5_000;
 /** After a node has sent the stream away, the client reports no failure for this time. */
 const HANDOVER_MS = 5_000;
+/** The longest wait before the next endpoint of a round, and the longest spread that a node can ask for. */
+const FAILOVER_MS_MAX = 50;
+const SPREAD_MS_MAX = 60_000;
 /** After a stream that lasted this long, the client measures again: it may be on another network. */
 const MEASURED_MS = 600_000;
 /** The shortest interval between two cursor acknowledgements. */
@@ -53,7 +56,7 @@ export class Connection {
   #features: string[] = [];
   /** Ends the wait for each unanswered `mark_read` frame, by request id. */
   readonly #readMarks = new Map<number | undefined, (ack?: contract.MarkReadAck) => void>();
-  /** The end of the time in which the next stream continues one that a node has sent away. */
+  /** Set from when a node sends the stream away until the next welcome: the end of `HANDOVER_MS`. */
   #handoverUntil = 0;
   /** The nodes of the last welcome, and the round trips to their zones. */
   #nodes: contract.NodeAddress[] = [];
@@ -293,7 +296,8 @@ export class Connection {
     buffer.isReading = true;
     // A change of the history replaces the inbox, and ends all reads.
     const inbox = this.#inbox;
-    for (let tried = 0; buffer.lacksNext && !this.isClosed && inbox === this.#inbox; tried++) {
+    // Without a stream the cluster may be overloaded, so the next welcome continues.
+    for (let tried = 0; buffer.lacksNext && this.#stream && inbox === this.#inbox; tried++) {
       if (tried) await pause(retryMs(tried));
       try {
         await readPage();
@@ -345,11 +349,12 @@ export class Connection {
   /** Keeps a stream open until the final end. */
   async #run() {
     const endpoints = this.#endpoints;
-    for (let failed = 0; !this.isClosed;) {
-      const began = Date.now();
+    // `delayMs` is the longest retry delay that a node has named in this round.
+    for (let failed = 0, delayMs = 0; !this.isClosed;) {
       const { urls } = endpoints;
       const endpoint = urls[endpoints.index % urls.length]!;
-      const { error, disconnect } = await this.#runStream(endpoint).catch((error): StreamEnd => ({ error }));
+      const end = await this.#runStream(endpoint).catch((error): StreamEnd => ({ error }));
+      const { error, disconnect, welcomedAt } = end;
       // A WebSocket does not tell why it cannot open, but a call does. A wrong endpoint never has a welcome.
       if (!this.#hadWelcome && error.message === noConnection(endpoint))
         error.message = await endpoints.diagnose(endpoint);
@@ -357,21 +362,29 @@ export class Connection {
       if (error.code === "unauthenticated" || error.reason === "CREDENTIAL_INVALID")
         this.#options.onTokenRejected?.();
       if (!error.isTransient) return this.#end(error);
-      if (Date.now() - began > MEASURED_MS) this.#roundTrips = undefined;
-      const isSentAway = disconnect?.reason === "DRAINING";
+
+      const lastedMs = Date.now() - (welcomedAt ?? Infinity);
+      if (lastedMs > MEASURED_MS) this.#roundTrips = undefined;
+      const isSentAway = welcomedAt !== undefined && disconnect?.reason === "DRAINING";
       if (isSentAway) this.#handoverUntil = Date.now() + HANDOVER_MS;
-      if (Date.now() >= this.#handoverUntil) this.#queue({ type: "disconnected", data: error });
-      failed = isSentAway || Date.now() - began > STABLE_MS ? 0 : failed + 1;
+      // A node that turns the client away is healthy, and its spread replaces the backoff.
+      const spreadMs = Math.min(Number(error.metadata.spread_ms), SPREAD_MS_MAX);
+      failed = isSentAway || spreadMs > 0 || lastedMs > STABLE_MS ? 0 : failed + 1;
+      delayMs = failed && Math.max(delayMs, error.retryDelayMs ?? 0);
+
       // Try each endpoint once before a delay, and then one of the learned nodes.
       const isRoundOver = failed > 0 && failed % urls.length === 0;
       const learned = this.#nodes[Math.floor(Math.random() * this.#nodes.length)];
       const next = urlOfNode(isRoundOver ? learned : disconnect?.next_node, endpoint);
       if (next) endpoints.prefer(next);
       else endpoints.index++;
-      const delayMs = isRoundOver ? retryMs(failed / urls.length, error) : Math.random() * 50;
+
+      let waitMs = isSentAway ? 0 : Math.random() * (spreadMs > 0 ? spreadMs : FAILOVER_MS_MAX);
+      if (isRoundOver) [waitMs, delayMs] = [reconnectMs(failed / urls.length, delayMs), 0];
+      if (Date.now() + waitMs >= this.#handoverUntil) this.#queue({ type: "disconnected", data: error });
       const waiting = new AbortController();
       this.#hangUp = () => waiting.abort();
-      await pause(Math.max(disconnect?.reconnect_after_ms ?? 0, delayMs), waiting.signal);
+      await pause(Math.max(disconnect?.reconnect_after_ms ?? 0, waitMs), waiting.signal);
     }
   }
 
@@ -390,7 +403,7 @@ export class Connection {
           inbox_cursor: this.#cursor,
           history_generation: this.#generation,
           zone,
-          handover: Date.now() < this.#handoverUntil,
+          handover: this.#handoverUntil > 0,
         }),
         unacknowledgedBytes: () => Math.max(0, ...this.#sends.inFlight.map(send => send.bytes)),
         onFrame: frame => {

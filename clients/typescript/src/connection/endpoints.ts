@@ -45,17 +45,18 @@ export class Endpoints {
   /** The configured endpoints, and after them at most one that a node has named. */
   urls: string[];
   /** The endpoint in use, modulo their number. */
-  index: number;
+  index = 0;
   /** Why the connection has ended permanently. Calls then make only one attempt. */
   endError: CarillonError | undefined;
   readonly #options: ConnectionOptions;
-  readonly #configured: string[];
+  readonly #configured: string[] = [];
   /** Whether a call has timed out. The next ones then give one node all their time, which a slow network needs. */
   #isSlow = false;
 
   constructor(urls: string[], options: ConnectionOptions) {
-    this.urls = this.#configured = urls;
-    this.index = options.preferFirst ? 0 : Math.floor(Math.random() * urls.length);
+    // Each client has its own order. Otherwise all clients of a lost node would go to the same next one.
+    this.urls = this.#configured;
+    urls.forEach((url, at) => this.urls.splice(options.preferFirst ? at : Math.random() * (at + 1), 0, url));
     this.#options = options;
   }
 

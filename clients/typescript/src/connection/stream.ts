@@ -21,8 +21,13 @@ export const errorOf = ({ code = 0, reason, message, metadata, retry_delay_ms }:
 /** The message of a stream that has ended without a reason. */
 export const noConnection = (endpoint: string) => `no connection to ${endpoint}`;
 
-/** Why a stream has ended, and the node's last frame if it has ended the stream. */
-export type StreamEnd = { error: CarillonError; disconnect?: Disconnect };
+export interface StreamEnd {
+  error: CarillonError;
+  /** The node's last frame, if it has ended the stream. */
+  disconnect?: Disconnect;
+  /** The time of the welcome, if there was one. */
+  welcomedAt?: number;
+}
 
 interface StreamOwner {
   hello(): Hello;
@@ -45,6 +50,7 @@ export function openStream(endpoint: string, token: string | undefined, owner: S
   // A chain of timers would not work: browsers throttle those in background tabs.
   let timer: Timer;
   let heartbeatMs: number | undefined;
+  let welcomedAt: number | undefined;
   let lastError: CarillonError | undefined;
   let sentAt = Date.now();
   let awaitsResponse = false;
@@ -64,7 +70,7 @@ export function openStream(endpoint: string, token: string | undefined, owner: S
     hasEnded = true;
     clearTimeout(timer);
     socket.close();
-    owner.onEnd({ error, disconnect });
+    owner.onEnd({ error, disconnect, welcomedAt });
   }
   function sendHeartbeat() {
     send({ heartbeat: {} });
@@ -91,7 +97,10 @@ export function openStream(endpoint: string, token: string | undefined, owner: S
       return end(new CarillonError("unavailable", message, reason, {}, retryDelayMs), frame.disconnect);
     }
     if (frame.error && !frame.error.request_id) return void (lastError = errorOf(frame.error));
-    if (frame.welcome) heartbeatMs = frame.welcome.heartbeat_interval_ms;
+    if (frame.welcome) {
+      heartbeatMs = frame.welcome.heartbeat_interval_ms;
+      welcomedAt = Date.now();
+    }
     if (heartbeatMs === undefined) return;
     owner.onFrame(frame);
     awaitsResponse = owner.unacknowledgedBytes() > 0;
