@@ -28,7 +28,7 @@ def stroke(colour, dashes):
     return f'fill="none" stroke="{colour}" stroke-width="2" stroke-dasharray="{dashes}"'
 
 
-def panel(left, title, x_title, lines, logarithmic=False, limit=None):
+def panel(left, title, x_title, lines, logarithmic=False, limit=None, marks=True):
     """Each line is a colour, dashes and points."""
     points = [point for _, _, line in lines for point in line]
     x_ticks = linear_ticks(max(x for x, _ in points))
@@ -55,7 +55,7 @@ def panel(left, title, x_title, lines, logarithmic=False, limit=None):
     for colour, dashes, line in lines:
         places = [(f"{to_x(x):.1f}", f"{to_y(y):.1f}") for x, y in line]
         shapes.append(f'<polyline points="{" ".join(map(",".join, places))}" {stroke(colour, dashes)}/>')
-        shapes += [f'<circle cx="{x}" cy="{y}" r="2.5" fill="{colour}"/>' for x, y in places]
+        shapes += [f'<circle cx="{x}" cy="{y}" r="2.5" fill="{colour}"/>' for x, y in places if marks]
     return shapes
 
 

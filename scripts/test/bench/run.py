@@ -20,6 +20,8 @@ import time
 import traceback
 from pathlib import Path
 
+import crowd
+import crowd_figures
 import figures
 import large_figures
 import large_store
@@ -41,6 +43,8 @@ LARGE_PAGES = {
     "docs/internals/performance.md": [large_figures.large_store],
     "docs/operate/sizing.md": [large_figures.large_sizing],
 }
+CROWD = "crowd"
+CROWD_PAGES = {"docs/internals/performance.md": [crowd_figures.crowd]}
 OTHER_SERIES = [series for part in PARTS.values() for series in part]
 IMAGES = ROOT / "docs/images"
 PLOTS = {"latency.svg": plots.latency, "endurance.svg": plots.endurance}
@@ -65,7 +69,7 @@ def parse_options():
     def path(text):
         return Path(text).resolve()
 
-    systems, parts = [CARILLON, NATS, BASELINE], [*PARTS, LARGE]
+    systems, parts = [CARILLON, NATS, BASELINE], [*PARTS, CROWD, LARGE]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     add("--parts", type=names_of(parts), default=parts, help=f"some of {','.join(parts)}")
@@ -84,6 +88,13 @@ def parse_options():
     add("--resume", action="store_true", help="keep the finished runs of the same programs and options")
     add("--render", action="store_true", help="measure nothing; write the tables and plots again")
     add("--publish", action="store_true", help="also write the tables and plots into docs/")
+    add = parser.add_argument_group(f"the part {CROWD}").add_argument
+    add("--crowd-devices", type=positive, default=36_000, metavar="N", help="one for each user (%(default)s)")
+    add("--crowd-watches", type=positive, default=crowd.WATCHES, metavar="N", help="of each device (%(default)s)")
+    add("--crowd-grpc", action="store_true", help="use gRPC streams, which need fewer open files than WebSockets")
+    cases = crowd.CASES
+    add("--crowd-cases", type=names_of(cases), default=cases, metavar="NAMES", help=f"some of {','.join(cases)}")
+    add("--crowd-limit", type=positive, metavar="SECONDS", help="each wait (60, and 1 for each 200 devices)")
     add = parser.add_argument_group(f"the part {LARGE}").add_argument
     for option, names in (("--large-steps", large_store.STEPS), ("--large-sizes", large_store.SIZES)):
         add(option, type=names_of(names), default=names, metavar="NAMES", help=f"some of {','.join(names)}")
@@ -98,9 +109,13 @@ def parse_options():
 def planned_runs(options):
     """The systems alternate, so that a slow minute of the machine does not hit one of them only."""
     systems = [system for system in options.systems if system != BASELINE or options.baseline]
+    parts = PARTS | {
+        CROWD: crowd.series(options.crowd_devices),
+        LARGE: large_store.series(options.large_sizes, options.large_steps),
+    }
     return [
         (series, system, round_number)
-        for name, part in (PARTS | {LARGE: large_store.series(options.large_sizes, options.large_steps)}).items()
+        for name, part in parts.items()
         if name in options.parts
         for round_number in range(1, options.rounds + 1)
         for series in part
@@ -169,6 +184,8 @@ def measure(options, results):
         run = {"series": series.name, "system": system, "round": round_number}
         results.add(run | {"setup": setups[system], "report": report})
         progress = figures.progress if series in OTHER_SERIES else large_figures.progress
+        if crowd_figures.is_crowd(run):
+            progress = crowd_figures.verdicts
         print(f"{progress(report)}\n    took {time.monotonic() - began:.0f} s")
     return failed
 
@@ -187,6 +204,21 @@ def render_large(options, results):
     report = large_figures.large_store(results)
     (options.out / "large-store.md").write_text(report + "\n")
     print(f"\n{report}\n\nresults: {options.out}/large-store.md")
+
+
+def render_crowds(options, results):
+    for run in filter(crowd_figures.is_crowd, results.runs):
+        path = options.out / f"{run['series']}-{run['system']}"
+        path.with_suffix(".md").write_text(crowd_figures.verdicts(run["report"]) + "\n")
+        if "restart" in run["report"]["cases"]:
+            path.with_suffix(".svg").write_text(crowd_figures.plot(run["report"]))
+        print(f"results: {path}.md")
+
+
+def publish_crowd(results):
+    if not (largest := crowd_figures.largest(results)):
+        sys.exit("error: no crowd has passed the rolling restart\n  do:  measure with fewer --crowd-devices")
+    write_pages(results, CROWD_PAGES, {IMAGES / "crowd.svg": crowd_figures.plot(largest)})
 
 
 def publish_large(results):
@@ -249,14 +281,17 @@ def main():
         render(options, others)
     if large.runs:
         render_large(options, large)
+    render_crowds(options, results)
     if failed:
         sys.exit(f"error: these runs failed: {', '.join(failed)}\n  do:  see their logs, and run again with --resume")
     if not results.runs:
         sys.exit(f"error: {results.path} has no results\n  do:  run make bench")
-    if options.publish and options.parts != [LARGE]:
+    if options.publish and any(name in PARTS for name in options.parts):
         publish(others)
     if options.publish and LARGE in options.parts:
         publish_large(large)
+    if options.publish and CROWD in options.parts:
+        publish_crowd(results)
 
 
 if __name__ == "__main__":

@@ -34,14 +34,14 @@ def tail(log):
 
 
 @contextlib.contextmanager
-def process(command, log, environment=ENVIRONMENT, **options):
+def process(command, log, environment=ENVIRONMENT, stdout=None, **options):
     """Runs a command until the block ends. Then kills it with its children: their data is temporary."""
     with log.open("a") as output:
         child = subprocess.Popen(
             [str(word) for word in command],
             env=environment,
             stdin=subprocess.DEVNULL,
-            stdout=output,
+            stdout=stdout or output,
             stderr=output,
             start_new_session=True,
             **options,
@@ -71,6 +71,8 @@ class Cluster:
     # The options with which `carillon bench` reaches the servers.
     options: list = dataclasses.field(default_factory=list)
     servers: dict = dataclasses.field(default_factory=dict)
+    # The arguments of `start` for each server.
+    starts: dict = dataclasses.field(default_factory=dict)
 
     @property
     def numbers(self):
@@ -110,6 +112,10 @@ class Cluster:
     def start(self, stack, number, command, environment=ENVIRONMENT):
         log = self.directory / f"{number}.log"
         self.servers[log] = stack.enter_context(process(command, log, environment))
+        self.starts[number] = (stack, number, command, environment)
+
+    def start_again(self, number):
+        self.start(*self.starts[number])
 
 
 def new_cluster(stack, options, size):
@@ -142,14 +148,14 @@ def write_credentials(directory, cli):
     )
 
 
-def node_toml(cluster, number):
+def node_toml(cluster, number, worker_threads=1):
     # The cluster assigns the ids of nodes that join later.
     node_id = f"node_id = {number}" if number in cluster.numbers else ""
     return f"""{node_id}
 cluster_name = "bench"
 data_dir = "{cluster.directory}/{number}"
 # The nodes and the load generator share the machine.
-worker_threads = 1
+worker_threads = {worker_threads}
 [listen]
 client = "{cluster.address(CLIENT, number)}"
 peer = "{cluster.address(PEER, number)}"
@@ -167,7 +173,7 @@ def initial_peers(cluster, shards):
 
 
 @contextlib.contextmanager
-def carillon(options, node, size=3, tls=False, settings=""):
+def carillon(options, node, size=3, tls=False, settings="", worker_threads=1):
     """A new cluster of this `carillon-node`, in which each shard has its preferred leader."""
     cli = options.binaries / "carillon"
     with contextlib.ExitStack() as stack:
@@ -182,7 +188,8 @@ def carillon(options, node, size=3, tls=False, settings=""):
             admin += ["--certificate", directory / "admin.pem", "--key", directory / "admin.key"]
         for number in cluster.numbers:
             config = directory / f"{number}.toml"
-            config.write_text(node_toml(cluster, number) + initial_peers(cluster, size * SHARDS_PER_NODE) + settings)
+            peers = initial_peers(cluster, size * SHARDS_PER_NODE)
+            config.write_text(node_toml(cluster, number, worker_threads) + peers + settings)
             command = [node, "--config", config, NEW_CLUSTER, *([] if tls else ["--dev"])]
             cluster.start(stack, number, command, ENVIRONMENT | NODE_SETTINGS)
 

@@ -7,6 +7,7 @@
 mod arguments;
 mod backup;
 mod cold_tier;
+mod crowd;
 mod devices;
 mod failover;
 mod group;
@@ -66,7 +67,9 @@ fn main() -> ExitCode {
                 "measure any other cluster with: carillon bench live",
             ));
         }
-        if bench.devices.nats.is_empty() {
+        let is_worker =
+            matches!(&bench.command, Some(BenchCommand::Crowd(crowd)) if crowd.worker.is_some());
+        if bench.devices.nats.is_empty() && !is_worker {
             live_bench::warn_if_unoptimized(&arguments.cluster).await?;
         }
         run(*bench, &arguments.cluster, arguments.output).await
@@ -109,6 +112,11 @@ enum BenchCommand {
     ///
     /// It needs an API key in --token-file, unless the cluster is in development mode.
     Live(LiveBenchArguments),
+    /// Hold a crowd of devices, and report each second
+    ///
+    /// The devices watch presence, send a little, and reconnect like the SDKs. Stop or restart
+    /// nodes meanwhile. With `--output json`, each second is one line.
+    Crowd(crowd::CrowdArguments),
     /// Measure message storage for users who are offline
     Store(store::StoreArguments),
     /// Measure reading the newest page of a conversation
@@ -207,6 +215,16 @@ async fn measure(
             }
         }
         Some(BenchCommand::Live(_)) => unreachable!("main runs it"),
+        Some(BenchCommand::Crowd(arguments)) => {
+            if let Some(index) = arguments.worker {
+                crowd::work(arguments, cluster, index).await?;
+            } else {
+                let seconds = crowd::run(arguments, cluster, output).await?;
+                if let Some(dir) = sink.dir {
+                    write_json(&seconds, dir, "crowd.json")?;
+                }
+            }
+        }
         Some(BenchCommand::Store(arguments)) => {
             let report = store::run(arguments, targets).await?;
             sink.put("store", &report, store::StoreReport::show)?;

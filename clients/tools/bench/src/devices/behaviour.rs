@@ -400,6 +400,7 @@ impl Devices {
             device_id: "bench".to_owned(),
             platform: "bench".to_owned(),
             inbox_cursor,
+            handover: false,
             // The benchmark spreads the devices itself.
             pinned: true,
         };
@@ -437,6 +438,7 @@ impl Devices {
             conversation_ids: open
                 .map(|member| self.conversation_id(member.conversation))
                 .collect(),
+            user_ids: Vec::new(),
             live_messages: has("live_messages"),
         };
         if !watch.conversation_ids.is_empty() {
@@ -572,6 +574,8 @@ impl Devices {
             }
             ServerFrameKind::Welcome(_)
             | ServerFrameKind::HeartbeatAck(_)
+            | ServerFrameKind::WatchAck(_)
+            | ServerFrameKind::Presence(_)
             | ServerFrameKind::Resync(_)
             | ServerFrameKind::Disconnect(_) => {}
         }

@@ -32,6 +32,7 @@ use behaviour::{Behaviour, Devices};
 use plan::{Conversations, Plan, Stamp, Texts};
 pub use results::LoadReport;
 use results::{BYTES_PER_MIB, Connect, Latency, ReconnectAll, Step, Window};
+pub use servers::web_addresses;
 use servers::{Servers, Transport};
 
 /// Number of users without `--users`.
@@ -96,7 +97,7 @@ pub struct DevicesArguments {
     pub nats: Vec<String>,
 }
 
-fn parse_share(text: &str) -> Result<f64, String> {
+pub fn parse_share(text: &str) -> Result<f64, String> {
     let share = text
         .parse::<f64>()
         .ok()

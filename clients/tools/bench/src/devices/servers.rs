@@ -11,7 +11,6 @@ use carillon_proto::v1;
 use clap::ValueEnum;
 use futures_util::stream::{StreamExt, TryStreamExt};
 use prost::Message;
-use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
@@ -19,7 +18,7 @@ use crate::devices::plan::{Conversation, Plan};
 use crate::load::dialer::{Dialer, Protocol};
 use crate::load::frames::prefixed;
 use crate::load::link::{Codec, Link};
-use crate::load::wire::Connection;
+use crate::load::wire::{Connection, SharedConnection};
 
 /// The distance of a node's web port from its client port, as `carillon dev` assigns them.
 const WEB_PORT_OFFSET: u16 = 400;
@@ -58,8 +57,8 @@ pub struct Servers {
     system: System,
     addresses: Vec<String>,
     dialer: Dialer,
-    /// The connections for calls. Each is opened at its first use, and again after its end.
-    shared: Vec<Mutex<Option<Arc<Connection>>>>,
+    /// The connections for calls.
+    shared: Vec<SharedConnection>,
 }
 
 impl Servers {
@@ -68,16 +67,9 @@ impl Servers {
         transport: Transport,
         web: &[String],
     ) -> anyhow::Result<Self> {
-        let web_addresses = match (transport, web) {
-            (Transport::Grpc, _) => Vec::new(),
-            (_, []) => {
-                let all = cluster
-                    .endpoints
-                    .iter()
-                    .map(|endpoint| web_address(endpoint));
-                all.collect::<anyhow::Result<_>>()?
-            }
-            _ => web.to_vec(),
+        let web_addresses = match transport {
+            Transport::Grpc => Vec::new(),
+            _ => web_addresses(cluster, web)?,
         };
         let connections = 0..CALL_CONNECTIONS * cluster.endpoints.len();
         Ok(Self {
@@ -87,7 +79,7 @@ impl Servers {
             },
             addresses: cluster.endpoints.clone(),
             dialer: Dialer::new(cluster)?,
-            shared: connections.map(|_| Mutex::new(None)).collect(),
+            shared: connections.map(|_| SharedConnection::default()).collect(),
         })
     }
 
@@ -158,13 +150,9 @@ impl Servers {
     }
 
     async fn shared(&self, user: usize) -> Result<Arc<Connection>, Status> {
-        let mut slot = self.shared[user % self.shared.len()].lock().await;
-        if let Some(connection) = slot.as_ref().filter(|connection| !connection.is_closed()) {
-            return Ok(connection.clone());
-        }
-        let dialed = Connection::dial(&self.addresses[user % self.count()], &self.dialer).await;
-        let failed = |error| Status::unavailable(format!("{:#}", anyhow::Error::new(error)));
-        Ok(slot.insert(Arc::new(dialed.map_err(failed)?)).clone())
+        let shared = &self.shared[user % self.shared.len()];
+        let connection = shared.get(&self.addresses[user % self.count()], &self.dialer);
+        connection.await.map_err(Status::unavailable)
     }
 
     /// Checks the addresses, and creates the conversations or the streams of NATS.
@@ -266,6 +254,15 @@ impl Servers {
             }
         }
     }
+}
+
+/// Returns the `named` web ports, or by default those that `carillon dev` assigns.
+pub fn web_addresses(cluster: &Cluster, named: &[String]) -> anyhow::Result<Vec<String>> {
+    if !named.is_empty() {
+        return Ok(named.to_vec());
+    }
+    let endpoints = cluster.endpoints.iter();
+    endpoints.map(|endpoint| web_address(endpoint)).collect()
 }
 
 fn web_address(endpoint: &str) -> anyhow::Result<String> {

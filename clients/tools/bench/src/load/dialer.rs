@@ -1,6 +1,7 @@
 //! Opens sockets, with or without TLS.
 
 use std::io;
+use std::net::SocketAddrV4;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
@@ -39,6 +40,7 @@ pub struct Dialer {
     /// The connectors for HTTP/1.1 and for HTTP/2.
     tls: Option<(TlsConnector, TlsConnector)>,
     authorization: Option<String>,
+    has_many_sources: bool,
 }
 
 impl Dialer {
@@ -61,7 +63,16 @@ impl Dialer {
                 )
             }),
             authorization: token.map(|token| format!("Bearer {}", token.trim())),
+            has_many_sources: false,
         })
+    }
+
+    /// Connects to loopback from many addresses. One has too few ports for a crowd.
+    pub fn with_many_sources(self) -> Self {
+        Self {
+            has_many_sources: true,
+            ..self
+        }
     }
 
     pub fn scheme(&self) -> &'static str {
@@ -79,7 +90,12 @@ impl Dialer {
     }
 
     async fn connect(&self, address: &str, protocol: Protocol) -> io::Result<Socket> {
-        let socket = TcpStream::connect(address).await?;
+        let socket = match address.parse::<SocketAddrV4>() {
+            Ok(target) if self.has_many_sources && target.ip().is_loopback() => {
+                loopback_socket()?.connect(target.into()).await?
+            }
+            _ => TcpStream::connect(address).await?,
+        };
         socket.set_nodelay(true)?;
         let connector = match (&self.tls, protocol) {
             (None, _) => return Ok(Box::new(socket)),
@@ -92,6 +108,30 @@ impl Dialer {
         let name = ServerName::try_from(host).map_err(io::Error::other)?;
         Ok(Box::new(connector.connect(name, socket).await?))
     }
+}
+
+/// Returns a socket with a random one of 256 loopback addresses.
+#[cfg(target_os = "linux")]
+#[expect(unsafe_code, reason = "tokio cannot set IP_BIND_ADDRESS_NO_PORT")]
+fn loopback_socket() -> io::Result<TcpSocket> {
+    use std::os::fd::AsRawFd as _;
+
+    // With this option `connect` chooses the port, so sockets to different nodes can share one.
+    let (socket, on): (_, libc::c_int) = (TcpSocket::new_v4()?, 1);
+    let (level, option) = (libc::IPPROTO_IP, libc::IP_BIND_ADDRESS_NO_PORT);
+    let (value, bytes) = ((&raw const on).cast(), size_of_val(&on) as libc::socklen_t);
+    // SAFETY: the pointer is valid for this length and for the duration of the call.
+    if unsafe { libc::setsockopt(socket.as_raw_fd(), level, option, value, bytes) } != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    socket.bind(([127, 0, 1, rand::random()], 0).into())?;
+    Ok(socket)
+}
+
+/// Other systems have only one loopback address.
+#[cfg(not(target_os = "linux"))]
+fn loopback_socket() -> io::Result<TcpSocket> {
+    TcpSocket::new_v4()
 }
 
 fn tls_config(ca: &Path) -> anyhow::Result<ClientConfig> {

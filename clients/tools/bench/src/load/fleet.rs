@@ -217,7 +217,7 @@ impl Fleet {
         for slot in &self.slots {
             let watch = Watch {
                 conversation_ids: vec![room.clone()],
-                live_messages: false,
+                ..Watch::default()
             };
             // The reader of the stream reports its end.
             let _ = slot.tell(ClientFrameKind::Watch(watch));
@@ -360,6 +360,8 @@ impl Fleet {
             Some(
                 ServerFrameKind::Welcome(_)
                 | ServerFrameKind::HeartbeatAck(_)
+                | ServerFrameKind::WatchAck(_)
+                | ServerFrameKind::Presence(_)
                 | ServerFrameKind::LiveMessage(_),
             )
             | None => {}
@@ -375,6 +377,7 @@ async fn open(user: usize, id: &str, connection: &Connection) -> Result<Welcomed
         device_id: "bench".to_owned(),
         platform: "bench".to_owned(),
         inbox_cursor: None,
+        handover: false,
         // A benchmark chooses the node of each stream, and does not reconnect.
         pinned: true,
     });

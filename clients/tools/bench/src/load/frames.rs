@@ -3,6 +3,9 @@
 //!
 //! A mirror has only the fields that the load generator uses. prost skips the others.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 
@@ -51,6 +54,8 @@ pub struct Hello {
     pub platform: String,
     #[prost(uint64, optional, tag = "4")]
     pub inbox_cursor: Option<u64>,
+    #[prost(bool, tag = "8")]
+    pub handover: bool,
     #[prost(bool, tag = "9")]
     pub pinned: bool,
 }
@@ -70,6 +75,8 @@ pub struct Send {
 pub struct Watch {
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub conversation_ids: Vec<Bytes>,
+    #[prost(string, repeated, tag = "2")]
+    pub user_ids: Vec<String>,
     #[prost(bool, tag = "3")]
     pub live_messages: bool,
 }
@@ -160,7 +167,7 @@ pub struct Custom {
 /// Mirror of `v1::ServerFrame`.
 #[derive(Clone, PartialEq, Message)]
 pub struct ServerFrame {
-    #[prost(oneof = "ServerFrameKind", tags = "1, 2, 3, 4, 5, 6, 7, 9, 15")]
+    #[prost(oneof = "ServerFrameKind", tags = "1, 2, 3, 4, 5, 6, 7, 9, 11, 13, 15")]
     pub frame: Option<ServerFrameKind>,
 }
 
@@ -183,6 +190,10 @@ pub enum ServerFrameKind {
     Error(RequestError),
     #[prost(message, tag = "9")]
     TimelineMessage(ChatMessage),
+    #[prost(message, tag = "11")]
+    WatchAck(WatchAck),
+    #[prost(message, tag = "13")]
+    Presence(Presence),
     #[prost(message, tag = "15")]
     LiveMessage(ChatMessage),
 }
@@ -216,6 +227,14 @@ pub struct InboxEntry {
 pub struct SyncResponse {
     #[prost(message, repeated, tag = "1")]
     pub entries: Vec<InboxEntry>,
+    #[prost(uint64, tag = "2")]
+    pub inbox_cursor: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct ListConversationsResponse {
+    #[prost(string, tag = "5")]
+    pub change_token: String,
 }
 
 /// Mirror of `v1::Message`.
@@ -228,7 +247,21 @@ pub struct ChatMessage {
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
-pub struct HeartbeatAck {}
+pub struct HeartbeatAck {
+    #[prost(uint64, tag = "3")]
+    pub inbox_head: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct WatchAck {}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct Presence {
+    #[prost(string, tag = "1")]
+    pub user_id: String,
+    #[prost(bool, tag = "2")]
+    pub online: bool,
+}
 
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct Resync {
@@ -256,6 +289,8 @@ pub struct RequestError {
     pub reason: String,
     #[prost(string, tag = "4")]
     pub message: String,
+    #[prost(btree_map = "string, string", tag = "5")]
+    pub metadata: BTreeMap<String, String>,
     #[prost(uint32, optional, tag = "6")]
     pub retry_delay_ms: Option<u32>,
 }
@@ -264,6 +299,12 @@ impl RequestError {
     /// Returns the time that the server asks the client to wait, in nanoseconds.
     pub fn wait_ns(&self) -> Option<u64> {
         Some(u64::from(self.retry_delay_ms?) * 1_000_000)
+    }
+
+    /// Returns the time over which rejected devices must spread their next attempts.
+    pub fn spread(&self) -> Option<Duration> {
+        let spread_ms = self.metadata.get("spread_ms")?.parse().ok()?;
+        Some(Duration::from_millis(spread_ms))
     }
 }
 
@@ -385,6 +426,7 @@ mod tests {
         let watch = Watch {
             conversation_ids: vec![Bytes::from_static(b"live")],
             live_messages: true,
+            ..Watch::default()
         };
         let frame = encode(0, ClientFrameKind::Watch(watch));
         let frame = v1::ClientFrame::decode(frame.slice(PREFIX_BYTES..)).expect("decoded");

@@ -12,6 +12,8 @@ use crate::load::frames::{
 };
 
 /// Encodes a frame. Its ids and its text must have no characters that need an escape.
+///
+/// It leaves out `handover` and `user_ids`: only the crowd sets them, and it uses protobuf.
 pub fn encode(request_id: u64, frame: &ClientFrameKind) -> String {
     let body = match frame {
         ClientFrameKind::Hello(hello) => {
@@ -182,6 +184,7 @@ mod tests {
             ClientFrameKind::Watch(Watch {
                 conversation_ids: vec![id.clone(), id.clone()],
                 live_messages: true,
+                ..Watch::default()
             }),
             ClientFrameKind::EphemeralEvent(EphemeralEvent {
                 conversation_id: id.clone(),
@@ -233,7 +236,7 @@ mod tests {
                 reason: "OVERLOADED".to_owned(),
                 ..v1::RequestError::default()
             }),
-            Frame::WatchAck(v1::WatchAck::default()),
+            Frame::MarkReadAck(v1::MarkReadAck::default()),
         ];
         for frame in all {
             let frame = v1::ServerFrame { frame: Some(frame) };

@@ -13,10 +13,12 @@ use bytes::{Buf, Bytes, BytesMut};
 use h2::{RecvStream, SendStream};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tonic::Status;
+use tonic_types::StatusExt as _;
 
 use crate::load::dialer::{Dialer, Protocol, Socket};
 use crate::load::frames::{
-    self, ClientFrame, ClientFrameKind, FrameReader, ServerFrame, ServerFrameKind,
+    self, ClientFrame, ClientFrameKind, FrameReader, RequestError, ServerFrame, ServerFrameKind,
 };
 use crate::load::wire::{Connection, WireError};
 use crate::load::{json, nats, websocket};
@@ -55,11 +57,15 @@ pub struct SocketLink {
 impl Link {
     /// Opens a `Connect` stream on a connection of its own.
     pub async fn grpc(address: &str, dialer: &Dialer) -> Result<Self, String> {
-        let failed = |error: WireError| format!("{:#}", anyhow::Error::new(error));
-        let connection = Connection::dial(address, dialer).await.map_err(failed)?;
-        let (out, read) = connection.open().await.map_err(failed)?;
+        let connection = Connection::dial(address, dialer).await;
+        Self::grpc_on(Arc::new(connection.map_err(WireError::with_causes)?)).await
+    }
+
+    /// Opens a `Connect` stream on this connection.
+    pub async fn grpc_on(connection: Arc<Connection>) -> Result<Self, String> {
+        let (out, read) = connection.open().await.map_err(WireError::with_causes)?;
         Ok(Self::Grpc(GrpcLink {
-            connection: Arc::new(connection),
+            connection,
             out,
             read,
             frame_reader: FrameReader::default(),
@@ -153,6 +159,9 @@ impl GrpcLink {
             }
             let Some(chunk) = ready!(self.read.poll_data(cx)) else {
                 let trailers = ready!(self.read.poll_trailers(cx)).ok().flatten();
+                if let Some(error) = trailers.as_ref().and_then(transient_error) {
+                    return Poll::Ready(Ok(ServerFrameKind::Error(error)));
+                }
                 return Poll::Ready(Err(self.connection.rejected(trailers.as_ref()).to_string()));
             };
             let chunk = chunk.map_err(|error| format!("stream failed: {error}"))?;
@@ -263,6 +272,20 @@ impl SocketLink {
         }
         Ok(None)
     }
+}
+
+/// Converts a status that allows a retry to the frame that a WebSocket gets in its place.
+fn transient_error(trailers: &http::HeaderMap) -> Option<RequestError> {
+    let status = Status::from_header_map(trailers)?;
+    let delay = status.get_details_retry_info()?.retry_delay?;
+    let info = status.get_details_error_info()?;
+    Some(RequestError {
+        request_id: 0,
+        reason: info.reason,
+        message: status.message().to_owned(),
+        metadata: info.metadata.into_iter().collect(),
+        retry_delay_ms: u32::try_from(delay.as_millis()).ok(),
+    })
 }
 
 /// Decodes a frame. Returns `None` for the kinds that the load generator ignores.

@@ -13,6 +13,7 @@ use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tonic::Status;
@@ -45,6 +46,12 @@ pub enum WireError {
          200 streams, increase --channels"
     )]
     Timeout { address: String },
+}
+
+impl WireError {
+    pub fn with_causes(self) -> String {
+        format!("{:#}", anyhow::Error::new(self))
+    }
 }
 
 /// Counts the bytes of one socket.
@@ -211,6 +218,23 @@ impl Connection {
         WireError::Timeout {
             address: self.address.clone(),
         }
+    }
+}
+
+/// A connection of several devices. It opens at its first use, and again after its end.
+#[derive(Default)]
+pub struct SharedConnection(Mutex<Option<Arc<Connection>>>);
+
+impl SharedConnection {
+    pub async fn get(&self, address: &str, dialer: &Dialer) -> Result<Arc<Connection>, String> {
+        let mut slot = self.0.lock().await;
+        if let Some(connection) = slot.as_ref().filter(|connection| !connection.is_closed()) {
+            return Ok(connection.clone());
+        }
+        // The box keeps the large state of a handshake out of each call.
+        let dialed = Box::pin(Connection::dial(address, dialer)).await;
+        let connection = Arc::new(dialed.map_err(WireError::with_causes)?);
+        Ok(slot.insert(connection).clone())
     }
 }
 
