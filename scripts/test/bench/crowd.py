@@ -1,8 +1,10 @@
 """The part `crowd`: three nodes restart, fail and return under `carillon bench crowd`. All cases share one load."""
 
 import contextlib
+import itertools
 import json
 import math
+import operator
 import os
 import queue
 import shutil
@@ -23,21 +25,27 @@ ACK_P99_MS_MAX, MEMORY_FACTOR_MAX, RETURN_FACTOR_MAX, ATTEMPTS_MAX = 1000, 1.5, 
 # An election, and the retries of the sends that it has interrupted.
 ELECTION_ACK_MS_MAX = 5000
 
-# A phase ends when all devices have been connected and caught up for this time.
-CALM_S = 3
+# A phase ends when all devices have been connected and caught up for this time, apart from a few redirected ones.
+CALM_S, REDIRECTED_SHARE_MAX, REDIRECTED_MIN = 3, 0.002, 5
 # The longest pause of a device between two rounds of attempts.
 BACKOFF_MAX_S = 5
 # The time limit of each wait grows with the crowd. A stopping node moves at least this many devices a second.
 WAIT_LIMIT_S, DEVICES_PER_S_MIN = 60, 200
 # A case has at most this number of waits, and the first connect may take as long as several.
 WAITS_MAX, CONNECT_WAITS = 10, 3
-# The nodes are balanced when each has this part of an equal share of the devices.
-BALANCED_SHARE_MIN = 0.7
+# The nodes are balanced when each has this part of an equal share of the devices. That can take minutes, so a
+# case waits only for this time, and for that of the redirects.
+BALANCED_SHARE_MIN, BALANCE_LIMIT_S, REDIRECTS_PER_S = 0.7, 20, 1000
 SECONDS_PER_LINE = 5
 
 
 def total(second, name):
     return sum(node[name] for node in second["nodes"])
+
+
+def online(second):
+    """A device that a node has just sent away stays online for its user."""
+    return total(second, "connected") + second["moving"]
 
 
 def usage(pid):
@@ -129,29 +137,38 @@ class Load:
             print(progress_line(self.seconds[-SECONDS_PER_LINE:]))
         return second
 
-    def wait(self, is_done, waits=1):
+    def wait(self, is_done, limit_s=None):
         """Returns the first new second for which `is_done` holds, or None after the time limit."""
         began_ms = now_ms()
-        while (second := self.next())["time_ms"] < began_ms + waits * self.limit_s * 1000:
+        while (second := self.next())["time_ms"] < began_ms + (limit_s or self.limit_s) * 1000:
             if second["time_ms"] > began_ms and is_done(second):
                 return second
         return None
 
     def has_all(self, second):
-        return total(second, "connected") == self.devices
+        return online(second) == self.devices
 
-    def is_balanced(self, second):
-        share = self.devices / len(second["nodes"])
-        return all(node["connected"] >= BALANCED_SHARE_MIN * share for node in second["nodes"])
+    def wait_for_balance(self):
+        least = BALANCED_SHARE_MIN * self.devices / self.cluster.size
+        limit_s = BALANCE_LIMIT_S + self.devices / REDIRECTS_PER_S
+        self.wait(lambda second: all(node["connected"] >= least for node in second["nodes"]), limit_s)
 
     def settle(self):
         """Waits until no device connects or catches up, and returns whether that happened."""
 
         def is_calm(second):
-            return self.has_all(second) and not second["catching_up"] and not second["attempts"]
+            busy = max(second["catching_up"], second["attempts"], second["moving"])
+            return self.has_all(second) and busy <= max(REDIRECTED_MIN, REDIRECTED_SHARE_MAX * self.devices)
 
         began = len(self.seconds)
         return bool(self.wait(lambda _: sum(map(is_calm, self.seconds[began:][-CALM_S:])) == CALM_S))
+
+    def recover(self):
+        """Lets the nodes balance their devices after a case. Returns whether the next case can run."""
+        if not self.is_settled:
+            return False
+        self.wait_for_balance()
+        return self.settle()
 
     def finish(self, began_ms, lost_node=None):
         """Waits for the end of a case. Returns its seconds, and the sends that began in it."""
@@ -202,9 +219,14 @@ def restart(load, idle):
         load.start_nodes([number])
         load.wait_until_ready([number])
         absences.append((stopped_ms, now_ms()))
-    # The redirects that fill the last node belong to the restart.
-    load.wait(load.is_balanced)
+    load.wait(load.has_all)
+    back_ms = now_ms()
+
+    # The redirects that fill the last node belong to the restart. But the calm time before them must not lower the p99.
+    load.wait_for_balance()
     seconds, sends = load.finish(began_ms)
+    during = [send for send in sends if send["began_ms"] <= back_ms]
+    ack_p99_ms = max(filter(None, [p99(acks_ms(during)), p99(acks_ms(sends))]), default=None)
 
     lost = sum(
         second["nodes"][index]["lost"]
@@ -215,11 +237,11 @@ def restart(load, idle):
     memory_mib = max(sum(second["memory_mib"]) for second in seconds)
     checks = [
         check("failed sends", failures(sends), 0),
-        check("ack p99, ms", p99(acks_ms(sends)), ACK_P99_MS_MAX),
+        check("ack p99, ms", ack_p99_ms, ACK_P99_MS_MAX),
         check("devices that lost a node which stayed", lost, 0),
         check("times that a watcher saw a user go offline", sum(second["seen_offline"] for second in seconds), 0),
         check("highest memory, × idle", memory_mib / idle["memory_mib"], MEMORY_FACTOR_MAX),
-        check("devices missing at the end", load.devices - total(seconds[-1], "connected"), 0),
+        check("devices missing at the end", load.devices - online(seconds[-1]), 0),
     ]
     curve = [
         {
@@ -281,10 +303,10 @@ def outage(load, _idle):
     back = load.wait(load.has_all)
     seconds, sends = load.finish(began_ms)
 
-    # A redirected device stays online for its user.
-    online = [total(second, "connected") + second["moving"] for second in seconds]
+    counts = [online(second) for second in seconds]
+    fall = max(map(operator.sub, itertools.accumulate(counts, max), counts))
     checks = [
-        check("largest fall of the connected devices", max(max(online[: at + 1]) - n for at, n in enumerate(online)), 0),
+        check("largest fall of the connected devices", fall, 0),
         check("failed sends", failures(sends), 0),
         check("time until all devices are back, s", back and (back["time_ms"] - began_ms) / 1000, load.limit_s),
     ]
@@ -294,7 +316,7 @@ def outage(load, _idle):
 def connect(load):
     """Waits for the first connect, and returns the state of the idle crowd."""
     load.next()
-    connected = load.wait(load.has_all, CONNECT_WAITS)
+    connected = load.wait(load.has_all, CONNECT_WAITS * load.limit_s)
     if not connected or not load.settle():
         raise BenchError(f"the {load.devices} devices have not connected and caught up in time; raise --crowd-limit")
     calm = load.seconds[-CALM_S:]
@@ -327,7 +349,7 @@ def measure(run):
 
         # The order is fixed, because devices ignore delays from the outage on.
         for name in filter(options.crowd_cases.__contains__, CASES):
-            if report["cases"] and not (load.is_settled and load.wait(load.is_balanced) and load.settle()):
+            if report["cases"] and not load.recover():
                 print(f"    the crowd has not recovered, so the cases from {name} on do not run")
                 break
             report["cases"][name] = cases[name](load, report["idle"])

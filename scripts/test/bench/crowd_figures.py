@@ -59,7 +59,7 @@ def crowd(results):
         f"Measured once, on {runs[0]['setup']['machine']}. The largest crowd that passed the rolling restart "
         f"had {number(largest(results)['devices'])} devices."
     )
-    image = "![The devices of each node and the latency of acknowledgements during a rolling restart](../images/crowd.svg)"
+    image = "![The devices of each node and the ack latency during a rolling restart](../images/crowd.svg)"
     return "\n\n".join([text, image, *(verdicts(run["report"]) for run in runs)])
 
 
