@@ -63,7 +63,7 @@ impl AdminClient {
         identity: Option<(&'static str, &str)>,
         credentials: Credentials,
     ) -> Result<Self, ClientError> {
-        let endpoints = Arc::new(Endpoints::new(endpoints, 0, credentials)?);
+        let endpoints = Arc::new(Endpoints::new(endpoints, credentials)?);
         Ok(Self {
             caller: Caller::new(endpoints, identity, CALL_TIMEOUT, ATTEMPT_TIMEOUT)?,
         })

@@ -32,7 +32,7 @@ impl BackendClient {
     /// `credentials` need an API key with the scope `users`. Must be called within a tokio runtime.
     /// Connects at the first call.
     pub fn new(endpoints: &[String], credentials: Credentials) -> Result<Self, ClientError> {
-        let endpoints = Arc::new(Endpoints::new(endpoints, 0, credentials)?);
+        let endpoints = Arc::new(Endpoints::new(endpoints, credentials)?);
         Ok(Self {
             caller: Caller::new(endpoints, None, CALL_TIMEOUT, ATTEMPT_TIMEOUT)?,
         })

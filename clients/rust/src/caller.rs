@@ -298,7 +298,7 @@ mod tests {
     /// call. Returns the seconds until the call fails, and the number of attempts.
     async fn fail(text_bytes: usize, is_arriving: bool) -> (u64, usize) {
         let endpoints = ["a:1", "b:1", "c:1", "d:1"].map(str::to_owned);
-        let endpoints = Endpoints::new(&endpoints, 0, Credentials::default()).expect("valid");
+        let endpoints = Endpoints::new(&endpoints, Credentials::default()).expect("valid");
         let [call_timeout, attempt_timeout] = [10, 3].map(Duration::from_secs);
         let caller = Caller::new(Arc::new(endpoints), None, call_timeout, attempt_timeout);
         let caller = caller.expect("valid");

@@ -3,17 +3,19 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use carillon_proto::backoff::Backoff;
 use carillon_proto::limits::WATCHED_USERS_MAX;
 use carillon_proto::{USER_METADATA_KEY, v1};
 use futures_util::future::FutureExt;
 use parking_lot::Mutex;
+use rand::SeedableRng as _;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom as _;
 use std::future::Future;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::sync::{Semaphore, mpsc, oneshot};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::api::Api;
 use crate::caller::Caller;
@@ -27,6 +29,7 @@ use crate::error::ClientError;
 use crate::events::Events;
 use crate::ids::{ClientMessageId, ConversationId, random_hex};
 use crate::pending::{OutgoingMessage, SentMessage};
+use crate::reconnect::Attempts;
 use crate::session::{Command, Parts, Session, ends_session};
 use crate::watch::Change;
 
@@ -109,8 +112,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Tries the first endpoint first. By default, a hash of the user and the device determines the
-    /// first endpoint, so that clients are distributed evenly.
+    /// Tries the endpoints in the given order. By default, a hash of the user and the device
+    /// determines the order, so that clients spread evenly, also those of a lost node.
     #[must_use]
     pub fn prefer_first(mut self) -> Self {
         self.prefer_first = true;
@@ -275,19 +278,13 @@ impl ClientBuilder {
                 "no user is set; call ClientBuilder::user".to_owned(),
             ));
         }
-        let first = if self.prefer_first {
-            0
-        } else {
+        let mut names = self.endpoints.clone();
+        if !self.prefer_first {
             let mut hasher = DefaultHasher::new();
             (&self.user, device).hash(&mut hasher);
-            // Only the low bits matter, because the value is used modulo the number of endpoints.
-            hasher.finish() as u32 as usize
-        };
-        let endpoints = Arc::new(Endpoints::new(
-            &self.endpoints,
-            first,
-            self.credentials.clone(),
-        )?);
+            names.shuffle(&mut StdRng::seed_from_u64(hasher.finish()));
+        }
+        let endpoints = Arc::new(Endpoints::new(&names, self.credentials.clone())?);
         Caller::new(
             endpoints,
             Some((USER_METADATA_KEY, &self.user)),
@@ -330,9 +327,8 @@ struct FirstConnect<'a> {
 impl FirstConnect<'_> {
     async fn run(&self) -> Result<Connection, ClientError> {
         let deadline = Instant::now() + self.limit;
-        let mut backoff = Backoff::default();
+        let mut attempts = Attempts::default();
         let mut index = self.endpoints.preferred();
-        let mut failed_in_round = 0;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let opened = open(
@@ -345,20 +341,19 @@ impl FirstConnect<'_> {
                 self.open_timeout.min(left),
             )
             .await;
-            let error = match opened {
+            let failure = match opened {
                 Ok(connection) => return Ok(connection),
-                Err(error) if ends_session(&error) => return Err(error),
-                Err(error) => error,
+                Err(failure) if ends_session(&failure.error) => return Err(failure.error),
+                Err(failure) => failure,
             };
-            failed_in_round += 1;
-            let pause = if failed_in_round < self.endpoints.len() {
-                Duration::ZERO
-            } else {
-                failed_in_round = 0;
-                backoff.next_wait()
-            };
+
+            let pause = attempts.failed(&failure, self.endpoints.len());
             if Instant::now() + pause >= deadline {
-                return Err(error);
+                // The application may call again at once, and would then skip the whole wait.
+                if failure.spread().is_some() {
+                    sleep_until(deadline).await;
+                }
+                return Err(failure.error);
             }
             sleep(pause).await;
             index += 1;

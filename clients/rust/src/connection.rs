@@ -21,7 +21,8 @@ use tonic::{Request, Status, Streaming};
 
 use crate::caller::describe;
 use crate::endpoints::Endpoints;
-use crate::error::{ClientError, retry_delay};
+use crate::error::{ClientError, api_error_of, retry_delay};
+use crate::reconnect::OpenFailure;
 use crate::transport::{Progress, Uplink};
 
 /// The maximum number of sends in flight on one stream in the protocol.
@@ -74,7 +75,7 @@ pub(crate) struct Connection {
 }
 
 /// Connects to the endpoint `index` and sends `Hello`, with a cursor and its history generation.
-/// `handover` says that a node has just sent the previous stream away.
+/// `handover` says that a node has sent the previous stream away.
 pub(crate) async fn open(
     endpoints: Arc<Endpoints>,
     index: usize,
@@ -83,7 +84,7 @@ pub(crate) async fn open(
     history_generation: String,
     handover: bool,
     open_timeout: Duration,
-) -> Result<Connection, ClientError> {
+) -> Result<Connection, OpenFailure> {
     let index = index % endpoints.len();
     let endpoint = endpoints.name(index);
     let hello = v1::Hello {
@@ -125,30 +126,27 @@ pub(crate) async fn open(
         Ok(Ok(opened)) => opened,
         Ok(Err(status)) => {
             endpoints.renew(index);
-            return Err(stream_error("connect", &endpoint, &status));
+            return Err(open_failure(&endpoint, &status));
         }
         Err(_) => {
-            return Err(ClientError::Timeout {
+            return Err(OpenFailure::from(ClientError::Timeout {
                 what: "connect",
                 after: open_timeout,
-            });
+            }));
         }
     };
     let welcome = match first {
         Some(ServerFrame::Welcome(welcome)) => welcome,
         Some(ServerFrame::Disconnect(disconnect)) => {
             endpoints.renew(index);
-            return Err(disconnected_at_once(&endpoint, disconnect));
+            return Err(disconnected_at_once(&endpoint, disconnect).into());
         }
         other => {
-            return Err(unavailable(
-                "connect",
-                &endpoint,
-                match other {
-                    Some(_) => "the first frame was not a Welcome",
-                    None => "the node ended the stream before Welcome",
-                },
-            ));
+            let message = match other {
+                Some(_) => "the first frame was not a Welcome",
+                None => "the node ended the stream before Welcome",
+            };
+            return Err(unavailable(&endpoint, message).into());
         }
     };
     let now = Instant::now();
@@ -358,16 +356,19 @@ fn client_frame(request_id: u64, frame: ClientFrame) -> v1::ClientFrame {
     }
 }
 
-fn stream_error(what: &'static str, endpoint: &str, status: &Status) -> ClientError {
+fn open_failure(endpoint: &str, status: &Status) -> OpenFailure {
     match retry_delay(status) {
-        None => ClientError::from_status(status),
-        Some(_) => unavailable(what, endpoint, &describe(status)),
+        None => ClientError::from_status(status).into(),
+        Some(_) => OpenFailure {
+            error: unavailable(endpoint, &describe(status)),
+            rejection: Some(Box::new(api_error_of(status))),
+        },
     }
 }
 
-fn unavailable(what: &'static str, endpoint: &str, message: &str) -> ClientError {
+fn unavailable(endpoint: &str, message: &str) -> ClientError {
     ClientError::Unavailable {
-        what,
+        what: "connect",
         endpoint: endpoint.to_owned(),
         message: message.to_owned(),
     }
@@ -378,6 +379,6 @@ fn disconnected_at_once(endpoint: &str, disconnect: v1::Disconnect) -> ClientErr
         v1::disconnect::Reason::ProtocolError => ClientError::Protocol(disconnect.message),
         v1::disconnect::Reason::Replaced => ClientError::Replaced,
         v1::disconnect::Reason::DeviceRemoved => ClientError::DeviceRemoved,
-        _ => unavailable("connect", endpoint, &disconnect.message),
+        _ => unavailable(endpoint, &disconnect.message),
     }
 }

@@ -49,13 +49,9 @@ struct Entry {
 }
 
 impl Endpoints {
-    /// Parses the endpoints, each `host:port` or a URI. `first` (modulo their number) is tried
-    /// first. Must be called within a tokio runtime. Opens no connection yet.
-    pub(crate) fn new(
-        endpoints: &[String],
-        first: usize,
-        credentials: Credentials,
-    ) -> Result<Self, ClientError> {
+    /// Parses the endpoints, each `host:port` or a URI. Must be called within a tokio runtime.
+    /// Opens no connection yet.
+    pub(crate) fn new(endpoints: &[String], credentials: Credentials) -> Result<Self, ClientError> {
         if endpoints.is_empty() {
             return Err(ClientError::Config(
                 "no endpoints; specify at least one as host:port".to_owned(),
@@ -72,12 +68,11 @@ impl Endpoints {
             .iter()
             .map(|name| entry(name, tls.as_ref(), credentials.needs_loopback()))
             .collect::<Result<Vec<_>, _>>()?;
-        let preferred = AtomicUsize::new(first % entries.len());
         Ok(Self {
             credentials,
             configured: entries.len(),
             entries: Mutex::new(entries),
-            preferred,
+            preferred: AtomicUsize::new(0),
             uplink: Uplink::default(),
         })
     }
@@ -258,15 +253,15 @@ mod tests {
     async fn unencrypted_token_goes_only_to_loopback_addresses() {
         let credentials = Credentials::default().loopback().token("secret");
         let local = names(&["127.0.0.1:1", "http://localhost:2", "[::1]:3"]);
-        Endpoints::new(&local, 0, credentials.clone()).expect("accepted");
+        Endpoints::new(&local, credentials.clone()).expect("accepted");
         let mixed = names(&["127.0.0.1:1", "http://10.0.0.1:2"]);
-        Endpoints::new(&mixed, 0, credentials).expect_err("rejected");
+        Endpoints::new(&mixed, credentials).expect_err("rejected");
     }
 
     #[tokio::test]
     async fn learned_endpoint_is_as_safe_as_the_configured_ones_and_replaces_none() {
         let credentials = Credentials::default().loopback().token("secret");
-        let endpoints = Endpoints::new(&names(&["http://localhost:1"]), 0, credentials);
+        let endpoints = Endpoints::new(&names(&["http://localhost:1"]), credentials);
         let endpoints = endpoints.expect("accepted");
         for (address, index) in [
             ("localhost:1", Some(0)),
@@ -280,7 +275,7 @@ mod tests {
         assert_eq!(endpoints.name(1), "localhost:3");
         endpoints.connected(0);
         assert_eq!(endpoints.len(), 1);
-        let encrypted = Endpoints::new(&names(&["a:1"]), 0, Credentials::default().system_cas());
+        let encrypted = Endpoints::new(&names(&["a:1"]), Credentials::default().system_cas());
         assert_eq!(encrypted.expect("accepted").learn("http://b:2"), None);
     }
 
@@ -295,16 +290,17 @@ mod tests {
             names(&["a:1/chat"]),
             vec!["a:1".to_owned(); ENDPOINTS_MAX + 1],
         ] {
-            let error = Endpoints::new(&bad, 0, Credentials::default()).expect_err("rejected");
+            let error = Endpoints::new(&bad, Credentials::default()).expect_err("rejected");
             assert!(matches!(error, ClientError::Config(_)), "{bad:?}: {error}");
         }
         let good = names(&["a:1", "http://b:2"]);
-        let good = Endpoints::new(&good, 3, Credentials::default()).expect("accepted");
+        let good = Endpoints::new(&good, Credentials::default()).expect("accepted");
+        good.prefer(3);
         assert_eq!((good.len(), good.preferred()), (2, 1));
         assert_eq!(good.name(good.preferred() + 1), "a:1");
         let closed = Credentials::default().system_cas();
-        Endpoints::new(&names(&["a:1", "https://b"]), 0, closed.clone()).expect("encrypted");
-        let error = Endpoints::new(&names(&["http://b:2"]), 0, closed).expect_err("rejected");
+        Endpoints::new(&names(&["a:1", "https://b"]), closed.clone()).expect("encrypted");
+        let error = Endpoints::new(&names(&["http://b:2"]), closed).expect_err("rejected");
         assert!(matches!(error, ClientError::Config(_)), "{error}");
     }
 }

@@ -249,7 +249,7 @@ pub(crate) fn retry_delay(status: &Status) -> Option<Duration> {
     Some(delay.unwrap_or_default().min(Backoff::CLIENT.max()))
 }
 
-fn api_error_of(status: &Status) -> ApiError {
+pub(crate) fn api_error_of(status: &Status) -> ApiError {
     let info = status
         .get_details_error_info()
         .filter(|info| info.domain == ERROR_DOMAIN);

@@ -97,7 +97,8 @@ pub enum Event {
         /// The events continue after this inbox entry: the device's cursor in the new history.
         inbox_cursor: u64,
     },
-    /// The connection was lost. Unacknowledged sends are kept and sent again.
+    /// The connection was lost. Unacknowledged sends are kept and sent again. The event also comes
+    /// each time that a node turns the session away, with the reason `OVERLOADED`.
     Disconnected {
         /// The reason.
         error: ClientError,

@@ -78,6 +78,7 @@ mod media;
 mod pending;
 mod proximity;
 mod range;
+mod reconnect;
 mod session;
 mod transport;
 mod watch;

@@ -34,6 +34,7 @@ use crate::groups::{Gap, Groups};
 use crate::inbox::Inbox;
 use crate::pending::{OutgoingMessage, PendingSends};
 use crate::proximity::Proximity;
+use crate::reconnect::Attempts;
 use crate::watch::{Change, Watch, WatchReply};
 
 /// Interval at which the session reports a changed cursor to the server.
@@ -88,10 +89,10 @@ pub(crate) struct Session {
     is_starting: bool,
     /// When a node sent the stream away, while the application has no event about that.
     sent_away_at: Option<Instant>,
+    /// Whether a node has sent the last stream away, however long ago.
+    is_handover: bool,
     proximity: Proximity,
-    /// The number of consecutive failed endpoints since the last pause.
-    failed_in_round: usize,
-    backoff: Backoff,
+    attempts: Attempts,
     pending: PendingSends,
     read_marks: ReadMarks,
     /// The history generation of all positions here; empty if it is not known. The application's
@@ -129,9 +130,9 @@ impl Session {
             next_index: parts.endpoints.preferred(),
             is_starting: true,
             sent_away_at: None,
+            is_handover: false,
             proximity: Proximity::default(),
-            failed_in_round: 0,
-            backoff: Backoff::default(),
+            attempts: Attempts::default(),
             pending: PendingSends::new(parts.send_timeout),
             read_marks: ReadMarks::default(),
             generation: parts.cursor.generation(),

@@ -118,6 +118,17 @@ impl Watch {
             return None;
         }
         self.not_before = None;
+
+        // The stream has these users already, or the renewal brings them.
+        if let Some(Request {
+            change: Change::Users(users),
+            reply: None,
+        }) = self.waiting.front()
+            && *users == self.lists.users
+        {
+            self.waiting.pop_front();
+        }
+
         let renewal = self.needs_renewal.then_some(Request {
             change: Change::Renew,
             reply: None,

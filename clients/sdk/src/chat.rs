@@ -329,7 +329,8 @@ impl Chat {
         self.worker.run(|engine| engine.suspend()).await
     }
 
-    /// Connects again after [`Chat::suspend`]. While the chat is offline, retries at once.
+    /// Connects again after [`Chat::suspend`]. While the chat is offline, retries at once, unless an
+    /// overloaded node has asked it to wait.
     ///
     /// # Errors
     /// `STORE_LOCKED` if another chat has opened the directory meanwhile.

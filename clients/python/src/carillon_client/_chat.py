@@ -289,7 +289,10 @@ class Chat:
         await checked(self._handle.suspend_chat())
 
     async def resume(self) -> None:
-        """Connects again after `suspend`. While the chat is offline, retries at once."""
+        """Connects again after `suspend`.
+
+        While the chat is offline, retries at once, unless an overloaded node has asked it to wait.
+        """
         await checked(self._handle.resume_chat())
 
     async def close(self) -> ffi.Unsent:

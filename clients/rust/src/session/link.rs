@@ -15,19 +15,18 @@ use crate::error::ClientError;
 use crate::events::Event;
 use crate::groups::Groups;
 use crate::inbox::Inbox;
+use crate::reconnect::{Attempts, OpenFailure, RECONNECT_WAIT_MAX};
 
 /// A stream that existed for this long was healthy. Its loss causes no back-off.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
 /// Maximum random delay before the next connection after the loss of a healthy stream.
 const RECONNECT_SPREAD: Duration = Duration::from_millis(50);
-/// Maximum delay that a server can request before a reconnect.
-const RECONNECT_WAIT_MAX: Duration = Duration::from_secs(60);
 /// A session that a node has sent away reports no failure for this time.
 const HANDOVER_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub(super) enum Link {
     Waiting(Instant),
-    Opening(BoxFuture<'static, Result<Connection, ClientError>>),
+    Opening(BoxFuture<'static, Result<Connection, OpenFailure>>),
     Up(Box<Connection>),
 }
 
@@ -36,7 +35,7 @@ pub(super) enum Link {
     reason = "frames are the common case, and are never stored"
 )]
 pub(super) enum LinkEvent {
-    Opened(Result<Box<Connection>, ClientError>),
+    Opened(Result<Box<Connection>, OpenFailure>),
     Frame(ServerFrame),
     Lost(ClientError),
 }
@@ -64,7 +63,7 @@ impl Session {
                 self.opened(connection);
                 Ok(())
             }
-            LinkEvent::Opened(Err(error)) => self.open_failed(error),
+            LinkEvent::Opened(Err(failure)) => self.open_failed(failure),
             LinkEvent::Lost(error) => self.lost(error, None),
             LinkEvent::Frame(frame) => self.frame(frame),
         }
@@ -108,13 +107,13 @@ impl Session {
         endpoints.renew(connection.index);
         let named = next_node.and_then(|node| endpoints.learn(&node.client_address));
         self.next_index = named.unwrap_or(connection.index + 1);
-        let (now, pause) = (
-            Instant::now(),
-            RECONNECT_SPREAD.mul_f64(rand::rng().random()),
-        );
-        self.link = Link::Waiting(now + pause.max(wait));
+
+        // The node paces its streams, so the client adds no jitter.
+        let now = Instant::now();
+        self.link = Link::Waiting(now + wait);
         self.sent_away_at = Some(now);
-        self.backoff.reset();
+        self.is_handover = true;
+        self.attempts = Attempts::default();
         self.pending.connection_lost();
         self.read_marks.connection_lost();
     }
@@ -131,7 +130,8 @@ impl Session {
         self.next_index = connection.index;
         self.is_starting = false;
         self.sent_away_at = None;
-        self.failed_in_round = 0;
+        self.is_handover = false;
+        self.attempts.opened();
         self.check_generation(&connection.welcome);
         self.push_event(Event::Connected {
             endpoint: connection.endpoint.clone(),
@@ -182,25 +182,31 @@ impl Session {
         });
     }
 
-    fn open_failed(&mut self, error: ClientError) -> Result<(), ClientError> {
-        if ends_session(&error) {
-            return Err(error);
+    fn open_failed(&mut self, failure: OpenFailure) -> Result<(), ClientError> {
+        if ends_session(&failure.error) {
+            return Err(failure.error);
         }
-        tracing::debug!(%error, "cannot connect to node; will retry");
-        self.next_index += 1;
-        self.failed_in_round += 1;
-        let is_late = |at: &mut Instant| at.elapsed() >= HANDOVER_TIME_MAX;
+        tracing::debug!(error = %failure.error, "cannot connect to node; will retry");
+
+        let wait = self.attempts.failed(&failure, self.parts.endpoints.len());
+        let is_late = |at: &mut Instant| at.elapsed() + wait >= HANDOVER_TIME_MAX;
         let mut is_reported = self.sent_away_at.take_if(is_late).is_some();
-        let wait = if self.failed_in_round < self.parts.endpoints.len() {
-            Duration::ZERO
-        } else {
-            self.failed_in_round = 0;
+        self.next_index += 1;
+        if self.attempts.is_round_over() {
             is_reported |= std::mem::take(&mut self.is_starting);
             // One learned node in each round: the device may reach none of them.
             let learned = self.proximity.random_address();
             let learned = learned.and_then(|address| self.parts.endpoints.learn(address));
             self.next_index = learned.unwrap_or(self.next_index);
-            self.backoff.next_wait()
+        }
+
+        // The reason tells the application that a new session would only skip the wait.
+        let error = match (failure.spread(), failure.rejection) {
+            (Some(_), Some(rejection)) => {
+                is_reported |= self.sent_away_at.is_none();
+                ClientError::from_api_error(*rejection)
+            }
+            _ => failure.error,
         };
         if is_reported {
             self.push_event(Event::Disconnected {
@@ -225,11 +231,11 @@ impl Session {
         if let Link::Up(connection) = &self.link {
             self.next_index = connection.index + 1;
             let pause = if now >= connection.opened_at + STABLE_AFTER {
-                self.backoff.reset();
+                self.attempts = Attempts::default();
                 RECONNECT_SPREAD.mul_f64(rand::rng().random())
             } else {
                 // Backs off, because the node may accept streams only to lose them again.
-                self.backoff.next_wait()
+                self.attempts.end_round()
             };
             self.link = Link::Waiting(now + pause.max(wait.unwrap_or_default()));
         }
@@ -250,7 +256,7 @@ impl Session {
             self.parts.identity.clone(),
             self.processed(),
             self.generation.clone(),
-            self.sent_away_at.is_some(),
+            self.is_handover,
             self.parts.open_timeout,
         )));
     }

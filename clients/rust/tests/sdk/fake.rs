@@ -7,6 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use carillon_client::proto as v1;
 use carillon_proto::ERROR_DOMAIN;
@@ -47,6 +48,38 @@ pub struct Faults {
     pub added_features: Vec<&'static str>,
     /// `mark_read` frames that are rejected with UNAVAILABLE.
     pub read_marks_deferred: usize,
+    /// Nodes that reject each hello with OVERLOADED.
+    pub overloaded_nodes: HashMap<usize, Overload>,
+    /// Nodes that answer no hello.
+    pub stalled_nodes: HashSet<usize>,
+}
+
+/// What an overloaded node says about the next attempt.
+#[derive(Debug, Clone, Copy)]
+pub enum Overload {
+    SpreadMs(u32),
+    /// Only a retry delay, as in release 0.4.
+    DelayMs(u64),
+}
+
+impl Overload {
+    fn status(self) -> Status {
+        let (metadata, delay_ms) = match self {
+            Self::SpreadMs(ms) => (vec![("spread_ms".to_owned(), ms.to_string())], 0),
+            Self::DelayMs(ms) => (Vec::new(), ms),
+        };
+        let mut details = ErrorDetails::with_retry_info(Some(Duration::from_millis(delay_ms)));
+        details.set_error_info("OVERLOADED", ERROR_DOMAIN, HashMap::from_iter(metadata));
+        Status::with_error_details(Code::Unavailable, "overloaded", details)
+    }
+}
+
+/// A hello, whether or not its node has accepted it.
+#[derive(Debug, Clone)]
+pub struct Attempt {
+    pub node: usize,
+    pub hello: v1::Hello,
+    pub at: Instant,
 }
 
 /// The requests that the nodes have received.
@@ -56,6 +89,9 @@ pub struct RecordedCalls {
     pub sends: Vec<String>,
     /// The node and the cursor of each `Hello`.
     pub hellos: Vec<(usize, Option<u64>)>,
+    pub attempts: Vec<Attempt>,
+    /// The number of streams that a stalled node still holds.
+    pub stalled_streams: usize,
     /// The accepted `Watch` frames.
     pub watches: Vec<v1::Watch>,
     /// The positions of the `mark_read` frames.

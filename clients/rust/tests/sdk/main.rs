@@ -2,6 +2,7 @@
 
 mod calls;
 mod fake;
+mod reconnect;
 mod session;
 mod slow_network;
 mod watch;

@@ -21,7 +21,7 @@ const CONVERSATION: &str = "direct:alice,bob";
 /// Time limit for an immediate event, on a busy machine.
 const SOON: Duration = Duration::from_secs(10);
 
-fn builder(cluster: &FakeCluster, user: &str) -> ClientBuilder {
+pub fn builder(cluster: &FakeCluster, user: &str) -> ClientBuilder {
     Client::builder(cluster.endpoints())
         .user(user)
         .device("test")

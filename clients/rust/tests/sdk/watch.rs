@@ -58,6 +58,17 @@ async fn watch_is_retried_and_renewed_when_errors_are_transient() {
 }
 
 #[tokio::test]
+async fn unchanged_users_cost_no_frame() {
+    let cluster = FakeCluster::start(1).await;
+    let (bob, _events) = connect(&cluster, "bob").await;
+    for _ in 0..2 {
+        bob.watch_presence(&["alice"]).await;
+        bob.watch(&["@alice"]).await.expect("watched");
+    }
+    assert_eq!(cluster.recorded(|all| all.watches.len()), 3);
+}
+
+#[tokio::test]
 async fn earlier_lists_stay_when_watch_is_rejected() {
     let cluster = FakeCluster::start(1).await;
     let (bob, _events) = connect(&cluster, "bob").await;

@@ -1,6 +1,7 @@
 //! The connection: when a session starts and ends, and what its events mean.
 
 use carillon_client::Event;
+use carillon_proto::errors::Reason;
 
 use super::io::{CallId, Effect};
 
@@ -58,7 +59,12 @@ impl Engine {
         if std::mem::take(&mut self.is_suspended) {
             self.status = Status::Connecting;
         }
-        if !self.is_connected() {
+        // A new session would skip the wait that an overloaded node has asked for.
+        let is_turned_away = match &self.status {
+            Status::Offline { error } => error.reason == Reason::Overloaded.name(),
+            _ => false,
+        };
+        if !self.is_connected() && !is_turned_away {
             self.stop_session(Link::Idle);
             self.link_retry = Retry::default();
         }

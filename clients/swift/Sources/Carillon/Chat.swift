@@ -208,7 +208,8 @@ public final class Chat {
         refresh()
     }
 
-    /// Connects again after `suspend`. While the chat is offline, retries at once.
+    /// Connects again after `suspend`. While the chat is offline, retries at once, unless an
+    /// overloaded node has asked it to wait.
     public func resume() async throws {
         try await checked { try await handle.resumeChat() }
         refresh()

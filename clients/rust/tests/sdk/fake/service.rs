@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
+use std::time::Instant;
 
 use carillon_client::proto as v1;
 use carillon_proto::codec::ProtoCodec;
@@ -21,7 +22,7 @@ use tower_service::Service;
 use v1::client_frame::Frame as FromClient;
 use v1::server_frame::Frame as ToClient;
 
-use super::{HEARTBEAT_MS, OpenStream, State, reject, reject_with, server_frame, take};
+use super::{Attempt, HEARTBEAT_MS, OpenStream, State, reject, reject_with, server_frame, take};
 
 #[derive(Clone)]
 pub(super) struct FakeNode {
@@ -128,7 +129,37 @@ impl Service<http::Request<Body>> for FakeNode {
     }
 }
 
+/// Counts a stream among the stalled ones until its client cancels it.
+struct Stalled<'a>(&'a Mutex<State>);
+
+impl Drop for Stalled<'_> {
+    fn drop(&mut self) {
+        self.0.lock().recorded.stalled_streams -= 1;
+    }
+}
+
 impl FakeNode {
+    /// Records a hello, and rejects or holds it if a fault says so.
+    async fn admit(&self, hello: &v1::Hello) -> Result<(), Status> {
+        {
+            let mut state = self.state.lock();
+            state.recorded.attempts.push(Attempt {
+                node: self.node,
+                hello: hello.clone(),
+                at: Instant::now(),
+            });
+            if let Some(overload) = state.faults.overloaded_nodes.get(&self.node) {
+                return Err(overload.status());
+            }
+            if !state.faults.stalled_nodes.contains(&self.node) {
+                return Ok(());
+            }
+            state.recorded.stalled_streams += 1;
+        }
+        let _stalled = Stalled(&self.state);
+        std::future::pending().await
+    }
+
     async fn open_stream(&self, request: Request<Streaming<v1::ClientFrame>>) -> RpcResult<Frames> {
         self.check_up()?;
         let mut inbound = request.into_inner();
@@ -142,6 +173,7 @@ impl FakeNode {
         if user == "mallory" {
             return Err(reject(Code::Unauthenticated, "UNKNOWN_USER"));
         }
+        self.admit(&hello).await?;
         {
             let mut state = state.lock();
             state.recorded.hellos.push((node, hello.inbox_cursor));

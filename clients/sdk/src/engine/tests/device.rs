@@ -184,13 +184,21 @@ impl Device {
         if let Some(session) = &mut self.session
             && session.stream.take().is_some()
         {
-            let event = Event::Disconnected {
-                error: ClientError::Closed,
-                reconnecting: true,
-            };
-            let id = session.id;
-            self.input(Input::Event(id, Box::new(event)));
+            self.disconnect(ClientError::Closed);
         }
+    }
+
+    /// Reports that the session has no stream for this reason.
+    pub(super) fn disconnect(&mut self, error: ClientError) {
+        let event = Event::Disconnected {
+            error,
+            reconnecting: true,
+        };
+        self.input(Input::Event(self.session_id(), Box::new(event)));
+    }
+
+    pub(super) fn session_id(&self) -> CallId {
+        self.session.as_ref().expect("a session").id
     }
 
     /// A node sends the session to another one, so no event comes before the next `Connected`.

@@ -1,5 +1,7 @@
-//! Drafts, blocked uploads and changed names.
+//! Drafts, blocked uploads, changed names and `resume`.
 
+use carillon_client::ClientError;
+use carillon_proto::v1;
 use carillon_proto::v1::message::Body;
 
 use super::Run;
@@ -60,5 +62,26 @@ fn changed_name_shows_when_its_user_writes() {
         run.cluster.append("bob", "m", Body::Content(content));
         run.settle();
         assert_eq!(run.device().items[0].sender.name, name);
+    }
+}
+
+#[test]
+fn resume_retries_at_once_unless_a_node_has_turned_the_chat_away() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut run = Run::new(0, directory.path());
+    run.settle();
+    let overloaded = v1::RequestError {
+        reason: "OVERLOADED".to_owned(),
+        retry_delay_ms: Some(0),
+        ..Default::default()
+    };
+    let turned_away = ClientError::Rejected(Box::new(overloaded.into()));
+
+    let device = run.device();
+    let session = device.session_id();
+    for (error, keeps_session) in [(turned_away, true), (ClientError::Closed, false)] {
+        device.disconnect(error);
+        device.turn(|engine| engine.resume()).expect("resumed");
+        assert_eq!(device.session_id() == session, keeps_session);
     }
 }

@@ -171,7 +171,10 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
         statusFollower.refresh()
     }
 
-    /** Connects again after [suspend]. While the chat is offline, retries at once. */
+    /**
+     * Connects again after [suspend]. While the chat is offline, retries at once, unless an
+     * overloaded node has asked it to wait.
+     */
     suspend fun resume() {
         checked { handle.resumeChat() }
         statusFollower.refresh()
