@@ -320,7 +320,7 @@ impl Config {
             ),
             (
                 "clients.connections_max",
-                self.clients.connections_max as u64,
+                self.clients.connections_max() as u64,
                 1,
             ),
             (
@@ -328,7 +328,11 @@ impl Config {
                 self.clients.user_bytes_max as u64,
                 BUDGET_BYTES_MIN,
             ),
-            ("clients.sessions_max", self.clients.sessions_max as u64, 1),
+            (
+                "clients.sessions_max",
+                self.clients.sessions_max() as u64,
+                1,
+            ),
             (
                 "clients.streams_per_user_max",
                 self.clients.streams_per_user_max as u64,

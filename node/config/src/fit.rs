@@ -6,8 +6,10 @@
 //! Invariant: on any disk, the writes that continue while commands are rejected fit into the
 //! [reserve](crate::reserve).
 
+use carillon_proto::capacity::{DEFAULT_STREAMS_MAX, streams_in};
+
 use crate::search::MEMORY_BYTES_MIN as SEARCH_BYTES_MIN;
-use crate::{Config, LogConfig, StoreConfig};
+use crate::{ClientConfig, Config, LogConfig, StoreConfig};
 
 /// Maximum size of a log segment: the disk's size divided by this.
 const SEGMENT_PARTS: u64 = 64;
@@ -28,32 +30,33 @@ const BYTES_MIN: u64 = 1 << 20;
 const LARGE_CACHE_PARTS: u64 = 8;
 /// The same for the memtable, the buffer of the search index and the cache of the cold tier.
 const SMALL_CACHE_PARTS: u64 = 32;
-/// Streams get half of the memory, less this many bytes for the program and its work.
-const PROGRAM_BYTES: u64 = 128 << 20;
-/// The memory of the largest kind of device in docs/operate/sizing.md: gRPC with TLS.
-const STREAM_BYTES: u64 = 46 << 10;
-/// No memory limit reduces the number of connections or streams below this.
-const STREAMS_MIN: u64 = 768;
+
+/// Sets the limits of connections and streams that are not configured to what fits into this much
+/// memory.
+pub fn fit_default_streams(clients: &mut ClientConfig, memory_bytes: u64) {
+    let streams = streams_in(memory_bytes).min(DEFAULT_STREAMS_MAX) as usize;
+    clients.connections_max.get_or_insert(streams);
+    clients.sessions_max.get_or_insert(streams);
+}
 
 /// Reduces caches, buffers and the number of streams, so that they fit into this much memory.
 pub fn fit_memory(config: &mut Config, memory_bytes: u64) {
     let usize_of = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
     let part = |parts: u64| usize_of((memory_bytes / parts).max(BYTES_MIN));
     let (large, small) = (part(LARGE_CACHE_PARTS), part(SMALL_CACHE_PARTS));
-    let streams = (memory_bytes / 2).saturating_sub(PROGRAM_BYTES) / STREAM_BYTES;
-    let streams = usize_of(streams.max(STREAMS_MIN));
     let (log, store, clients) = (&mut config.log, &mut config.store, &mut config.clients);
     let sizes = [
         (&mut log.memory_bytes_max, large),
         (&mut store.block_cache_bytes, large),
         (&mut store.memtable_bytes, small),
         (&mut store.shard_cache_bytes, large),
-        (&mut clients.connections_max, streams),
-        (&mut clients.sessions_max, streams),
     ];
     for (size, max) in sizes {
         *size = max.min(*size);
     }
+    let streams = streams_in(memory_bytes) as usize;
+    clients.connections_max = Some(clients.connections_max().min(streams));
+    clients.sessions_max = Some(clients.sessions_max().min(streams));
     if let Some(search) = &mut config.search {
         search.memory_bytes = search.memory_bytes.min(small.max(SEARCH_BYTES_MIN));
     }
@@ -65,7 +68,6 @@ pub fn fit_memory(config: &mut Config, memory_bytes: u64) {
         store.block_cache_bytes,
         store.memtable_bytes,
         log.memory_bytes_max,
-        clients.sessions_max,
         "fitted caches and streams to the memory limit"
     );
 }

@@ -12,7 +12,7 @@
 //! Code map:
 //! - This module: [`Config`] and most of its sections. The other sections have modules of their
 //!   own.
-//! - `checks`: validation. `fit`: smaller sizes for small disks and little memory.
+//! - `checks`: validation. `fit`: sizes and limits that follow the disk and the memory.
 //! - [`address`]: URLs of object stores. [`rate_limits`]: the rate limits of clients. [`reserve`]:
 //!   the disk reserve. [`consent`]: what users may do to strangers. [`push`]: notifications.
 //!
@@ -55,9 +55,12 @@ use carillon_core::devices::ConcurrentDevices;
 use carillon_core::ids::NodeId;
 use carillon_core::tenants::Tenancy;
 use carillon_log::failpoint;
+use carillon_proto::capacity::DEFAULT_STREAMS_MAX;
 use carillon_proto::twin;
 use serde::Deserialize;
 use tracing_subscriber::filter::{Directive, EnvFilter, ParseError};
+
+pub use carillon_proto::capacity::DRAIN_STREAMS_PER_S_MIN;
 
 pub use crate::audit::AuditConfig;
 pub use crate::cidr::Cidr;
@@ -156,7 +159,8 @@ pub struct Config {
     /// Limits and rules for clients.
     #[serde(default)]
     pub clients: ClientConfig,
-    /// Maximum duration of a graceful stop. Then the node exits. Default: 30s.
+    /// Maximum duration of a graceful stop, without the time in which the node moves its devices
+    /// ([`DRAIN_STREAMS_PER_S_MIN`]). Then the node exits. Default: 30s.
     #[serde(default = "default_shutdown_timeout", with = "humantime_serde")]
     pub shutdown_timeout: Duration,
     /// Access for browsers at `listen.web`.
@@ -381,11 +385,11 @@ pub struct ClientConfig {
     /// Addresses of the HTTP proxies that may name their client in `X-Forwarded-For`. Default: none.
     pub forwarded_for_from: Vec<Cidr>,
     /// Maximum number of connections. A further one evicts an unused one, or is closed at once.
-    /// Default: 65536.
-    pub connections_max: usize,
+    /// Default: as many as the memory and the limit of open files allow, at most 500000.
+    pub connections_max: Option<usize>,
     /// Maximum number of streams and waiting calls. Further ones fail with RESOURCE_EXHAUSTED.
-    /// Default: 65536.
-    pub sessions_max: usize,
+    /// Default: as many as the memory allows, at most 500000.
+    pub sessions_max: Option<usize>,
     /// Maximum number of streams and waiting calls of one user on this node. Further ones fail with
     /// RESOURCE_EXHAUSTED. Default: 20.
     pub streams_per_user_max: usize,
@@ -398,7 +402,8 @@ pub struct ClientConfig {
     /// Timeout of calls without a deadline. Default: 10s.
     #[serde(with = "humantime_serde")]
     pub call_timeout: Duration,
-    /// Time over which a drained node disconnects its streams. Default: 10s.
+    /// Shortest time over which a drained node disconnects its streams. Many streams take longer
+    /// ([`DRAIN_STREAMS_PER_S_MIN`]). Default: 10s.
     #[serde(with = "humantime_serde")]
     pub drain_time: Duration,
     /// Maximum number of streams per second that the node redirects for balance, proximity or a
@@ -466,7 +471,8 @@ pub struct ClientConfig {
     pub inbox_ttl: Duration,
     /// Task delay, for a whole second, from which the node rejects new connections and streams;
     /// from twice this delay it also rejects reads (see `carillon_ports::overload`). Also the latency
-    /// of all sends to a shard from which the node rejects some of them. 0s: never. Default: 250ms.
+    /// of all sends to a shard from which the node rejects some of them. 0s: never, and the node also
+    /// turns no streams away when too many wait to start. Default: 250ms.
     #[serde(with = "humantime_serde")]
     pub load_shedding_delay: Duration,
     /// Devices of a user that may be connected at the same time: `unlimited`, `one_per_platform` or
@@ -495,6 +501,18 @@ impl From<ConcurrentDevicesConfig> for ConcurrentDevices {
     }
 }
 
+impl ClientConfig {
+    /// The limit of connections. [`Config::fit_default_streams`] adapts its default to the machine.
+    pub fn connections_max(&self) -> usize {
+        self.connections_max.unwrap_or(DEFAULT_STREAMS_MAX as usize)
+    }
+
+    /// The limit of streams. [`Config::fit_default_streams`] adapts its default to the machine.
+    pub fn sessions_max(&self) -> usize {
+        self.sessions_max.unwrap_or(DEFAULT_STREAMS_MAX as usize)
+    }
+}
+
 impl Default for ClientConfig {
     fn default() -> Self {
         Self {
@@ -504,8 +522,8 @@ impl Default for ClientConfig {
             web_idle_timeout: Duration::from_secs(120),
             proxy_protocol_from: Vec::new(),
             forwarded_for_from: Vec::new(),
-            connections_max: 65_536,
-            sessions_max: 65_536,
+            connections_max: None,
+            sessions_max: None,
             streams_per_user_max: 20,
             session_queue_bytes_max: 1 << 20,
             user_bytes_max: 16 << 20,
@@ -701,6 +719,12 @@ impl Config {
         if let Some(cold) = &mut self.cold {
             cold.disk_cache_bytes = cold.disk_cache_bytes.min(disk_bytes / COLD_CACHE_PARTS);
         }
+    }
+
+    /// Sets the limits of connections and streams that are not configured, for a machine with this
+    /// much memory.
+    pub fn fit_default_streams(&mut self, memory_bytes: u64) {
+        fit::fit_default_streams(&mut self.clients, memory_bytes);
     }
 
     /// Reduces caches, buffers and the number of streams that do not fit under this memory limit.

@@ -166,7 +166,7 @@ fn environment_overrides_configuration_fields() {
     assert_eq!(config.listen.client.port(), 7);
     assert_eq!(config.listen.peer.port(), 2);
     assert_eq!(config.raft.heartbeat_interval, Duration::from_millis(20));
-    assert_eq!(config.clients.connections_max, 9);
+    assert_eq!(config.clients.connections_max(), 9);
     assert_eq!(config.cluster_name, "other");
     assert_eq!(config.clients.reserved_kinds.len(), 2);
     assert_eq!(config.clients.limits.len(), 1);
@@ -379,7 +379,7 @@ fn caches_and_streams_fit_under_memory_limit() {
             + store.shard_cache_bytes
             + store.list_cache_bytes()
             + search.expect("configured").memory_bytes
-            + clients.sessions_max * (46 << 10);
+            + clients.sessions_max() * (46 << 10);
         // An idle node takes 72 MiB.
         assert!(bytes / MIB + 72 < memory_mib, "{bytes} of {memory_mib} MiB");
     }
@@ -388,7 +388,27 @@ fn caches_and_streams_fit_under_memory_limit() {
         large.store.block_cache_bytes,
         default.store.block_cache_bytes
     );
-    assert_eq!(large.clients.sessions_max, default.clients.sessions_max);
+}
+
+#[test]
+fn stream_limits_follow_the_memory_unless_configured() {
+    let limits = |clients: &str, machine_gib: u64, limit_gib: Option<u64>| {
+        let mut config = load(&format!("{MINIMAL}\n[clients]\n{clients}")).expect("valid");
+        config.fit_default_streams(machine_gib << 30);
+        if let Some(limit_gib) = limit_gib {
+            config.fit_memory(limit_gib << 30);
+        }
+        let clients = config.clients;
+        (clients.connections_max(), clients.sessions_max())
+    };
+    assert_eq!(limits("", 2, None), (19_945, 19_945));
+    assert_eq!(limits("", 16, None), (179_511, 179_511));
+    assert_eq!(limits("", 256, None), (500_000, 500_000));
+    assert_eq!(limits("", 256, Some(16)), (179_511, 179_511));
+
+    let configured = "connections_max = 100\nsessions_max = 900000";
+    assert_eq!(limits(configured, 2, None), (100, 900_000));
+    assert_eq!(limits(configured, 256, Some(16)), (100, 179_511));
 }
 
 #[test]

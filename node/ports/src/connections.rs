@@ -186,6 +186,11 @@ impl Connections {
         self.limits
     }
 
+    /// The number of open connections.
+    pub fn count(&self) -> usize {
+        self.table.lock().open.len()
+    }
+
     /// Whether the next connection may open before the other tasks have run. Near a limit it may
     /// not: an evicted connection must close first, and a new one needs time for its first call.
     pub(crate) fn may_open_at_once(&self) -> bool {

@@ -6,6 +6,7 @@
 //! * [`client`]: calls over bytes, and the method of each request.
 //! * [`json`]: the JSON encoding of their messages.
 //! * [`limits`]: the limits of requests and responses.
+//! * [`capacity`]: how many streams a node holds, and how long they take to leave it.
 //! * [`methods`]: the methods and their properties.
 //! * [`policy`]: how each method is audited and limited, and who may call it.
 //! * [`requests`]: what the requests of clients have in common.
@@ -16,6 +17,7 @@
 
 pub mod audit;
 pub mod backoff;
+pub mod capacity;
 pub mod client;
 pub mod codec;
 mod embedded;

@@ -1,11 +1,21 @@
-//! The memory of this process.
+//! The memory of this process, and of its machine.
 
 /// The resident memory of this process without the pages of files, which the kernel can reclaim, in
 /// bytes; `None` without `/proc`.
 pub fn used_bytes() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let mut lines = status.lines();
-    let kib = lines.find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB"))?;
+    read_bytes("/proc/self/status", "RssAnon:")
+}
+
+/// The memory of the machine in bytes; `None` without `/proc`.
+pub fn machine_bytes() -> Option<u64> {
+    read_bytes("/proc/meminfo", "MemTotal:")
+}
+
+/// Reads the line `LABEL 123 kB` of a file.
+fn read_bytes(path: &str, label: &str) -> Option<u64> {
+    let text = std::fs::read_to_string(path).ok()?;
+    let mut lines = text.lines();
+    let kib = lines.find_map(|line| line.strip_prefix(label)?.strip_suffix("kB"))?;
     Some(kib.trim().parse::<u64>().ok()? << 10)
 }
 
@@ -18,5 +28,6 @@ mod tests {
     fn used_memory_includes_written_pages() {
         let pages = std::hint::black_box(vec![1_u8; 32 << 20]);
         assert!(used_bytes().expect("readable") >= pages.len() as u64);
+        assert!(machine_bytes() > used_bytes());
     }
 }

@@ -63,6 +63,7 @@ use carillon_gateway::limits::Limits;
 use carillon_gateway::{Features, Gateway, GatewayMetrics, GatewayOptions};
 use carillon_media::{Files, Media};
 use carillon_peer::Peers;
+use carillon_ports::connections::Connections;
 use carillon_ports::http::bind;
 use carillon_ports::overload::OverloadMonitor;
 use carillon_ports::security::Security;
@@ -144,6 +145,8 @@ pub struct Node {
     archive: Arc<Archive>,
     snapshots: PathBuf,
     snapshot_sends: Arc<SnapshotSends>,
+    /// The connections to the ports for gRPC clients and for browsers.
+    client_connections: Arc<Connections>,
     connection_metrics: ConnectionMetrics,
     scrub_metrics: ScrubMetrics,
     problems: ProblemState,
@@ -200,6 +203,7 @@ carillon_process::shareable! {
         archive,
         snapshots,
         snapshot_sends,
+        client_connections,
         connection_metrics,
         scrub_metrics,
         problems,
@@ -445,6 +449,7 @@ impl Node {
         carillon_process::stderr::register(&mut metrics);
         store.metrics().add_to(&mut metrics);
         let node_metrics = Arc::new(NodeMetrics::register(&mut metrics));
+        let client_connections = serve::client_connections(&config, &security);
         let connection_metrics = ConnectionMetrics::register(&mut metrics);
         let gateway_metrics = Arc::new(GatewayMetrics::register(&mut metrics));
         let tracer = Tracer::start(&config, &mut metrics)
@@ -598,6 +603,7 @@ impl Node {
             links: Links::new(LINK_BUFFER_BYTES_DEFAULT),
             snapshots,
             snapshot_sends: Arc::default(),
+            client_connections,
             connection_metrics,
             scrub_metrics: ScrubMetrics::register(&mut metrics),
             problems: ProblemState::register(&mut metrics),
@@ -687,16 +693,34 @@ impl Node {
     }
 }
 
-/// Creates the data directory, and adapts configured sizes to its disk and to the memory limit.
+/// Creates the data directory, and adapts sizes and limits to the disk, the memory and the limit of
+/// open files.
 fn prepare_resources(config: &mut Config) -> anyhow::Result<()> {
     let data = &config.data_dir;
     permissions::create_private(data)
         .with_context(|| format!("cannot prepare data_dir {}", data.display()))?;
     let disk = Disk::of(data).context("cannot read the disk usage of data_dir")?;
     config.fit(disk.bytes);
+
+    if let Some(memory_bytes) = crate::memory::machine_bytes() {
+        config.fit_default_streams(memory_bytes);
+    }
     if let Some(memory_bytes) = crate::cgroup::memory_limit_bytes() {
         config.fit_memory(memory_bytes);
     }
+
+    let (clients, files) = (&mut config.clients, crate::files::limit());
+    let connections_max = crate::files::connections_max(clients.connections_max(), files);
+    if connections_max < clients.connections_max() {
+        tracing::warn!(
+            files,
+            connections_max,
+            "open files limit allows fewer connections than clients.connections_max; raise it"
+        );
+    }
+    clients.connections_max = Some(connections_max);
+    let sessions_max = clients.sessions_max();
+    tracing::info!(connections_max, sessions_max, "set the limits of clients");
     Ok(())
 }
 
@@ -718,7 +742,7 @@ fn limits(config: &Config) -> anyhow::Result<Limits> {
         request_timeout: config.clients.request_timeout,
         user_bytes_max: config.clients.user_bytes_max,
         op_timeout: config.clients.call_timeout,
-        sessions_max: config.clients.sessions_max,
+        sessions_max: config.clients.sessions_max(),
         streams_per_user_max: config.clients.streams_per_user_max,
         message_change_window: config.clients.message_change_window,
         consent: config.clients.consent_rules()?,

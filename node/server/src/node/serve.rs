@@ -10,6 +10,7 @@ use carillon_admin::{AdminContext, AdminService};
 use carillon_api::rpc::unknown_call;
 use carillon_auth::caller::Caller;
 use carillon_auth::tls::ClientCertPolicy;
+use carillon_config::Config;
 use carillon_console::{AdminServices, Console};
 use carillon_gateway::guard::{Guard, PortKind, SMALL_REQUEST_BYTES_MAX};
 use carillon_gateway::web::{self, Origins};
@@ -19,6 +20,7 @@ use carillon_ports::connections::{ConnectionLimits, Connections};
 use carillon_ports::cork::CorkedStream;
 use carillon_ports::listen::{GuardedListener, Protocol};
 use carillon_ports::proxies::TrustedProxies;
+use carillon_ports::security::Security;
 use carillon_process::exit::die;
 use carillon_process::task;
 use carillon_proto::methods::{ADMIN, BACKEND, CHAT, MODERATION};
@@ -105,6 +107,16 @@ pub(super) async fn serve_peers(node: Arc<Node>, peers: Arc<Peers>, listener: Tc
     }
 }
 
+/// Creates the table of the connections of clients.
+pub(super) fn client_connections(config: &Config, security: &Security) -> Arc<Connections> {
+    Connections::new(ConnectionLimits {
+        name: "clients.connections_max",
+        connections_max: config.clients.connections_max(),
+        // In development mode all clients are on this machine, and trusted.
+        anonymous_max: security.tls().map_or(usize::MAX, |_| CLIENTS_ANONYMOUS_MAX),
+    })
+}
+
 /// Serves clients at the port for gRPC, and at the one for browsers if there is one.
 pub(super) async fn serve_clients(
     node: Arc<Node>,
@@ -112,26 +124,9 @@ pub(super) async fn serve_clients(
     web: Option<TcpListener>,
 ) -> anyhow::Result<()> {
     let clients = &node.config.clients;
-    let files = crate::files::limit();
-    let connections_max = crate::files::connections_max(clients.connections_max, files);
-    if connections_max < clients.connections_max {
-        tracing::warn!(
-            files,
-            connections_max,
-            "open files limit allows fewer connections than clients.connections_max; raise it"
-        );
-    }
     // If operators have a port of their own, an overloaded node may close new client connections.
     let overload = node.config.listen.admin.map(|_| node.gateway.overload());
-    let connections = Connections::new(ConnectionLimits {
-        name: "clients.connections_max",
-        connections_max,
-        // In development mode all clients are on this machine, and trusted.
-        anonymous_max: node
-            .security
-            .tls()
-            .map_or(usize::MAX, |_| CLIENTS_ANONYMOUS_MAX),
-    });
+    let connections = node.client_connections.clone();
     if let Some(listener) = web {
         task::spawn(serve_pages(node.clone(), listener, connections.clone()));
     }

@@ -282,6 +282,7 @@ impl Node {
             self.disk_monitor.disk(),
             self.disk_monitor.warm_disk().unwrap_or_default(),
         );
+        let limit = |max: usize| u32::try_from(max).unwrap_or(u32::MAX);
         let node = NodeStatus {
             node_id: self.config.node_id,
             client_address: self.config.client_address(),
@@ -298,6 +299,9 @@ impl Node {
                 .filter(|replica| replica.shard() != META_SHARD && replica.is_leader())
                 .count() as u32,
             sessions: self.gateway.sessions().count() as u32,
+            sessions_max: limit(self.config.clients.sessions_max()),
+            connections: self.client_connections.count() as u32,
+            connections_max: limit(self.config.clients.connections_max()),
             state_bytes: store.table_bytes + store.memtable_bytes,
             log_bytes: log.segments * self.config.log.segment_bytes,
             stopping: self.stopping.load(Ordering::Acquire),
