@@ -20,8 +20,10 @@ use crate::accounts::active_users::ActiveUsers;
 
 /// How long a cached account is valid.
 pub const ACCOUNT_CACHE_TTL: Duration = Duration::from_secs(10);
-/// Maximum number of cached accounts.
-const CACHED_ACCOUNTS_MAX: usize = 65_536;
+/// Number of cached accounts from which expired ones are evicted.
+const ACCOUNTS_SWEEP_MIN: usize = 32_768;
+/// Maximum number of valid accounts that an eviction keeps.
+const ACCOUNTS_KEPT_MAX: usize = 1 << 20;
 
 /// Why the calls of a user may be rejected.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -126,12 +128,15 @@ impl AccountCache {
         now: Instant,
     ) -> AccountRestriction {
         let mut cached = self.cached.lock();
-        if cached.len() >= CACHED_ACCOUNTS_MAX {
+        if cached.len() >= ACCOUNTS_SWEEP_MIN.max(cached.capacity()) {
             cached.retain(|_, account| account.at + ACCOUNT_CACHE_TTL > now);
-            if cached.len() >= CACHED_ACCOUNTS_MAX {
+            if cached.len() > ACCOUNTS_KEPT_MAX {
                 // All accounts are queried again.
                 cached.clear();
             }
+            // The next eviction waits until the number has doubled, so each account pays for one.
+            let kept = cached.len();
+            cached.reserve(kept);
         }
         // The id may be a slice of a request, which the cache must not keep.
         let user = UserId::copied(user.as_str()).unwrap_or_else(|_| user.clone());
@@ -179,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cached_accounts_expire_and_are_limited() {
+    fn expired_accounts_are_evicted_and_valid_ones_stay() {
         let accounts = AccountCache::default();
         let start = Instant::now();
         let user = |number: usize| UserId::parse(format!("user{number}")).expect("an id");
@@ -193,11 +198,11 @@ mod tests {
             accounts.get(&user(0), later),
             Some((AccountRestriction::default(), false))
         );
-        for number in 1..=CACHED_ACCOUNTS_MAX {
+        for number in 1..=4 * ACCOUNTS_SWEEP_MIN {
             accounts.store(&user(number), None, later);
         }
         assert_eq!(accounts.get(&user(0), later), None);
-        assert!(accounts.cached.lock().len() <= CACHED_ACCOUNTS_MAX);
+        assert_eq!(accounts.cached.lock().len(), 4 * ACCOUNTS_SWEEP_MIN);
     }
 
     fn account(changed_at_ms: i64, restriction: Option<Restriction>) -> v1::User {

@@ -350,8 +350,11 @@ impl RateLimiter {
     ) -> R {
         let mut stripe = self.stripes[(xxh3_64(id) % STRIPES as u64) as usize].lock();
         if !stripe.contains_key(id) {
-            if stripe.len() >= BUCKETS_SWEEP_MIN && stripe.len().is_power_of_two() {
+            if stripe.len() >= BUCKETS_SWEEP_MIN.max(stripe.capacity()) {
                 stripe.retain(|_, buckets| !buckets.are_full(now));
+                // The next eviction waits until the number has doubled, even if this one found few.
+                let kept = stripe.len();
+                stripe.reserve(kept);
             }
             stripe.insert(id.into(), Buckets::default());
         }
