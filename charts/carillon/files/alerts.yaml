@@ -57,6 +57,7 @@ groups:
       - {alert: CarillonReviewUnavailable, expr: 'carillon:problems{kind="ReviewUnavailable"}', for: 1m, annotations: *problem}
       - {alert: CarillonPushKeyInvalid, expr: 'carillon:problems{kind="PushKeyInvalid"}', for: 1m, annotations: *problem}
       - {alert: CarillonNotificationBacklog, expr: 'carillon:problems{kind="NotificationBacklog"}', for: 5m, annotations: *problem}
+      - {alert: CarillonClientCapacityLow, expr: 'carillon:problems{kind="ClientCapacityLow"}', for: 10m, annotations: *problem}
       - {alert: CarillonApiKeyExpiring, expr: 'carillon:problems{kind="ApiKeyExpiring"}', for: 1h, annotations: *problem}
       - {alert: CarillonCertificateExpiring, expr: 'carillon:problems{kind="CertificateExpiring"}', for: 1h, annotations: *problem}
       - {alert: CarillonCredentialReloadFailed, expr: 'carillon:problems{kind="CredentialReloadFailed"}', for: 5m, annotations: *problem}

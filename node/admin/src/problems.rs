@@ -237,12 +237,48 @@ impl<'a> Diagnosis<'a> {
         let nodes: Vec<&NodeStatus> = nodes.collect();
         self.problems.extend(clock_jump(&nodes));
         self.problems.extend(releases(&nodes));
+        self.problems.extend(self.client_capacity());
         if !self.meta.settings.rebalance {
             let message = "rebalancing is off".to_owned();
             let action = "carillon admin settings --rebalance true";
             self.problems
                 .push(Problem::new(Kind::RebalancingOff, Info, message, action));
         }
+    }
+
+    /// The problem of a cluster whose clients would not fit on the other nodes if one node failed.
+    fn client_capacity(&self) -> Option<Problem> {
+        let (mut streams, mut connections, mut staying) = (0, 0, Vec::new());
+        for (id, state) in &self.meta.node_states {
+            if *state == NodeState::Lost {
+                continue;
+            }
+            // A node that is down has its own problem, and each restart would raise this one.
+            let node = self.statuses.get(id)?.as_ref()?.node.as_ref()?;
+            streams += u64::from(node.sessions);
+            // Connections without a stream do not count, because a full node evicts them.
+            connections += u64::from(node.connections.min(node.sessions));
+            if *state != NodeState::Decommissioning {
+                staying.push(node);
+            }
+        }
+
+        let of_streams = shortage(&staying, streams, "streams", |node| node.sessions_max);
+        let of_connections = shortage(&staying, connections, "connections", |node| {
+            node.connections_max
+        });
+        let (message, action) = match (of_streams, of_connections) {
+            (Some(message), _) => (
+                message,
+                "add a node, or give the nodes more memory; if clients.sessions_max is set, raise it",
+            ),
+            (None, message) => (
+                message?,
+                "add a node, or raise the nodes' memory and their limit of open files; if clients.connections_max is set, raise it",
+            ),
+        };
+        let kind = Kind::ClientCapacityLow;
+        Some(Problem::new(kind, Warning, message, action))
     }
 
     fn check_shards(&mut self, unmet: &[UnmetGoal]) {
@@ -517,6 +553,27 @@ fn capacity(node: &NodeStatus, capacity_bytes: u64) -> Option<Problem> {
     let action = "add a node, or increase its placement.capacity_bytes; beyond it the node gets no new replicas";
     (percent >= CAPACITY_WARNING_PERCENT)
         .then(|| Problem::new(Kind::DiskFillingUp, Warning, message, action))
+}
+
+/// Describes the shortage if `used` exceeds the limits of all nodes but the largest one.
+fn shortage(
+    nodes: &[&NodeStatus],
+    used: u64,
+    what: &str,
+    limit: fn(&NodeStatus) -> u32,
+) -> Option<String> {
+    // Nobody expects a single node to survive its loss. Release 0.4 reports no limits.
+    if nodes.len() < 2 || nodes.iter().any(|node| limit(node) == 0) {
+        return None;
+    }
+    let largest = nodes.iter().max_by_key(|node| limit(node))?;
+    let all: u64 = nodes.iter().map(|node| u64::from(limit(node))).sum();
+    let (id, rest) = (largest.node_id, all - u64::from(limit(largest)));
+    (used > rest).then(|| {
+        format!(
+            "clients have {used} {what}, but if node {id} fails, the other nodes hold only {rest}"
+        )
+    })
 }
 
 fn disk(node: &NodeStatus) -> Option<Problem> {

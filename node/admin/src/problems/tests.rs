@@ -298,6 +298,60 @@ fn clocks_and_disks_are_degraded_but_settings_are_not() {
     );
 }
 
+/// Gives each node this many streams and connections, and limits of 300 streams and 150 connections.
+fn connect(statuses: &mut Statuses, sessions: u32, connections: u32) {
+    for id in 1..=3 {
+        let node = node(statuses, id);
+        (node.sessions, node.sessions_max) = (sessions, 300);
+        (node.connections, node.connections_max) = (connections, 150);
+    }
+}
+
+#[test]
+fn client_capacity_is_low_when_the_other_nodes_cannot_hold_all_clients() {
+    let is_low = |change, text| check(change, Health::Degraded, &[Kind::ClientCapacityLow], text);
+    is_low(
+        |_, all| {
+            connect(all, 201, 1);
+            node(all, 2).sessions_max = 9_000;
+        },
+        "clients have 603 streams, but if node 2 fails, the other nodes hold only 600",
+    );
+    is_low(|_, all| connect(all, 101, 101), "303 connections");
+    is_low(
+        |meta, all| {
+            connect(all, 101, 1);
+            let states = &mut meta.node_states;
+            states.insert(NodeId(3), NodeState::Decommissioning);
+        },
+        "303 streams, but if node 2 fails, the other nodes hold only 300",
+    );
+}
+
+#[test]
+fn client_capacity_raises_no_false_alarm() {
+    let is_quiet = |case: &str, change: fn(&mut MetaState, &mut Statuses)| {
+        let (mut meta, mut statuses) = cluster();
+        connect(&mut statuses, 200, 100);
+        change(&mut meta, &mut statuses);
+        let found = diagnose(&meta, &statuses, TimestampMs(0)).problems;
+        let is_low = |problem: &Problem| problem.kind() == Kind::ClientCapacityLow;
+        assert!(!found.iter().any(is_low), "{case}: {found:#?}");
+    };
+    is_quiet("the clients just fit", |_, _| {});
+    is_quiet("idle connections", |_, all| connect(all, 10, 150));
+    is_quiet("a drain for a restart", |meta, _| {
+        meta.node_states.insert(NodeId(3), NodeState::Draining);
+    });
+    is_quiet("a restart", |_, all| _ = all.insert(NodeId(3), None));
+    is_quiet("a node of release 0.4", |_, all| {
+        (node(all, 3).sessions_max, node(all, 3).connections_max) = (0, 0);
+    });
+    is_quiet("a single node", |meta, _| {
+        meta.node_states.retain(|id, _| id.0 == 1);
+    });
+}
+
 #[test]
 fn span_has_milliseconds_only_below_a_second() {
     for (ms, text) in [
