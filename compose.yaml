@@ -16,6 +16,7 @@ services:
       - 127.0.0.1:7701-7703:7701-7703
       - 127.0.0.1:7801-7803:7801-7803
     command: make run
-    stop_grace_period: 45s
+    # Longer than `carillon dev` waits for nodes with the most streams. Usually a stop takes seconds.
+    stop_grace_period: 2545s
 volumes:
   cache:

@@ -15,6 +15,7 @@ use carillon_config::Config;
 use carillon_proto::admin::{
     GetClusterRequest, GetDrainRequest, ListNodesRequest, NodeState, SetNodeStateRequest,
 };
+use carillon_proto::capacity::disconnect_time_max;
 use carillon_proto::client::{self, AdminRequest};
 use hyper_util::rt::TokioIo;
 use tokio::net::UnixStream;
@@ -36,18 +37,24 @@ const ABSENCE_MAX: Duration = Duration::from_secs(15);
 /// The result of one check of the drain.
 enum Progress {
     Done,
-    /// The drain runs, or waits for nodes that are up.
+    /// The drain runs, and the node still has this many streams.
+    Running {
+        state: String,
+        streams: u32,
+    },
+    /// The drain waits for nodes that are up.
     Blocked(String),
     /// The drain cannot begin while other nodes are down, or the cluster does not answer.
     WithoutPeers(String),
 }
 
-/// Drains the node and waits, at most for `timeout`.
+/// Drains the node and waits, at most for `timeout` and the time that the streams which have left may
+/// take. So a drain that makes no progress leaves the time for its streams to the stop.
 ///
 /// # Errors
 /// When the node may not stop in time (the error lists the blockers), or does not answer.
 pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
-    let deadline = Instant::now() + timeout;
+    let began = Instant::now();
     let admin = connect(config.data_dir.clone()).await?;
     let cluster = call(&admin, GetClusterRequest {}).await?;
     if cluster.nodes <= 1 {
@@ -57,6 +64,7 @@ pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
     let node_id = cluster.answering_node_id;
     let mut reported = String::new();
     let mut peers_seen = Instant::now();
+    let (mut streams_most, mut streams_gone) = (0, 0);
     loop {
         // The node that must answer may be unavailable for a moment: retry.
         let progress = step(&admin, node_id).await;
@@ -66,6 +74,12 @@ pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
             Progress::Done => {
                 println!("node {node_id} is drained");
                 return Ok(());
+            }
+            Progress::Running { state, streams } => {
+                peers_seen = Instant::now();
+                streams_most = streams.max(streams_most);
+                streams_gone = streams_most - streams;
+                state
             }
             Progress::Blocked(blockers) => {
                 peers_seen = Instant::now();
@@ -82,8 +96,9 @@ pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
             println!("node {node_id}: {blockers}");
             reported = blockers;
         }
-        if Instant::now() + POLL_INTERVAL >= deadline {
-            bail!("node {node_id} is not drained after {timeout:?}; last state: {reported}");
+        let limit = timeout + disconnect_time_max(streams_gone);
+        if began.elapsed() + POLL_INTERVAL >= limit {
+            bail!("node {node_id} is not drained after {limit:?}; last state: {reported}");
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -130,13 +145,15 @@ async fn step(admin: &Channel, node_id: u64) -> Result<Progress, tonic::Status> 
     let drain = call(admin, request).await?;
     // A decommissioning node may also restart once it leads nothing and has no clients.
     let may_stop = drain.done || (drain.leaders_remaining == 0 && drain.sessions_remaining == 0);
-    Ok(match (may_stop, drain.blockers.is_empty()) {
-        (true, _) => Progress::Done,
-        (false, true) => Progress::Blocked(drain.phase().to_string()),
-        (false, false) => {
-            Progress::Blocked(format!("{}: {}", drain.phase(), drain.blockers.join("; ")))
-        }
-    })
+    if may_stop {
+        return Ok(Progress::Done);
+    }
+    let mut state = drain.phase().to_string();
+    if !drain.blockers.is_empty() {
+        state = format!("{state}: {}", drain.blockers.join("; "));
+    }
+    let streams = drain.sessions_remaining;
+    Ok(Progress::Running { state, streams })
 }
 
 async fn call<R: AdminRequest>(admin: &Channel, request: R) -> Result<R::Response, tonic::Status> {

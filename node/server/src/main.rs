@@ -91,6 +91,8 @@ enum Command {
     /// Drain this node before it stops
     Drain {
         /// Maximum time to wait
+        ///
+        /// Each 200 streams that leave the node add one second.
         #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = humantime_serde::re::humantime::parse_duration)]
         timeout: Duration,
     },

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::Context;
 use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
+use carillon_proto::capacity::disconnect_time_max;
 use clap::Args;
 use indicatif::ProgressBar;
 use proto::NodeState;
@@ -30,6 +31,8 @@ pub struct RollingRestartArguments {
     /// By default the leader of the meta group is the last one.
     nodes: Vec<u64>,
     /// Maximum time for each step of a node, such as 10m
+    ///
+    /// The drain gets one more second for each 200 streams of the node.
     #[arg(long, default_value = "10m", value_parser = parse_duration)]
     timeout: Duration,
 }
@@ -117,13 +120,16 @@ impl NodeRestart<'_> {
         drain
             .await
             .with_context(|| format!("cannot drain node {node}"))?;
-        self.wait("draining", async || {
-            let drain = self.admin.get_drain(node, NodeState::Unspecified).await?;
-            let (leaders, streams) = (drain.leaders_remaining, drain.sessions_remaining);
-            let left = format!("{leaders} leaders and {streams} streams remaining");
-            Ok((!drain.done).then_some(left).into_iter().collect())
-        })
-        .await?;
+        let limit = self.limit + disconnect_time_max(before.sessions);
+        let draining = Self { limit, ..*self };
+        draining
+            .wait("draining", async || {
+                let drain = self.admin.get_drain(node, NodeState::Unspecified).await?;
+                let (leaders, streams) = (drain.leaders_remaining, drain.sessions_remaining);
+                let left = format!("{leaders} leaders and {streams} streams remaining");
+                Ok((!drain.done).then_some(left).into_iter().collect())
+            })
+            .await?;
         let request = proto::RestartNodeRequest {
             node_id: node,
             boot_id: before.boot_id,

@@ -208,6 +208,10 @@ fn nodes_line(nodes: &[proto::NodeStatus]) -> String {
             text.push_str(&format!(", {}: {}", state, of.join(" ")));
         }
     }
+    for node in nodes.iter().filter(|node| node.stopping) {
+        let (id, streams) = (node.node_id, counted(node.sessions as usize, "stream"));
+        text.push_str(&format!("; node {id} is stopping, {streams} remaining"));
+    }
     text
 }
 
@@ -284,6 +288,16 @@ mod tests {
         assert_eq!(lines[5], "version     1, 3 nodes on 0.3.0");
         assert_eq!(lines[6], "moves       none");
         assert_eq!(lines.len(), 8);
+    }
+
+    #[test]
+    fn nodes_line_shows_the_streams_of_a_stopping_node() {
+        let mut nodes = cluster().nodes;
+        (nodes[1].stopping, nodes[1].sessions) = (true, 1_200);
+        assert_eq!(
+            nodes_line(&nodes),
+            "3 of 3 up; node 2 is stopping, 1200 streams remaining"
+        );
     }
 
     #[test]

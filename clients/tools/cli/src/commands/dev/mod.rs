@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use carillon_client::{AdminClient, Client};
+use carillon_proto::capacity::{DEFAULT_STREAMS_MAX, disconnect_time_max};
 use clap::Args;
 use serde_json::json;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -40,7 +41,8 @@ const SHARDS_PER_NODE: u16 = 2;
 const PORT_BASE: u16 = 7400;
 /// Maximum length of an aligned command in the hints. Longer commands do not widen the column.
 const HINT_COLUMNS_MAX: usize = 40;
-/// Time for the nodes to stop before they are killed. Their own shutdown timeout is 30 s.
+/// Time for the nodes to stop before they are killed, besides the time for their streams. Their own
+/// shutdown timeout is 30 s.
 const STOP_LIMIT: Duration = Duration::from_secs(40);
 
 #[derive(Debug, Args)]
@@ -410,9 +412,10 @@ async fn shut_down(
     let progress = Progress::new();
     let row = progress.row(name, "stopping (Ctrl-C again kills it)");
     processes.terminate();
+    let limit = STOP_LIMIT + disconnect_time_max(DEFAULT_STREAMS_MAX);
     let killed = tokio::select! {
         () = processes.all_ended() => false,
-        () = tokio::time::sleep(STOP_LIMIT) => true,
+        () = tokio::time::sleep(limit) => true,
         () = stop.asked() => true,
     };
     if killed {
