@@ -119,7 +119,9 @@ pub struct PodTemplate {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "by_name")]
     pub sidecars: Vec<Value>,
-    /// Maximum time for a Pod to drain and stop. The last third, at most 30 s, is for stopping.
+    /// Maximum time for a Pod to drain and stop, besides moving its devices. The last third, at most
+    /// 30 s, is for stopping. The Pod gets one more second for each 200 streams that its memory limit
+    /// and config.clients.sessions_max allow.
     #[serde(default = "termination_default")]
     #[schemars(range(min = 5, max = 3600))]
     pub termination_grace_period_seconds: u32,

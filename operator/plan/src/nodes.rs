@@ -52,18 +52,25 @@ pub fn gone(node: &NodeObservation) -> bool {
 
 /// The state of a drain, human-readable.
 pub fn progress(drain: Option<&Drain>) -> String {
-    match drain {
-        None => "the drain has started".to_owned(),
-        Some(drain) if drain.blockers.is_empty() => {
-            format!("{} ({} %)", drain.phase, drain.percent)
-        }
-        Some(drain) => format!(
-            "{} ({} %): {}",
-            drain.phase,
-            drain.percent,
-            drain.blockers.join("; ")
-        ),
+    let Some(drain) = drain else {
+        return "the drain has started".to_owned();
+    };
+    let streams = remaining(drain.sessions_remaining);
+    let state = format!("{} ({} %){streams}", drain.phase, drain.percent);
+    if drain.blockers.is_empty() {
+        return state;
     }
+    format!("{state}: {}", drain.blockers.join("; "))
+}
+
+/// The streams that a node still has, as the end of a sentence. The number has two significant
+/// digits, because each change writes the status, and that causes another poll.
+fn remaining(streams: u32) -> String {
+    let Some(exponent) = streams.checked_ilog10() else {
+        return String::new();
+    };
+    let rounded = streams - streams % 10_u32.pow(exponent.saturating_sub(1));
+    format!(", streams remaining: about {rounded}")
 }
 
 /// Reports Pods that Kubernetes cannot start. They explain an unreachable cluster.
@@ -102,7 +109,10 @@ pub fn unready(
         }
         let reason = match (member.pod, member.node) {
             (None, _) => "its Pod is being created".to_owned(),
-            (Some(pod), _) if pod.terminating => "its Pod is terminating".to_owned(),
+            (Some(pod), node) if pod.terminating => {
+                let streams = remaining(node.map_or(0, |node| node.sessions));
+                format!("its Pod is terminating{streams}")
+            }
             (Some(pod), _) if pod.ready_since_s.is_none() => match &pod.trouble {
                 Some(trouble) => format!("its Pod cannot start: {trouble}"),
                 None => "its node is starting".to_owned(),
@@ -133,5 +143,27 @@ pub fn unready(
             None => BlockerKind::Starting,
         };
         plan.blocker(kind, Some(&member.name), reason);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_shows_the_remaining_streams_rounded() {
+        let text = |sessions_remaining| {
+            progress(Some(&Drain {
+                done: false,
+                percent: 0,
+                phase: "draining".to_owned(),
+                blockers: Vec::new(),
+                sessions_remaining,
+                since_s: 0,
+            }))
+        };
+        assert_eq!(text(0), "draining (0 %)");
+        assert_eq!(text(7), "draining (0 %), streams remaining: about 7");
+        assert!(text(12_345).ends_with("about 12000"));
     }
 }

@@ -332,6 +332,8 @@ pub struct NodeObservation {
     pub memory_bytes: u64,
     /// The memory limit of its container.
     pub memory_limit_bytes: Option<u64>,
+    /// Number of client streams.
+    pub sessions: u32,
     /// Client requests since the process started.
     pub requests: u64,
     /// Client requests that failed because of the server.

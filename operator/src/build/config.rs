@@ -36,7 +36,7 @@ const STOP_PARTS: u32 = 3;
 /// Maximum of that share in seconds.
 const STOP_S_MAX: u32 = 30;
 
-/// Maximum time for a drained node to stop, in seconds.
+/// Maximum time for a node to stop, besides moving its devices, in seconds.
 pub fn stop_s(spec: &ImClusterSpec) -> u32 {
     let grace_s = spec.pod_template.termination_grace_period_seconds;
     (grace_s / STOP_PARTS).min(STOP_S_MAX)

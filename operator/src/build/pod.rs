@@ -1,9 +1,10 @@
 //! The Pod and the volume claims of a member.
 
-use carillon_crds::cluster::Spread;
+use carillon_crds::cluster::{ImClusterSpec, Spread};
 use carillon_crds::{ImCluster, quantity};
 use carillon_operator_plan::volume_sets::VolumeSet;
 use carillon_operator_plan::{MemberName, Revision, Start, Volume};
+use carillon_proto::capacity::{DEFAULT_STREAMS_MAX, disconnect_time_max, streams_in};
 use serde_json::{Value, json};
 
 use super::config::{
@@ -337,7 +338,7 @@ fn spec(context: &Context<'_>, files: &NodeFiles, member: &MemberName, start: &S
         "automountServiceAccountToken": false,
         "enableServiceLinks": false,
         "restartPolicy": "Always",
-        "terminationGracePeriodSeconds": template.termination_grace_period_seconds,
+        "terminationGracePeriodSeconds": grace_period_s(spec),
         "securityContext": {
             "runAsNonRoot": true,
             "runAsUser": USER,
@@ -362,6 +363,21 @@ fn spec(context: &Context<'_>, files: &NodeFiles, member: &MemberName, start: &S
     }
     apply_template(context, &mut pod);
     pod
+}
+
+/// The grace period of a member that has as many streams as it can hold. It depends only on the spec,
+/// because each change restarts the members.
+fn grace_period_s(spec: &ImClusterSpec) -> u64 {
+    // The node also accepts a number in a text.
+    let configured = spec.config.clients.get("sessions_max");
+    let configured = configured.and_then(|max| max.to_string().trim_matches('"').parse().ok());
+    let memory = spec.resources.limits.get("memory");
+    let memory_bytes = memory.and_then(|limit| quantity::bytes(&limit.0));
+    let fitting = memory_bytes.map_or(u32::MAX, streams_in);
+    let streams = configured.unwrap_or(DEFAULT_STREAMS_MAX).min(fitting);
+
+    let own_s = spec.pod_template.termination_grace_period_seconds;
+    u64::from(own_s) + disconnect_time_max(streams).as_secs()
 }
 
 fn spread(context: &Context<'_>) -> Value {
@@ -396,7 +412,10 @@ fn container(context: &Context<'_>, member: &MemberName, start: &Start) -> Value
         Start::Join => JOIN_FILE,
     };
     let config = format!("{CONFIG_DIR}/{file}");
-    let drain_s = spec.pod_template.termination_grace_period_seconds - stop_s(spec);
+    // This is without the time for streams. The hook adds that as they leave, and a node that fails
+    // its probes hangs and moves none.
+    let grace_s = spec.pod_template.termination_grace_period_seconds;
+    let drain_s = grace_s - stop_s(spec);
     let get = |path: &str| json!({"path": path, "port": "http"});
     // Not over HTTP: other Pods can reach that port, and a failed probe restarts the node.
     let is_live = json!({"command": [PROGRAM, "probe", "live", "--config", config]});
@@ -422,12 +441,14 @@ fn container(context: &Context<'_>, member: &MemberName, start: &Start) -> Value
             "periodSeconds": 2,
             "timeoutSeconds": 5,
             "failureThreshold": STARTUP_FAILURES_MAX,
+            "terminationGracePeriodSeconds": grace_s,
         },
         "livenessProbe": {
             "exec": is_live,
             "periodSeconds": 10,
             "timeoutSeconds": 5,
             "failureThreshold": 6,
+            "terminationGracePeriodSeconds": grace_s,
         },
         "readinessProbe": {
             "httpGet": get("/readyz"),

@@ -258,6 +258,7 @@ fn observe_node(
         },
         memory_bytes: node.memory_bytes,
         memory_limit_bytes: Some(node.memory_limit_bytes).filter(|bytes| *bytes > 0),
+        sessions: node.sessions,
         requests: node.requests,
         requests_failed: node.requests_failed,
         drain: drain.filter(|_| drained).map(|drain| Drain {

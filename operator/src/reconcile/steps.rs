@@ -3,8 +3,8 @@
 use carillon_crds::ImCluster;
 use carillon_operator_plan::volume_sets::VolumeSet;
 use carillon_operator_plan::{
-    DesiredState, MemberDisposition, MemberName, Members, Plan, Preflight, Start, Step, Volume,
-    plan,
+    DesiredState, MemberDisposition, MemberName, Members, ObservedState, Plan, Preflight, Start,
+    Step, Volume, plan,
 };
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::core::Resource;
@@ -27,6 +27,18 @@ use crate::resolve::{self, Target};
 use crate::scaling;
 use crate::specs::{self, StoredCluster};
 use crate::watches;
+
+/// The grace period of a member without streams; `None` if it has some. The Pod's own period includes
+/// the time for streams, and a node that hangs would use all of it.
+fn short_grace_s(
+    cluster: &ImCluster,
+    observed: &ObservedState,
+    member: &MemberName,
+) -> Option<u32> {
+    let mut nodes = observed.cluster.iter().flat_map(|seen| &seen.nodes);
+    let has_streams = nodes.any(|node| node.member.as_ref() == Some(member) && node.sessions > 0);
+    (!has_streams).then_some(cluster.spec.pod_template.termination_grace_period_seconds)
+}
 
 /// Puts a new claim into its set. `replaces` is the cluster that a running restore replaces.
 fn assign_claim(set: &VolumeSet, replaces: Option<&str>, claim: &mut Object) {
@@ -392,11 +404,14 @@ impl<C: Connect> Reconciler<C> {
                 member, uid, force, ..
             } => {
                 let grace_s = force.then_some(0);
+                let grace_s =
+                    grace_s.or_else(|| short_grace_s(cluster, &observation.observed, member));
                 apply::delete(client, namespace, POD, member.as_str(), uid, grace_s).await?;
             }
             Step::StopPods { pods } => {
                 for (member, uid) in pods {
-                    apply::delete(client, namespace, POD, member.as_str(), uid, None).await?;
+                    let grace_s = short_grace_s(cluster, &observation.observed, member);
+                    apply::delete(client, namespace, POD, member.as_str(), uid, grace_s).await?;
                 }
             }
             Step::SetNodeState {

@@ -146,6 +146,33 @@ fn drain_and_stop_fit_into_the_termination_grace_period() {
 }
 
 #[test]
+fn grace_period_grows_with_the_streams_that_a_member_can_hold() {
+    for (memory, sessions_max, grace_s) in [
+        (None, None, 90 + 2_500),
+        (Some("512Mi"), None, 90 + 15),
+        (Some("8Gi"), None, 90 + 442),
+        (Some("8Gi"), Some(json!(2_000)), 90 + 10),
+        (Some("8Gi"), Some(json!(900_000)), 90 + 442),
+        (None, Some(json!("900000")), 90 + 4_500),
+    ] {
+        let mut cluster = cluster(|_| ());
+        let spec = &mut cluster.spec;
+        let limits = memory.map_or(json!({}), |memory| json!({"memory": memory}));
+        spec.resources.limits = serde_json::from_value(limits).expect("quantities");
+        spec.pod_template.termination_grace_period_seconds = 90;
+        let setting = sessions_max.map(|max| ("sessions_max".to_owned(), max));
+        spec.config.clients = setting.into_iter().collect();
+
+        let (context, member) = (context(&cluster), MemberName::new("chat", 1));
+        let pod = pod::pod(&context, &files(&context), &member, &Start::Join);
+        let spec = &pod.body["spec"];
+        assert_eq!(spec["terminationGracePeriodSeconds"], grace_s, "{memory:?}");
+        let probe = &spec["containers"][0]["livenessProbe"];
+        assert_eq!(probe["terminationGracePeriodSeconds"], 90);
+    }
+}
+
+#[test]
 fn pod_template_is_merged_by_name() {
     let cluster = cluster(|object| {
         object["spec"]["podTemplate"] = json!({

@@ -32,6 +32,8 @@ async fn pod_of_an_earlier_operator_restarts_only_in_the_maintenance_window() ->
         "replicationFactor": 1,
         "shards": 2,
         "search": {"enabled": true},
+        // The sidecar ignores SIGTERM, so it uses the whole grace period, also that for streams.
+        "config": {"clients": {"sessions_max": 200}},
         "podTemplate": {
             "initContainers": [sidecar],
             "volumes": [{"name": "scratch", "emptyDir": {}}],

@@ -1242,7 +1242,10 @@ spec:
                     x-kubernetes-list-type: map
                   terminationGracePeriodSeconds:
                     default: 90
-                    description: Maximum time for a Pod to drain and stop. The last third, at most 30 s, is for stopping.
+                    description: |-
+                      Maximum time for a Pod to drain and stop, besides moving its devices. The last third, at most
+                      30 s, is for stopping. The Pod gets one more second for each 200 streams that its memory limit
+                      and config.clients.sessions_max allow.
                     format: uint32
                     maximum: 3600.0
                     minimum: 5.0

@@ -120,6 +120,7 @@ fn node(index: u32) -> NodeObservation {
         warm_disk: Disk::default(),
         memory_bytes: 100 << 20,
         memory_limit_bytes: Some(512 << 20),
+        sessions: 0,
         requests: 10_000,
         requests_failed: 0,
         drain: None,

@@ -464,6 +464,7 @@ impl World {
                 u64::from(since < self.cluster.memory_full_before_s)
             }),
             memory_limit_bytes: Some(1),
+            sessions: 0,
             requests: 0,
             requests_failed: 0,
             drain: drained.then(|| Drain {
