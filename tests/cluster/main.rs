@@ -13,6 +13,7 @@ mod console;
 mod containers;
 mod counts;
 mod crash_points;
+mod crowd;
 mod damage;
 mod delivery_buffer;
 mod disk_full;

@@ -7,13 +7,14 @@
 //! * [`scenario`]: a test with a cluster, a load and a time limit.
 //! * [`session`]: a `Connect` stream for protocol tests. * [`timeline`]: reads every entry.
 //! * [`times`]: checks schedules, expiries and dates against the clock of the test.
-//! * [`push`]: fake providers of notifications.
+//! * [`push`]: fake providers of notifications. * [`crowd`]: many idle devices that watch users.
 //!
 //! The load uses the generated protocol and not the SDK, so that tests check the protocol itself.
 
 pub mod access;
 pub mod bucket;
 pub mod checker;
+pub mod crowd;
 pub mod harness;
 pub mod history;
 pub mod load;
