@@ -16,7 +16,7 @@ async fn add(cast: &Cast, user: &str, other: &str) -> Result<v1::AddContactRespo
     Ok(answer?.into_inner())
 }
 
-async fn block(cast: &Cast, user: &str, other: &str, block: BlockMode) -> Result<v1::Contact> {
+pub async fn block(cast: &Cast, user: &str, other: &str, block: BlockMode) -> Result<v1::Contact> {
     let request = v1::BlockUserRequest {
         user_id: other.to_owned(),
         block_mode: block.into(),

@@ -30,7 +30,7 @@ impl Cast {
     }
 
     /// Updates the settings that `change` sets.
-    async fn set(
+    pub async fn set(
         &self,
         user: &str,
         change: impl FnOnce(&mut v1::UserSettings),
