@@ -48,6 +48,12 @@ const LAST_FAULTS: [Fault; 8] = [
 const LAST_FAULT_PROBABILITY: f64 = 0.5;
 /// The probability that a segment of the cold tier is lost during the first round.
 const LOST_SEGMENT_PROBABILITY: f64 = 0.25;
+/// The probability that a crowd arrives during a round.
+const CROWD_PROBABILITY: f64 = 0.15;
+/// The size of a crowd: up to more than a node starts or lets wait, if the others are down.
+const CROWD_DEVICES: RangeInclusive<usize> = 300..=2_000;
+/// The name under which a run counts its crowds.
+pub const CROWD: &str = "Crowd";
 
 /// The probability that a run without such a last fault ends with two procedures.
 const PROCEDURES_PROBABILITY: f64 = 0.9;
@@ -119,6 +125,8 @@ pub struct Round {
     pub faults: Vec<(u64, Fault)>,
     /// The seed of the object store's errors, if it fails in this round.
     pub store_errors: Option<u64>,
+    /// The number of devices that arrive at once, just before the faults, and leave after the round.
+    pub crowd: Option<usize>,
     pub duration: Duration,
 }
 
@@ -182,7 +190,7 @@ impl Plan {
         plan.possible = faults
             .map(name_of)
             .chain(PROCEDURES.map(name_of))
-            .chain([lost_segment::NAME.to_owned()])
+            .chain([lost_segment::NAME, CROWD].map(str::to_owned))
             .chain(points.map(|crash| crash.point.to_owned()))
             .collect();
         if !has_last_fault && rng.random_bool(PROCEDURES_PROBABILITY) {
@@ -191,6 +199,10 @@ impl Plan {
             plan.repairs = choices.map(|all| repair(&mut rng, all)).into();
         }
         plan.has_mistaken_failover = rng.random_bool(0.5);
+        for round in &mut plan.rounds {
+            let has_crowd = rng.random_bool(CROWD_PROBABILITY);
+            round.crowd = has_crowd.then(|| rng.random_range(CROWD_DEVICES));
+        }
         plan
     }
 
@@ -257,6 +269,7 @@ impl Plan {
             delay: Duration::from_millis(rng.random_range(DELAY_MS)),
             faults,
             store_errors: rng.random_bool(0.25).then(|| rng.random()),
+            crowd: None,
             duration: Duration::from_millis(rng.random_range(DURATION_MS)),
         }
     }

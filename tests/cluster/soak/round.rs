@@ -7,9 +7,10 @@ use anyhow::{Context as _, Result, ensure};
 use carillon_client::ClientError;
 use carillon_proto::admin::{Backup, NodeState, Problem, ProblemKind};
 use carillon_tests::bucket::Bucket;
+use carillon_tests::crowd::{Crowd, Screen};
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, RESTART_LIMIT};
-use carillon_tests::load::Load;
+use carillon_tests::load::{Load, seed};
 use carillon_tests::rpc::{self, Chat};
 use carillon_tests::times::{TimedMessages, check_dates};
 use futures_util::FutureExt as _;
@@ -18,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::lost_segment::LostSegment;
-use super::plan::{Operation, Plan, Round};
+use super::plan::{CROWD, Operation, Plan, Round};
 use super::{BACKUPS, SETTLE_LIMIT, count, name_of};
 use crate::backup::{try_backup, verify};
 use crate::crash_points::activate;
@@ -85,6 +86,8 @@ impl<'a> Injector<'a> {
             }
         }
         sleep(round.delay).await;
+        let crowd = round.crowd.map(|devices| start_crowd(cluster, devices));
+        let crowd = crowd.transpose()?;
         for (node, fault) in &round.faults {
             let injected = fault.inject(cluster, *node).await;
             unless_crashed(injected, cluster, *node)?;
@@ -96,6 +99,11 @@ impl<'a> Injector<'a> {
         heal(cluster, round).await?;
         recover(cluster, round).await?;
         load.wait_progress().await?;
+        if let Some(crowd) = crowd {
+            let connected = crowd.wait_connected(SETTLE_LIMIT).await;
+            connected.context("a device of the crowd is not served")?;
+            count(CROWD, 1);
+        }
         if let Some(lost) = self.lost_segment.take() {
             lost.check_and_heal(cluster, self.bucket).await?;
         }
@@ -155,6 +163,12 @@ impl<'a> Injector<'a> {
 
 fn chat(cluster: &Cluster) -> Result<Chat> {
     rpc::chat(&cluster.client_addresses()[0])
+}
+
+/// Starts devices that watch each other. All of them leave at once when the crowd is dropped.
+fn start_crowd(cluster: &Cluster, devices: usize) -> Result<Crowd> {
+    let screens = Screen::ring("visitor", devices);
+    Crowd::arrive(&cluster.client_addresses(), screens, seed())
 }
 
 /// Holds the faults of a round until problems name them. Clients must not fail without a problem.
