@@ -1,5 +1,5 @@
 # The commands for developers.
-.PHONY: help run example run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops e2e-autoscaling test-upgrade soak planted-bugs fuzz bench bench-operations generate baseline docs lint lint-charts test-release test-install version dist clean
+.PHONY: help run example run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops e2e-autoscaling e2e-crowd test-upgrade soak planted-bugs fuzz bench bench-operations generate baseline docs lint lint-charts test-release test-install version dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
@@ -13,6 +13,7 @@ help:
 	@echo 'make e2e    start Kubernetes on this machine, and run the tests that need it; SUITE=short for some'
 	@echo 'make e2e-gitops  run the example with ten clusters in Git; GITOPS=argocd uses Argo CD'
 	@echo 'make e2e-autoscaling  run the example with a HorizontalPodAutoscaler on real metrics'
+	@echo 'make e2e-crowd  restart all members on Kubernetes while DEVICES=10000 are connected'
 	@echo 'make test-upgrade  upgrade from the baseline commit to this build on Kubernetes, and roll back'
 	@echo 'make soak   inject random faults into random clusters, for MINUTES=120'
 	@echo 'make planted-bugs  plant six bugs in a copy of the node, and show which tests find them'
@@ -78,6 +79,13 @@ e2e-autoscaling:
 	@scripts/build/install-tools.sh charts
 	@scripts/build/dev.sh all
 	@tests/kubernetes/autoscaling/run.sh
+
+# Restarts all members under a crowd of devices, on a test bed of its own.
+e2e-crowd:
+	@scripts/build/install-tools.sh e2e
+	@scripts/build/install-tools.sh charts
+	@scripts/build/dev.sh all
+	@tests/kubernetes/crowd/run.sh
 
 # Runs on a test bed of its own. BASELINE=COMMIT starts from another commit than tests/baseline/commit.
 test-upgrade:
