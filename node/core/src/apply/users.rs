@@ -107,6 +107,9 @@ impl Apply for ChangeAccount {
         let record = save(view, cx, &user, &before, record);
         if !may_stay {
             devices::disconnect_all(view, cx, user, &record);
+        } else if matches!(before.account, Account::Deleted { .. }) {
+            // The user's status is visible again.
+            devices::report_presence(cx, user);
         }
         Ok(Box::new(record))
     }
