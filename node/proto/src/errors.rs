@@ -254,7 +254,9 @@ reasons! {
              cluster has replaced this one";
         Overloaded = "OVERLOADED": Unavailable, After(2_000),
             "this node is overloaded and rejects new streams, or reads, too: use another one. \
-             Sends, read positions and open streams continue";
+             If it rejects a stream with `spread_ms`, first \
+             [wait](../sdks/protocol/sync.md#wait-when-a-node-turns-you-away) for a random time up to that. \
+             Sends, read positions and open streams continue (`spread_ms`)";
         NoLeader = "NO_LEADER": Unavailable, After(1_000),
             "the shard has no leader that responds; this call had no effect (`shard`)";
         FiltersUnavailable = "FILTERS_UNAVAILABLE": Unavailable, After(1_000),
