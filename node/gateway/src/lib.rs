@@ -56,6 +56,7 @@ pub mod web;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use carillon_api::error::{Failure, Reason};
 use carillon_config::AuditConfig;
@@ -86,11 +87,12 @@ pub use crate::admission::{Admission, guard, limits};
 pub use crate::audit::Audit;
 use crate::connect::Streams;
 use crate::connect::cursors::Cursors;
+use crate::connect::start_queue::StartQueue;
 pub use crate::features::{Features, version};
 pub use crate::intake::Intake;
 use crate::intake::filter_reports::FilterReports;
 use crate::intake::filters::Filters;
-use crate::live::Live;
+use crate::live::{Live, LiveOptions};
 pub use crate::metrics::GatewayMetrics;
 use crate::read_marks::ReadMarks;
 use crate::redirects::Redirects;
@@ -268,15 +270,16 @@ impl Gateway {
             sessions.clone(),
             metrics.clone(),
         ));
-        let live = Arc::new(Live::new(
-            redirects.clone(),
-            cluster.clone(),
-            shards.clone(),
-            limits.clone(),
-            accounts.cache.clone(),
-            metrics.clone(),
-            tracer.clone(),
-        ));
+        let live = Arc::new(Live::new(LiveOptions {
+            redirects: redirects.clone(),
+            cluster: cluster.clone(),
+            shards: shards.clone(),
+            limits: limits.clone(),
+            accounts: accounts.cache.clone(),
+            metrics: metrics.clone(),
+            tracer: tracer.clone(),
+            overload: overload.clone(),
+        }));
         let read_marks = Arc::new(ReadMarks {
             cluster: cluster.clone(),
             shards: shards.clone(),
@@ -296,6 +299,7 @@ impl Gateway {
             sessions: sessions.clone(),
             live: live.clone(),
             accounts: accounts.clone(),
+            start_queue: StartQueue::new(overload.clone(), metrics.clone()),
             cursors: Cursors::default(),
             read_marks: read_marks.clone(),
             redirects,
@@ -441,20 +445,44 @@ impl Gateway {
     /// follows the filters, and creates their reports.
     pub async fn run(self: Arc<Self>) {
         let rounds = self.live.push_rounds.clone().run();
+        let positions = self.live.subscriptions.learn_positions();
         let demotions = self.streams.disconnect_on_demotion();
         futures_util::future::join5(
             rounds,
             self.streams.disconnect_on_history_change(),
             futures_util::future::join(demotions, self.streams.disconnect_cut_off()),
-            self.streams.store_cursors(),
+            futures_util::future::join(self.streams.store_cursors(), positions),
             futures_util::future::join(self.intake.filters.run(), self.intake.create_reports()),
         )
         .await;
     }
 
+    /// Lets waiting streams start, until the node stops.
+    pub async fn start_streams(self: Arc<Self>) {
+        self.streams.start_queue.run().await;
+    }
+
+    /// Sends the changes of presence to the streams that watch it, until the node stops.
+    pub async fn report_presence(self: Arc<Self>) {
+        self.live.report_presence().await;
+    }
+
     /// Reports this node's streams to the others and redirects them, until the node stops.
     pub async fn redirect_streams(self: Arc<Self>, ready: watch::Receiver<bool>) {
-        self.streams.redirects.run(&ready, &self.overload).await;
+        let Streams {
+            redirects,
+            start_queue,
+            ..
+        } = &*self.streams;
+        redirects
+            .run(&ready, &self.overload, || start_queue.has_crowd())
+            .await;
+    }
+
+    /// Moves the clients of a drained or stopping node to other nodes, over at least `spread`.
+    /// Returns when all have been asked to go. Cancel-safe.
+    pub async fn move_clients(&self, spread: Duration) {
+        self.streams.move_clients(spread).await;
     }
 
     /// Closes streams whose credentials have become invalid, until the node stops.

@@ -33,6 +33,8 @@ metrics! {
     /// The gateway's metrics.
     pub struct GatewayMetrics {
         pub(super) sessions: Gauge = ("gateway_sessions", "Open Connect streams");
+        pub(super) streams_waiting: Gauge = ("gateway_streams_waiting",
+            "New streams that wait for their start");
         sends: Family<Counter> = ("gateway_sends",
             "Messages sent on streams or with SendMessage, by outcome", ["outcome"]);
         pub(super) send_duration: DurationHistogram = ("gateway_send_duration_seconds",

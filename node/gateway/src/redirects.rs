@@ -3,7 +3,8 @@
 //!
 //! Owner of the state: the mutex around the scheduler. No session is locked while it is held.
 
-use std::sync::Arc;
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use carillon_api::error::{Failure, Reason};
 use carillon_clock::{grid, now};
 use carillon_control::map::{META_SHARD, NodeState};
 use carillon_control::streams::{
-    Client, NodeReport, Proximity, Readiness, RedirectReason, Scheduler,
+    Client, NodeReport, Proximity, Readiness, Redirect, RedirectReason, Scheduler,
 };
 use carillon_core::NodeId;
 use carillon_core::records::Record as _;
@@ -25,10 +26,14 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::metrics::GatewayMetrics;
-use crate::session::SessionTable;
+use crate::session::{Session, SessionTable};
 
 /// Interval of plans and reports. The scheduler counts in this unit.
 const PLAN_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of redirected devices that have no new stream yet. So the targets set the pace.
+const WINDOW: usize = 64;
+/// Interval at which planned redirects look for space in that window.
+const BATCH_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of nodes in a `Welcome`, and of the round trips that a client reports.
 const NODES_LISTED_MAX: usize = 8;
 
@@ -115,11 +120,11 @@ impl Redirects {
         listed
     }
 
-    /// Whether a client of this node may find another one.
-    pub fn has_serving_peer(&self) -> bool {
+    /// The number of other nodes that a client of this node may find.
+    pub fn serving_peers(&self) -> usize {
         let scheduler = self.scheduler.lock();
-        let mut serving = scheduler.serving();
-        serving.any(|node| self.cluster.is_up(node))
+        let serving = scheduler.serving();
+        serving.filter(|node| self.cluster.is_up(*node)).count()
     }
 
     /// Records the report of another node.
@@ -135,23 +140,56 @@ impl Redirects {
         self.scheduler.lock().record(node, report, self.now_s());
     }
 
-    /// Redirects streams and reports to the other nodes, until the node stops.
-    pub async fn run(&self, ready: &watch::Receiver<bool>, overload: &OverloadMonitor) {
+    /// Redirects streams and reports to the other nodes, until the node stops. `has_crowd` tells
+    /// whether streams that this node has turned away have yet to return.
+    pub async fn run(
+        &self,
+        ready: &watch::Receiver<bool>,
+        overload: &OverloadMonitor,
+        has_crowd: impl Fn() -> bool,
+    ) {
         let mut ticks = grid::interval(PLAN_INTERVAL);
+        let (mut planned, mut in_transit, mut reported) = (VecDeque::new(), Vec::new(), None);
         loop {
-            ticks.tick().await;
-            let is_ready = *ready.borrow();
-            self.plan(if !is_ready || self.sessions.is_draining() {
-                Readiness::Unavailable
-            } else if overload.is_shedding() || self.sessions.is_full() {
-                Readiness::Overloaded
-            } else {
-                Readiness::Ready
-            });
+            // Both branches are cancel-safe.
+            tokio::select! {
+                _ = ticks.tick() => {
+                    let is_overloaded = overload.is_shedding() || has_crowd();
+                    let readiness = self.readiness(*ready.borrow(), is_overloaded);
+                    // Only a plan records a new readiness.
+                    if reported.replace(readiness) != Some(readiness) || planned.is_empty() {
+                        planned.extend(self.plan(readiness));
+                    }
+                    self.send_report();
+                }
+                () = tokio::time::sleep(BATCH_INTERVAL), if !planned.is_empty() => {}
+            }
+            if has_crowd() {
+                // The crowd is at the other nodes, too, and a redirected device would join it.
+                continue;
+            }
+            // A redirected stream exists until its device has a new one.
+            in_transit.retain(|session: &Weak<Session>| session.strong_count() > 0);
+            while in_transit.len() < WINDOW
+                && let Some((redirect, next_node)) = planned.pop_front()
+            {
+                in_transit.extend(self.execute(redirect, next_node));
+            }
         }
     }
 
-    fn plan(&self, readiness: Readiness) {
+    fn readiness(&self, is_ready: bool, is_overloaded: bool) -> Readiness {
+        if !is_ready || self.sessions.is_draining() {
+            Readiness::Unavailable
+        } else if is_overloaded || self.sessions.is_full() {
+            Readiness::Overloaded
+        } else {
+            Readiness::Ready
+        }
+    }
+
+    /// Returns the redirects of this second, each with the address of its target.
+    fn plan(&self, readiness: Readiness) -> Vec<(Redirect, Option<v1::NodeAddress>)> {
         let (meta, now_s) = (self.cluster.meta(), self.now_s());
         let mut scheduler = self.scheduler.lock();
         scheduler.set_canary(meta.canary_at(now()));
@@ -162,21 +200,31 @@ impl Redirects {
         }
         let next_nodes = scheduler.targets().filter_map(|(_, one)| address(one));
         let next_nodes = next_nodes.collect();
-        let report = scheduler.report(now_s);
         drop(scheduler);
-
         self.sessions.set_next_nodes(next_nodes);
-        for (redirect, next_node) in planned {
-            let message = match redirect.reason {
-                RedirectReason::Balance => "this node has more streams than others; reconnect",
-                RedirectReason::Proximity => "another node is nearer; reconnect",
-                RedirectReason::Canary => "a canary release assigns another node; reconnect",
-            };
-            let session = self.sessions.get(redirect.stream);
-            if session.is_some_and(|session| session.send_away(message, 0, next_node)) {
-                self.metrics.redirect(redirect.reason);
-            }
-        }
+        planned
+    }
+
+    /// Sends a stream away. Returns it, unless it has ended meanwhile.
+    fn execute(
+        &self,
+        redirect: Redirect,
+        next_node: Option<v1::NodeAddress>,
+    ) -> Option<Weak<Session>> {
+        let message = match redirect.reason {
+            RedirectReason::Balance => "this node has more streams than others; reconnect",
+            RedirectReason::Proximity => "another node is nearer; reconnect",
+            RedirectReason::Canary => "a canary release assigns another node; reconnect",
+        };
+        let session = self.sessions.get(redirect.stream)?;
+        session.send_away(message, 0, next_node).then(|| {
+            self.metrics.redirect(redirect.reason);
+            Arc::downgrade(&session)
+        })
+    }
+
+    fn send_report(&self) {
+        let report = self.scheduler.lock().report(self.now_s());
         let peers = self.cluster.linked_peers().into_iter();
         for link in peers.filter_map(|peer| self.cluster.relay(peer)) {
             // The next report replaces one that the link rejects.

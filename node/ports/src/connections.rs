@@ -33,9 +33,8 @@ pub const CONNECTIONS_PER_USER_MAX: usize = 64;
 const ANONYMOUS_PARTS: usize = 8;
 /// Maximum number of connections that one search for an idle connection looks at.
 const IDLE_SEARCH_MAX: usize = 256;
-/// Maximum number of connections that a port accepts before the other tasks run. Their handshakes
-/// then run in a row.
-const ACCEPT_BATCH_MAX: u64 = 8;
+/// Number of free places from which a port is not near its limit.
+const FREE_PLACES_MIN: usize = 64;
 /// Number of allowances. Groups share one by chance, but it outlasts their connections.
 const ALLOWANCES: usize = 1 << 14;
 /// Values of [`Connection::client`] that are no hash of a user id.
@@ -193,11 +192,12 @@ impl Connections {
 
     /// Whether the next connection may open before the other tasks have run. Near a limit it may
     /// not: an evicted connection must close first, and a new one needs time for its first call.
-    pub(crate) fn may_open_at_once(&self) -> bool {
+    pub(crate) fn may_open_at_once(&self, batch_max: u64) -> bool {
         let table = self.table.lock();
-        !table.next_number.is_multiple_of(ACCEPT_BATCH_MAX)
+        let max = self.limits.connections_max;
+        !table.next_number.is_multiple_of(batch_max)
             && table.anonymous < self.limits.anonymous_max / 2
-            && table.open.len() < self.limits.connections_max / 2
+            && table.open.len() + FREE_PLACES_MIN.min(max / 2) < max
     }
 
     /// Adds an anonymous connection, and evicts another one if necessary. Returns `None` if the

@@ -10,6 +10,7 @@
 //! - [`security`]: certificates, tokens and API keys
 //! - [`console_links`]: links that sign in to the console
 
+mod accept;
 pub mod connections;
 pub mod console_links;
 pub mod cork;

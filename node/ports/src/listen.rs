@@ -22,6 +22,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, Sleep};
 use tonic::transport::server::Connected;
 
+use crate::accept::ListenQueue;
 use crate::connections::{
     Addresses, CallInFlight, Client, Connection, Connections, OpenConnection,
 };
@@ -33,6 +34,10 @@ use crate::proxies::{HeaderReader, TrustedProxies};
 
 /// Delay before a retry after a failed accept, for example when no file descriptors are left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// Maximum number of connections that a port accepts before the other tasks run. Their handshakes
+/// then run in a row, and those of TLS take longer.
+const ACCEPT_BATCH_MAX: u64 = 32;
+const TLS_ACCEPT_BATCH_MAX: u64 = 8;
 /// The first bytes that an HTTP/2 client must send: the preface, and the header of its SETTINGS
 /// frame.
 const HTTP2_BEGIN_BYTES: u8 = (PREFACE_BYTES + FRAME_HEADER_BYTES) as u8;
@@ -70,7 +75,7 @@ pub enum Protocol {
 
 /// Accepts connections within a limit.
 pub struct GuardedListener {
-    listener: TcpListener,
+    queue: ListenQueue,
     connections: Arc<Connections>,
     port: Arc<Port>,
     encryption: Option<(Arc<Tls>, ClientCertPolicy)>,
@@ -107,7 +112,7 @@ impl GuardedListener {
         metrics: PortMetrics,
     ) -> Self {
         Self {
-            listener,
+            queue: ListenQueue::new(listener),
             connections,
             port: Arc::new(Port {
                 protocol,
@@ -124,6 +129,13 @@ impl GuardedListener {
     #[must_use]
     pub fn under(mut self, overload: Option<&Arc<OverloadMonitor>>) -> Self {
         self.overload = overload.cloned();
+        self
+    }
+
+    /// Closes the connections that wait to be accepted, if the node stays behind them.
+    #[must_use]
+    pub fn with_short_queue(mut self, overload: &Arc<OverloadMonitor>) -> Self {
+        self.queue.overload = overload.is_enabled().then(|| overload.clone());
         self
     }
 
@@ -152,11 +164,15 @@ impl GuardedListener {
     /// Waits for the next connection.
     pub async fn next(&self) -> GuardedStream {
         // Connections that open together also share their queries and log entries.
-        if !self.connections.may_open_at_once() {
+        let batch_max = match self.encryption {
+            Some(_) => TLS_ACCEPT_BATCH_MAX,
+            None => ACCEPT_BATCH_MAX,
+        };
+        if !self.connections.may_open_at_once(batch_max) {
             tokio::task::yield_now().await;
         }
         loop {
-            let (stream, from) = match self.listener.accept().await {
+            let (stream, from) = match self.queue.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept connection; will retry");

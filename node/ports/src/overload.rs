@@ -6,7 +6,9 @@
 //! node counts as overloaded only if all runs within a second are late: the minimum delay decides,
 //! as in CoDel.
 //!
-//! The node first rejects new connections and streams, which cost most and can go to another node.
+//! Long before that, work that can wait makes room: see [`Priority`].
+//!
+//! An overloaded node first rejects new connections and streams, which cost most and can go to another node.
 //! Next it rejects reads, which can wait. It never rejects writes, and it leaves existing streams,
 //! operators, probes and other nodes alone. The router limits sends, by the latency of each shard.
 //!
@@ -40,6 +42,51 @@ const OVERLOADED_TIMES: u32 = 2;
 /// Number of consecutive decisions with less than half of the triggering delay after which the
 /// level falls by one. Rejected clients return then.
 const CALM_DECISIONS: u32 = 5;
+
+/// Pause of work that waits for its turn, between two measurements.
+const TURN_PAUSE: Duration = Duration::from_millis(10);
+/// Maximum wait for a turn. So each kind of work goes on slowly, also on a node that stays busy.
+const TURN_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// The kinds of work that can wait, from the most to the least urgent.
+///
+/// Raft, sends, calls and the frames of open streams never wait for a turn. The work here grows with
+/// the number of devices, so it runs in small batches, each after [`OverloadMonitor::turn`]. A less
+/// urgent kind stops at a shorter delay. So it runs only in the time that the others leave.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Priority {
+    /// Renewing the subscriptions of open streams at a new leader.
+    Subscriptions,
+    /// Starting new streams.
+    NewStreams,
+    /// Reading presence, and sending it to watchers.
+    Presence,
+}
+
+impl Priority {
+    /// The delay of tasks from which this work waits.
+    fn delay_max(self) -> Duration {
+        Duration::from_millis(match self {
+            Priority::Subscriptions => 40,
+            Priority::NewStreams => 10,
+            Priority::Presence => 3,
+        })
+    }
+}
+
+/// Lets the tasks run that wait now, and returns how long they took.
+async fn task_delay() -> Duration {
+    let began = Instant::now();
+    tokio::task::yield_now().await;
+    // A thread's own queue holds 256 tasks. All further ones wait in the shared queue, as do those
+    // that other threads wake: the log's thread wakes Raft. The end of a blocking task takes that way.
+    let runtime = tokio::runtime::Handle::current();
+    if runtime.metrics().global_queue_depth() > 0 {
+        // This fails only when the runtime stops.
+        let _ = runtime.spawn_blocking(|| ()).await;
+    }
+    began.elapsed()
+}
 
 /// The load level of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -112,6 +159,32 @@ impl OverloadMonitor {
         self.level.load(Ordering::Relaxed) >= level as u8
     }
 
+    /// Whether the configuration lets the node reject work.
+    pub fn is_enabled(&self) -> bool {
+        self.load_shedding_delay.is_some()
+    }
+
+    /// Waits until the node has time for a batch of this work. Cancel-safe.
+    pub async fn turn(&self, priority: Priority) {
+        let give_up_at = Instant::now() + TURN_WAIT_MAX;
+        while task_delay().await >= priority.delay_max()
+            && self.is_enabled()
+            && Instant::now() < give_up_at
+        {
+            tokio::time::sleep(TURN_PAUSE).await;
+        }
+    }
+
+    /// Counts a stream that was turned away because too many wait for their start.
+    pub fn count_turned_away(&self) {
+        self.metrics.streams.inc();
+    }
+
+    /// Counts a connection that was closed because it would have waited too long to be accepted.
+    pub(crate) fn count_closed_connection(&self) {
+        self.metrics.connections.inc();
+    }
+
     /// Whether the node rejects new connections.
     pub fn is_shedding(&self) -> bool {
         self.has_reached(OverloadLevel::Busy)
@@ -162,6 +235,8 @@ impl OverloadMonitor {
                 CHECK_INTERVAL
             });
             tokio::time::sleep_until(due).await;
+            // A timer wakes its task ahead of the shared queue, so its own delay says too little.
+            task_delay().await;
             let now = Instant::now();
             let before = gauge.level;
             delay = now.saturating_duration_since(due);

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::BufMut;
 use carillon_control::map::{META_SHARD, MergeStep, MetaState};
-use carillon_core::ids::{NodeId, ShardId, Slot};
+use carillon_core::ids::{NodeId, ShardId, Slot, SlotRange};
 use carillon_core::merge::MergeId;
 use carillon_raft::{Link, LinkStats};
 use parking_lot::{Mutex, RwLock};
@@ -229,6 +229,16 @@ impl Cluster {
         let mut shards = self.routing().to_vec();
         shards.dedup();
         shards
+    }
+
+    /// The slots of a shard in the current routing; `None` if it has none.
+    pub fn slots_of(&self, shard: ShardId) -> Option<SlotRange> {
+        let routing = self.routing();
+        let slot = |index: usize| Slot(index as u16);
+        Some(SlotRange {
+            first: slot(routing.iter().position(|owner| *owner == shard)?),
+            last: slot(routing.iter().rposition(|owner| *owner == shard)?),
+        })
     }
 
     /// The shard that owns a slot. Before there is a map: shard 1, where no node answers.

@@ -70,12 +70,16 @@ const STATUS_MOVED: u8 = 6;
 const STATUS_UNKNOWN: u8 = 7;
 
 /// The limits that a leader can name in an answer.
-const LIMITS: [&str; 4] = [
+const LIMITS: [&str; 5] = [
     "proposals_waiting_max",
     RESERVE_LIMIT,
     "searches_waiting_max",
     ANSWER_LIMIT,
+    QUERIES_LIMIT,
 ];
+
+/// The name of the limit for the queries that wait at a node. Nodes of cluster version 1 lack it.
+pub const QUERIES_LIMIT: &str = "queries_waiting_bytes_max";
 
 /// Maximum size of an answer: what fits into a frame. Pages and batches have much lower limits.
 pub const ANSWER_BYTES_MAX: usize = FRAME_BYTES_MAX - FRAME_OVERHEAD_BYTES;

@@ -14,6 +14,7 @@
 //!   message; then the id of each user
 //! - presence: `PRESENCE` (u8), and the bytes of the user's id
 //! - feed: `FEED` or `FEED_SOURCE` (u8), and the bytes of the id of the user or conversation
+//! - position: `POSITION` (u8), shard (u32), term (u64), log index (u64)
 //!
 //! Has no state.
 
@@ -59,6 +60,17 @@ const LIVE: u8 = 9;
 const FEED: u8 = 11;
 /// The first byte of a push about a source of feeds.
 const FEED_SOURCE: u8 = 12;
+/// The first byte of a push with a [`PushPosition`].
+const POSITION: u8 = 17;
+
+/// The log entry through which a leader has pushed all changes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Decode, Encode)]
+pub struct PushPosition {
+    /// The term of the entry, which identifies the leader.
+    pub term: u64,
+    /// The index of the entry.
+    pub index: u64,
+}
 
 /// Something whose changes a stream needs while it watches its feed or a support team.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Decode, Encode)]
@@ -238,6 +250,8 @@ pub enum Push<'a> {
     Presence(&'a [u8]),
     /// A part of feeds has changed.
     Feed(&'a FeedTopic),
+    /// The leader of this shard has pushed all changes through a position.
+    Position(ShardId, PushPosition),
 }
 
 impl Push<'_> {
@@ -316,6 +330,12 @@ impl Push<'_> {
                 buffer.put_u8(PRESENCE);
                 buffer.put_slice(user);
             }
+            Push::Position(shard, position) => {
+                buffer.put_u8(POSITION);
+                buffer.put_u32_le(shard.0);
+                buffer.put_u64_le(position.term);
+                buffer.put_u64_le(position.index);
+            }
         }
     }
 }
@@ -326,11 +346,10 @@ pub(crate) fn put_id(buffer: &mut BytesMut, id: &[u8]) {
 }
 
 /// Sends a push to a subscribed node. If the link's buffer is full, closes the link: the other node
-/// then subscribes again, and learns from the answers what it has missed. Changes of presence and
-/// live messages are dropped instead: the node reads presence regularly, and inboxes have the
-/// messages.
+/// then subscribes again, and learns from the answers what it has missed. Live messages are dropped
+/// instead, because inboxes have them. So is a position, which the next one replaces.
 pub fn send_push(link: &Link, shard: ShardId, push: Push<'_>) {
-    let may_drop = matches!(push, Push::Presence(_) | Push::Live(_));
+    let may_drop = matches!(push, Push::Live(_) | Push::Position(..));
     let sent = link.send(PUSH, shard, 0, |buffer| push.write(buffer));
     if !sent && !may_drop {
         close_full(link, "a push");
@@ -359,6 +378,8 @@ pub enum ReceivedPush {
     Presence(Bytes),
     /// A part of feeds that has changed.
     Feed(FeedTopic),
+    /// How far the leader of a shard has pushed.
+    Position(ShardId, PushPosition),
 }
 
 impl ReceivedPush {
@@ -376,6 +397,11 @@ impl ReceivedPush {
             PRESENCE => ReceivedPush::Presence(body),
             FEED => ReceivedPush::Feed(FeedTopic::User(UserId::parse(body).ok()?)),
             FEED_SOURCE => ReceivedPush::Feed(FeedTopic::Source(ConversationId::parse(body).ok()?)),
+            POSITION => {
+                let shard = ShardId(body.try_get_u32_le().ok()?);
+                let (term, index) = (body.try_get_u64_le().ok()?, body.try_get_u64_le().ok()?);
+                ReceivedPush::Position(shard, PushPosition { term, index })
+            }
             number => {
                 let kind = EntryKind::numbered(number)?;
                 let length = body.try_get_u32_le().ok()? as usize;
@@ -408,6 +434,7 @@ impl ReceivedPush {
             ReceivedPush::Live(live) => Push::Live(live),
             ReceivedPush::Presence(user) => Push::Presence(user),
             ReceivedPush::Feed(topic) => Push::Feed(topic),
+            ReceivedPush::Position(shard, position) => Push::Position(*shard, *position),
         }
     }
 }

@@ -598,6 +598,26 @@ queries! {
             /// A user finds only the posts of their tenant.
             tenancy: Tenancy,
         } -> SearchAnswer;
+
+        /// The presence of users for all their watchers, in their order.
+        162 Presences(users) {
+            users: Vec<UserId>,
+            now: TimestampMs,
+        } -> Vec<UserPresence>;
+
+        /// Continues subscriptions that a node had at an earlier leader, or before it lost its link.
+        /// The leader reads no state: it only tells which topics may have changed.
+        163 Resume(slots) {
+            /// All slots of the shard, as the node knows them.
+            slots: SlotRange,
+            node: NodeId,
+            /// The node has all changes of its topics through this log index. `None`: unknown.
+            since: Option<u64>,
+            /// Each topic. A presence comes with what the node has read of the user's devices.
+            topics: Vec<(TopicRequest, Vec<DeviceLocation>)>,
+            /// Further inboxes follow, so a user who is not subscribed may still be online.
+            has_more_inboxes: bool,
+        } -> ResumeAnswer;
     }
 }
 

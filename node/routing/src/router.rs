@@ -457,6 +457,9 @@ impl Router {
             let Some(mut operation) = state.waiting.pop_front() else {
                 return;
             };
+            if operation.is_abandoned() {
+                continue;
+            }
             let sequence = state.first + state.in_flight.len() as u64;
             let numbered = self.numbering.number(&mut operation);
             let payload = numbered.as_ref().unwrap_or(&operation.payload);

@@ -25,6 +25,8 @@ const ROUNDS_MAX: usize = 64;
 /// Maximum number of small queries that read at once, and of the others. Each can hold one of tokio's
 /// 512 blocking threads, and the runtime needs a free one whenever a task waits for the disk.
 const READING_QUERIES_MAX: usize = 128;
+/// Maximum time for which a query waits for its turn to read. Most callers have gone by then.
+const READER_WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long a query that has met a bad block waits for another leader.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(3);
 static SMALL_QUERIES: Semaphore = Semaphore::const_new(READING_QUERIES_MAX);
@@ -38,7 +40,7 @@ fn failed(error: impl std::fmt::Display) -> AttemptError {
 /// would cost more than these reads.
 fn is_small(query: &Query) -> bool {
     match query {
-        Query::ReadCheck(_) | Query::Cursor(_) => true,
+        Query::ReadCheck(_) | Query::Cursor(_) | Query::Resume(_) => true,
         Query::Conversation(query) => !query.with_invitations && !query.conversation.is_thread(),
         Query::Users(query) => query.users.len() == 1,
         Query::Subscribe(query) => match query.topics.needed.as_slice() {
@@ -80,7 +82,8 @@ async fn tiered_answer(replica: &Replica, query: &Arc<Query>) -> Result<Answer, 
     let mut rounds = 0;
     loop {
         let (reader, lists, query) = (reader.clone(), lists.clone(), query.clone());
-        let permit = readers.acquire().await;
+        let permit = tokio::time::timeout(READER_WAIT_MAX, readers.acquire()).await;
+        let permit = permit.map_err(|_| replica.too_many_queries())?;
         let read = move || {
             let _permit = permit;
             let read = contain(|| {

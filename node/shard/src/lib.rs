@@ -11,6 +11,7 @@
 //! - `deliveries`, `delivery_buffer`: its batches at the shard of the inboxes
 //! - [`timers`]: expiry, retention and scheduled messages
 //! - `subscribers`, `publish`: the nodes with streams that need news of the shard
+//! - `resume`, `recent_changes`: what these nodes have missed during a change of the leader
 //! - `stops`: the users who have asked to stop a partial message
 //! - [`merge`]: the steps of a merge
 //! - [`load`]: the commands of a shard, by slot, conversation and sender
@@ -46,7 +47,9 @@ mod publish;
 mod query;
 mod queue;
 mod reads;
+mod recent_changes;
 pub mod replicas;
+mod resume;
 mod search;
 pub mod snapshot;
 pub mod snapshot_sends;
@@ -93,6 +96,7 @@ use crate::outcomes::Outcomes;
 use crate::proposal_batcher::ProposalBatcher;
 pub use crate::proposal_pause::{ProposalPause, ReplicaCheckpoint};
 use crate::queue::{Queue, Urgency};
+use crate::recent_changes::RecentChanges;
 use crate::replicas::Replicas;
 use crate::subscribers::Subscribers;
 use crate::timers::Timers;
@@ -188,6 +192,10 @@ pub struct Shared {
     pub searched: Option<Arc<Changes>>,
     /// The nodes that subscribe to topics of the shard.
     pub subscribers: Arc<Subscribers>,
+    /// The users and conversations that have changed recently.
+    pub recent_changes: Arc<Mutex<RecentChanges>>,
+    /// Notified when the replica has applied entries of its own.
+    pub applied_while_leading: Arc<Notify>,
     /// The hashes of commands that have stopped a shard. The leader rejects them.
     pub failed_commands: Arc<[u64]>,
 }
@@ -348,12 +356,13 @@ impl Replica {
         queue.is_ready().then(|| queue.leadership().epoch)
     }
 
-    /// Handles leadership changes and due runs until the group ends.
+    /// Handles leadership changes, due runs and push positions until the group ends.
     pub async fn run(self: Arc<Self>) {
         // Cancel-safe: a run is released without an await.
         tokio::select! {
             () = self.follow_leadership() => {}
             () = self.release_due_runs() => {}
+            () = self.push_positions() => {}
         }
     }
 
@@ -410,6 +419,10 @@ impl Replica {
         if before.ready && (!leadership.ready || before.epoch != leadership.epoch) {
             self.set_active(false);
             self.subscribers.clear();
+        }
+        if leadership.is_leader && (!before.is_leader || before.epoch != leadership.epoch) {
+            let nodes = self.services.cluster.reachable_nodes();
+            self.subscribers.expect_nodes(nodes);
         }
         self.set_active(leadership.ready && !is_read_only && !self.is_retired());
         if leadership.ready && (!before.ready || before.epoch != leadership.epoch) {

@@ -20,7 +20,7 @@ use carillon_raft::{
     AppliedRecord, CommittedEntry, FailedEntry, FlushJob, Machine, RaftReplica, SnapshotContent,
 };
 use carillon_routing::convert::raft_replica;
-use carillon_routing::pushes::LiveMessage;
+use carillon_routing::pushes::{LiveMessage, PushPosition};
 use carillon_store::{MergedShard, ShardStore, SplitOff, slow_reads};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
@@ -31,6 +31,7 @@ use crate::fanout::Fanout;
 use crate::fanout::batch::LiveRecipients;
 use crate::flush::Flusher;
 use crate::prefetch::Prefetcher;
+use crate::recent_changes::Bucket;
 use crate::snapshot::{Content, ReceivedSnapshot, clock_of};
 
 /// The state machine of one replica.
@@ -49,6 +50,8 @@ pub struct ShardMachine {
     live_recipients: Vec<LiveRecipients>,
     /// Stored messages for the search index, if search is enabled.
     searched: Vec<(ConversationId, Seq)>,
+    /// The owners of the keys that the open batch has written.
+    changed: Vec<Bucket>,
     /// Dropped with the machine, after the store's shard. This resolves [`MachineEnded`].
     _lives: oneshot::Sender<Infallible>,
 }
@@ -84,6 +87,7 @@ impl ShardMachine {
             live: Vec::new(),
             live_recipients: Vec::new(),
             searched: Vec::new(),
+            changed: Vec::new(),
             _lives: lives,
         };
         (machine, ended)
@@ -94,9 +98,30 @@ impl ShardMachine {
     /// Invalidates what is derived from the state, after a snapshot or a standby's base backup.
     fn on_state_replaced(&self) {
         self.shared.lists.end();
+        self.forget_changes();
         if let Some(changes) = &self.shared.searched {
             changes.note_missed();
         }
+    }
+
+    /// Notes what a committed batch has changed, for the nodes that resume at a later leader.
+    fn note_changes(&mut self, entries: &[CommittedEntry]) {
+        let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
+            return;
+        };
+        let (term, index) = (last.term, last.index);
+        let mut changes = self.shared.recent_changes.lock();
+        changes.note(first.index, PushPosition { term, index }, &self.changed);
+        self.changed.clear();
+        if last.proposed_here {
+            self.shared.applied_while_leading.notify_one();
+        }
+    }
+
+    /// Makes all nodes read their topics again at their next resumption.
+    fn forget_changes(&self) {
+        self.shared.recent_changes.lock().start_over();
+        self.shared.subscribers.end_positions();
     }
 
     /// Drops what is derived from a batch that was undone.
@@ -113,6 +138,7 @@ impl ShardMachine {
     /// Handles the merge of the right neighbour into this shard.
     fn on_merge_committed(&self, right: ShardId) {
         self.shared.lists.end();
+        self.forget_changes();
         // Use the current flag: a replica that becomes leader after this reads the outbox later
         // anyway.
         let is_active = self.shared.is_active.load(Ordering::Acquire);
@@ -289,6 +315,8 @@ impl Machine for ShardMachine {
                 }
             }
         }
+        self.changed
+            .extend(batch.written_keys().filter_map(Bucket::of_key));
         let committed = match (&split, &merged) {
             (None, None) => batch.commit_with_merge_state(&applied, self.clock, merges),
             (None, Some(right)) => {
@@ -310,6 +338,7 @@ impl Machine for ShardMachine {
         if let Err(error) = committed {
             fatal(self.shard, "write of applied state", &error);
         }
+        self.note_changes(entries);
         self.prefetcher
             .count_slow_reads(slow_reads() - slow_reads_before);
         if !self.live.is_empty() {

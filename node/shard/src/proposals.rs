@@ -115,7 +115,7 @@ impl Replica {
                 let Some(me) = self.me.upgrade() else {
                     return Err(AttemptError::Retry(None));
                 };
-                tokio::spawn(me.answer_query(query.clone(), source));
+                me.start_query(query.clone(), source)?;
             }
         }
         Ok(())

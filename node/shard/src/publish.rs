@@ -13,7 +13,7 @@ use carillon_api::limits::DEVICE_REPORT_INTERVAL;
 use carillon_clock::now;
 use carillon_core::annotations::Revision;
 use carillon_core::apply::{Delivery, SideEffect};
-use carillon_core::ids::{ConversationId, NodeId, Seq, UserId};
+use carillon_core::ids::{ConversationId, NodeId, Seq, TimestampMs, UserId};
 use carillon_core::read;
 use carillon_core::read::Reader;
 use carillon_core::records::{MessageRecord, UserRecord};
@@ -31,9 +31,13 @@ use prost::Message as _;
 use crate::Replica;
 use crate::invitees::InvitationDelivery;
 use crate::queue::Origin;
+use crate::subscribers::SETTLING;
 
 /// A device counts as offline if it was not reported as connected for this time, in milliseconds.
 const ONLINE_MS_MAX: i64 = 2 * DEVICE_REPORT_INTERVAL.as_millis() as i64;
+/// Interval at which watchers read a device again whose node may only have lost a report, in
+/// milliseconds. The next report pushes nothing.
+const OVERDUE_CHECK_MS: i64 = 60_000;
 
 impl Replica {
     /// Notifies users, subscribers and webhooks about the side effect of a command.
@@ -109,8 +113,9 @@ impl Replica {
                 };
                 let subject = contact(other, record).encode_to_vec();
                 self.push_entry(EntryKind::Contact, &subject.into(), [target].into_iter());
-                // A block hides posts.
+                // A block hides posts and presence.
                 self.notify_feeds([user]);
+                self.notify_presence(user.as_bytes());
             }
             (SideEffect::Reported { report }, _) => {
                 if let Some(observer) = &self.services.observer {
@@ -185,25 +190,33 @@ impl Replica {
         }
     }
 
-    /// Adds to each device whether it is connected. The state only has its last node.
-    pub(super) fn add_online_state(&self, users: &mut [UserDevices]) {
-        let now_ms = now().0;
-        let inboxes = self.subscribers.inboxes.lock();
-        for user in users {
-            for (device, node) in &mut user.devices {
-                let is_connected =
-                    *node != NodeId(0) && inboxes.may_subscribe(user.user_id.as_bytes(), *node);
-                // Its node may have died with the device, and have another session of the user now.
-                let is_recent = now_ms - device.last_seen_ms < ONLINE_MS_MAX;
-                device.online = is_connected && is_recent;
+    /// Adds to each device whether it is connected. The state only has its last node. Returns when
+    /// that may change without a push.
+    pub(super) fn add_online_state(&self, user: &mut UserDevices) -> Option<TimestampMs> {
+        let (id, now_ms) = (user.user_id.as_bytes(), now().0);
+        let mut changes_ms = Vec::new();
+        for (device, node) in &mut user.devices {
+            if *node == NodeId(0) || !self.subscribers.may_be_connected(id, *node) {
+                continue;
             }
+            // Its node may have died with the device, and have another session of the user now.
+            let overdue_ms = device.last_seen_ms + ONLINE_MS_MAX;
+            device.online = now_ms < overdue_ms;
+            changes_ms.push(if !device.online {
+                now_ms + OVERDUE_CHECK_MS
+            } else if self.subscribers.is_connected(id, *node) {
+                overdue_ms
+            } else {
+                // The leader only waits for its node.
+                now_ms + SETTLING.as_millis() as i64
+            });
         }
+        changes_ms.into_iter().min().map(TimestampMs)
     }
 
     /// Whether a user of this shard may have a session on any node.
     pub fn may_be_online(&self, user: &UserId) -> bool {
-        let inboxes = self.subscribers.inboxes.lock();
-        inboxes.may_have_subscribers(user.as_bytes())
+        self.subscribers.may_be_online(user.as_bytes())
     }
 
     /// Pushes a system message about invitations: whole to members, and to each invited user with

@@ -1,6 +1,6 @@
 //! Answers queries from a state that contains everything acknowledged before.
 //!
-//! Has no state.
+//! Has no state, except the size of the running queries.
 
 use std::sync::Arc;
 
@@ -9,17 +9,59 @@ use carillon_control::map::META_SHARD;
 use carillon_core::keys::SlotKeys;
 use carillon_core::records::ShardRole;
 use carillon_core::reply::Reply;
+use carillon_core::version::ClusterVersion;
 use carillon_proto::v1::ConversationKind;
 use carillon_raft::ReadError;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
 use crate::{READ_INDEX_TIMEOUT, Replica};
+use carillon_routing::frames::QUERIES_LIMIT;
 use carillon_routing::local::RequestSource;
 use carillon_routing::operation::{AttemptError, Response};
 use carillon_routing::query::{Answer, AnswerKind, Query};
 
+/// Maximum size of the queries that wait or run on this node, in bytes. A router limits only those
+/// whose callers still wait.
+const QUERIES_WAITING_BYTES_MAX: usize = 64 << 20;
+/// What the task of a query takes besides the query, in bytes.
+const QUERY_TASK_BYTES: usize = 4 << 10;
+static QUERY_BYTES: Semaphore = Semaphore::const_new(QUERIES_WAITING_BYTES_MAX);
+
 impl Replica {
-    pub(super) async fn answer_query(self: Arc<Self>, query: Bytes, source: RequestSource) {
+    /// Starts the task that answers a query.
+    ///
+    /// # Errors
+    /// [`AttemptError::Overloaded`] when too many queries wait on this node.
+    pub(super) fn start_query(
+        self: Arc<Self>,
+        query: Bytes,
+        source: RequestSource,
+    ) -> Result<(), AttemptError> {
+        let bytes = u32::try_from(query.len() + QUERY_TASK_BYTES).unwrap_or(u32::MAX);
+        let permit = QUERY_BYTES.try_acquire_many(bytes);
+        let permit = permit.map_err(|_| self.too_many_queries())?;
+        tokio::spawn(self.answer_query(query, source, permit));
+        Ok(())
+    }
+
+    /// The error for a query that this node has no time for.
+    pub(super) fn too_many_queries(&self) -> AttemptError {
+        if self.services.router.require(ClusterVersion::V2).is_err() {
+            return AttemptError::Failed("too many queries wait at the shard's leader".to_owned());
+        }
+        AttemptError::Overloaded {
+            limit: QUERIES_LIMIT,
+            max: QUERIES_WAITING_BYTES_MAX as u64,
+        }
+    }
+
+    async fn answer_query(
+        self: Arc<Self>,
+        query: Bytes,
+        source: RequestSource,
+        _permit: SemaphorePermit<'static>,
+    ) {
         let was_loading = self.is_loading();
         let settled = self.execute_query(query).await.map(|answer| {
             // The gateway may not know of the load, which can also begin or end during the read.
@@ -76,9 +118,14 @@ impl Replica {
     async fn execute_query(&self, query: Bytes) -> Result<Answer, AttemptError> {
         let mut query =
             Query::decode(&query).map_err(|error| AttemptError::Failed(error.to_string()))?;
-        if let Query::Subscribe(subscribe) = &query {
-            // Subscribe before reading, so that later changes are pushed.
-            self.subscribers.update(subscribe);
+        // Subscribe before reading, so that later changes are pushed.
+        let changed_users = match &query {
+            Query::Subscribe(subscribe) => self.subscribers.update(subscribe),
+            Query::Resume(resume) => self.subscribers.resume(resume),
+            _ => Vec::new(),
+        };
+        for user in changed_users {
+            self.notify_presence(user);
         }
         if let Query::Piece(piece) = &mut query {
             piece.watchers = self.subscribers.uncrowded_watchers(&piece.conversation);
@@ -129,32 +176,51 @@ impl Replica {
             }
             _ => self.linearizable_answer(&query).await?,
         };
-        if let Ok(AnswerKind::Devices(devices)) = &mut answer.result {
-            self.add_online_state(devices);
-        }
-        if let Ok(AnswerKind::Conversation(room)) = &mut answer.result
-            && let ConversationKind::Room | ConversationKind::Broadcast = room.kind()
-        {
-            room.participant_count = self.subscribers.participant_count(&room.conversation_id);
-        }
-        if let (Query::Changes(query), Ok(AnswerKind::Changes(changes))) =
-            (&*query, &mut answer.result)
-        {
-            changes.watcher_count = self
-                .subscribers
-                .watcher_count(query.conversation.as_bytes());
-        }
-        if let (Query::Piece(piece), Ok(AnswerKind::Piece(Some(found)))) =
-            (&*query, &mut answer.result)
-        {
-            let mut stops = self.subscribers.stops.lock();
-            found.stopped_by =
-                stops.on_piece(&piece.conversation, piece.id.as_str(), Instant::now());
+        if let Ok(answer) = &mut answer.result {
+            self.add_from_memory(&query, answer);
         }
         // The state may have been deleted during the read.
         if self.is_retired() {
             return Err(AttemptError::Retry(None));
         }
         Ok(answer)
+    }
+
+    /// Completes an answer with what only the leader knows.
+    fn add_from_memory(&self, query: &Query, answer: &mut AnswerKind) {
+        let subscribers = &self.subscribers;
+        match (query, answer) {
+            (_, AnswerKind::Devices(users)) => {
+                for user in users {
+                    self.add_online_state(user);
+                }
+            }
+            (_, AnswerKind::Presences(users)) => {
+                for user in users {
+                    let ends = [
+                        user.valid_until,
+                        self.add_online_state(&mut user.unfiltered),
+                    ];
+                    user.valid_until = ends.into_iter().flatten().min();
+                }
+            }
+            (Query::Resume(resume), AnswerKind::Resume(answer)) => {
+                self.add_changed_topics(resume, answer);
+            }
+            (_, AnswerKind::Conversation(room)) => {
+                if let ConversationKind::Room | ConversationKind::Broadcast = room.kind() {
+                    room.participant_count = subscribers.participant_count(&room.conversation_id);
+                }
+            }
+            (Query::Changes(query), AnswerKind::Changes(changes)) => {
+                changes.watcher_count = subscribers.watcher_count(query.conversation.as_bytes());
+            }
+            (Query::Piece(piece), AnswerKind::Piece(Some(found))) => {
+                let mut stops = subscribers.stops.lock();
+                found.stopped_by =
+                    stops.on_piece(&piece.conversation, piece.id.as_str(), Instant::now());
+            }
+            _ => {}
+        }
     }
 }

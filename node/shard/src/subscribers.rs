@@ -2,8 +2,9 @@
 //! to these nodes, once for all streams that a node has for it.
 //!
 //! Owner of the state: the leader, in memory, with a mutex for each kind of topic: pushes of one
-//! kind do not wait for the others. Gateways subscribe, and subscribe again at each new leader.
+//! kind do not wait for the others. Gateways subscribe, and resume at each new leader.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,32 +23,61 @@ use tokio::time::Instant;
 use crate::fanout::batch::LiveRecipients;
 use crate::stops::Stops;
 
-/// Time in which all nodes have certainly subscribed at a new leader.
-const SETTLING: Duration = Duration::from_secs(5);
+/// Time for which a new leader waits for the next inboxes of a node.
+pub(crate) const SETTLING: Duration = Duration::from_secs(5);
 /// Time after a subscription to an inbox in which the node waits for all deliveries. Those under way
 /// may have had a live message that the present stream did not get.
 const NEW_SUBSCRIPTION: Duration = Duration::from_secs(1);
+
+/// A node's change of its subscription to a topic, with the value that it reports.
+#[derive(Clone, Copy)]
+enum Change<T> {
+    Subscribe(T),
+    Resume(T),
+    End,
+}
+
+impl<T> Change<T> {
+    fn map<U>(self, convert: impl FnOnce(T) -> U) -> Change<U> {
+        match self {
+            Change::Subscribe(reported) => Change::Subscribe(convert(reported)),
+            Change::Resume(reported) => Change::Resume(convert(reported)),
+            Change::End => Change::End,
+        }
+    }
+}
 
 /// The subscribed nodes of the topics of one kind, by the id of the user or conversation. Each node
 /// may have reported a value of the type `T` with its subscription.
 #[derive(Default)]
 pub struct TopicSubscribers<T = ()> {
     topics: HashMap<Bytes, Vec<(NodeId, T)>>,
-    /// When the state was last cleared.
-    cleared_at: Option<Instant>,
 }
 
 impl<T> TopicSubscribers<T> {
-    /// Subscribes a node to a topic; without a reported value, ends its subscription.
-    fn set(&mut self, topic: &Topic, node: NodeId, reported: Option<T>) {
-        match reported {
-            Some(reported) => self.add(Bytes::copy_from_slice(topic.id()), node, reported),
-            None => self.remove(topic.id(), node),
+    /// Applies a node's change of its subscription. Returns whether that began or ended.
+    fn update(&mut self, topic: &Topic, node: NodeId, change: Change<T>) -> bool {
+        let was_subscribed = self.nodes(topic.id()).any(|other| other == node);
+        match change {
+            // The node may have reported a newer value since.
+            Change::Resume(_) if was_subscribed => false,
+            Change::Resume(reported) | Change::Subscribe(reported) => {
+                self.add(topic.id(), node, reported);
+                !was_subscribed
+            }
+            Change::End => {
+                self.remove(topic.id(), node);
+                was_subscribed
+            }
         }
     }
 
-    fn add(&mut self, topic: Bytes, node: NodeId, reported: T) {
-        let nodes = self.topics.entry(topic).or_default();
+    fn add(&mut self, topic: &[u8], node: NodeId, reported: T) {
+        let Some(nodes) = self.topics.get_mut(topic) else {
+            // The id is a slice of a query, which the map must not keep.
+            let topic = Bytes::copy_from_slice(topic);
+            return drop(self.topics.insert(topic, vec![(node, reported)]));
+        };
         match nodes.iter_mut().find(|(other, _)| *other == node) {
             Some((_, before)) => *before = reported,
             None => nodes.push((node, reported)),
@@ -77,24 +107,8 @@ impl<T> TopicSubscribers<T> {
         self.topics.get(topic).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether a node may need a topic. Also true shortly after a change of leader, while nodes
-    /// still subscribe.
-    pub fn may_subscribe(&self, topic: &[u8], node: NodeId) -> bool {
-        self.nodes(topic).any(|other| other == node) || self.is_settling()
-    }
-
-    /// Whether any node may need a topic. Also true shortly after a change of leader.
-    pub fn may_have_subscribers(&self, topic: &[u8]) -> bool {
-        !self.subscriptions(topic).is_empty() || self.is_settling()
-    }
-
-    fn is_settling(&self) -> bool {
-        self.cleared_at.is_some_and(|at| at.elapsed() < SETTLING)
-    }
-
     fn clear(&mut self) {
-        self.topics.clear();
-        self.cleared_at = Some(Instant::now());
+        self.topics = HashMap::new();
     }
 
     fn retain_slots(&mut self, slots: SlotRange) {
@@ -140,6 +154,13 @@ pub struct NodeWatchers {
     live_count: usize,
 }
 
+/// How many of its inboxes a node has resumed.
+#[derive(PartialEq, Eq)]
+enum Inboxes {
+    Some,
+    All,
+}
+
 /// The nodes that subscribe to topics of a shard.
 #[derive(Default)]
 pub struct Subscribers {
@@ -157,46 +178,138 @@ pub struct Subscribers {
     pub watchers: Mutex<TopicSubscribers<NodeWatchers>>,
     /// Their partial messages, with the stops of the watchers.
     pub(crate) stops: Mutex<Stops>,
+    /// The nodes that have yet to resume their inboxes at this leader, each with the end of the wait
+    /// for it. Meanwhile a device that was last connected there counts as online.
+    expected: Mutex<BTreeMap<NodeId, Instant>>,
+    /// The nodes that have resumed, and so are told how far this leader has pushed.
+    resumed: Mutex<BTreeMap<NodeId, Inboxes>>,
 }
 
 impl Subscribers {
-    /// Subscribes a node to topics, and ends other subscriptions.
-    pub fn update(&self, query: &query::Subscribe) {
-        for topic in &query.topics.ended {
-            self.set(topic, query.node, None);
-        }
-        for request in &query.topics.needed {
-            self.set(&request.topic, query.node, Some(request));
-        }
+    /// Subscribes a node to topics, and ends other subscriptions. Returns the users who may have gone
+    /// online or offline by that.
+    pub fn update<'a>(&self, query: &'a query::Subscribe) -> Vec<&'a [u8]> {
+        let ended = query.topics.ended.iter().map(|topic| (topic, Change::End));
+        let needed = query.topics.needed.iter();
+        let needed = needed.map(|request| (&request.topic, Change::Subscribe(request)));
+        // The device of a new stream reports itself, and that is pushed. Only a node that has lost
+        // its subscriptions brings devices back without a report.
+        let has_resumed = self.resumed.lock().get(&query.node) == Some(&Inboxes::All);
+        let mut users = self.change_all(query.node, ended);
+        let added = self.change_all(query.node, needed);
+        users.extend(added.into_iter().filter(|_| !has_resumed));
+        users
     }
 
-    fn set(&self, topic: &Topic, node: NodeId, request: Option<&TopicRequest>) {
+    /// Continues the subscriptions of a node. Returns the users who may have gone online by that.
+    pub fn resume<'a>(&self, query: &'a query::Resume) -> Vec<&'a [u8]> {
+        let requests = query.topics.iter();
+        let changes = requests.map(|(request, _)| (&request.topic, Change::Resume(request)));
+        let users = self.change_all(query.node, changes);
+        let inboxes = if query.has_more_inboxes {
+            Inboxes::Some
+        } else {
+            Inboxes::All
+        };
+        self.resumed.lock().insert(query.node, inboxes);
+
+        let (mut expected, now) = (self.expected.lock(), Instant::now());
+        // A wait that has ended does not begin again: watchers may have seen the users offline.
+        if expected.remove(&query.node).is_some_and(|end| now < end) && query.has_more_inboxes {
+            expected.insert(query.node, now + SETTLING);
+        }
+        users
+    }
+
+    fn change_all<'a>(
+        &self,
+        node: NodeId,
+        changes: impl Iterator<Item = (&'a Topic, Change<&'a TopicRequest>)>,
+    ) -> Vec<&'a [u8]> {
+        let mut users = Vec::new();
+        for (topic, change) in changes {
+            if self.change(topic, node, change) && matches!(topic, Topic::Inbox(_)) {
+                users.push(topic.id());
+            }
+        }
+        if self.is_expected(node) {
+            // Its users have counted as online at this leader. Watchers check them when it has settled.
+            users.clear();
+        }
+        users
+    }
+
+    /// Returns whether the subscription began or ended.
+    fn change(&self, topic: &Topic, node: NodeId, change: Change<&TopicRequest>) -> bool {
         let subscribers = match topic {
             Topic::Inbox(_) => {
-                let listeners = request.map(|request| NodeListeners {
+                let listeners = change.map(|request| NodeListeners {
                     single_since: (request.participant_count == 1).then(Instant::now),
                 });
-                return self.inboxes.lock().set(topic, node, listeners);
+                return self.inboxes.lock().update(topic, node, listeners);
             }
             Topic::Presence(_) => &self.presence,
             Topic::Feed(FeedTopic::User(_)) => &self.feeds,
             Topic::Feed(FeedTopic::Source(_)) => &self.feed_sources,
             Topic::Timeline(_) => {
-                let count = request.map(|request| request.participant_count);
-                return self.timelines.lock().set(topic, node, count);
+                let count = change.map(|request| request.participant_count);
+                return self.timelines.lock().update(topic, node, count);
             }
             Topic::Watchers(_) => {
-                let watchers = request.map(|request| NodeWatchers {
+                let watchers = change.map(|request| NodeWatchers {
                     count: request.participant_count,
                     users: request.users.clone(),
                     live_count: request.live_user_count as usize,
                 });
-                return self.watchers.lock().set(topic, node, watchers);
+                return self.watchers.lock().update(topic, node, watchers);
             }
             // The inbox reports changes of these.
-            Topic::LargeGroups(_) => return,
+            Topic::LargeGroups(_) => return false,
         };
-        subscribers.lock().set(topic, node, request.map(|_| ()));
+        subscribers.lock().update(topic, node, change.map(drop))
+    }
+
+    /// Begins to wait for the inboxes of these nodes, because this replica has become the leader.
+    pub fn expect_nodes(&self, nodes: impl IntoIterator<Item = NodeId>) {
+        let end = Instant::now() + SETTLING;
+        *self.expected.lock() = nodes.into_iter().map(|node| (node, end)).collect();
+    }
+
+    fn is_expected(&self, node: NodeId) -> bool {
+        let expected = self.expected.lock();
+        expected.get(&node).is_some_and(|end| Instant::now() < *end)
+    }
+
+    /// Whether this leader waits for no node, and so knows which users have no stream.
+    pub fn is_settled(&self) -> bool {
+        let now = Instant::now();
+        self.expected.lock().values().all(|end| *end <= now)
+    }
+
+    /// Whether a user may have a stream on a node.
+    pub fn may_be_connected(&self, user: &[u8], node: NodeId) -> bool {
+        // In this order, because a node subscribes before it ends the wait.
+        self.is_expected(node) || self.is_connected(user, node)
+    }
+
+    /// Whether a node has subscribed to the inbox of a user.
+    pub fn is_connected(&self, user: &[u8], node: NodeId) -> bool {
+        self.inboxes.lock().nodes(user).any(|other| other == node)
+    }
+
+    /// Whether a user may have a stream on any node.
+    pub fn may_be_online(&self, user: &[u8]) -> bool {
+        !self.is_settled() || self.inboxes.lock().nodes(user).next().is_some()
+    }
+
+    /// The nodes that are told how far this leader has pushed.
+    pub fn resumed_nodes(&self) -> Vec<NodeId> {
+        self.resumed.lock().keys().copied().collect()
+    }
+
+    /// Tells no node a position until it resumes again.
+    pub fn end_positions(&self) {
+        self.resumed.lock().clear();
     }
 
     /// The approximate number of current participants of a room.
@@ -271,6 +384,7 @@ impl Subscribers {
 
     /// Removes all subscriptions, because another replica leads.
     pub fn clear(&self) {
+        self.end_positions();
         self.inboxes.lock().clear();
         self.timelines.lock().clear();
         self.presence.lock().clear();
@@ -293,6 +407,8 @@ impl Subscribers {
     /// Removes a node whose link is lost. It subscribes again when it is back. Returns the users
     /// with sessions there whose presence other nodes watch.
     pub fn remove_node(&self, node: NodeId) -> Vec<Bytes> {
+        self.resumed.lock().remove(&node);
+        self.expected.lock().remove(&node);
         self.timelines.lock().remove_node(node);
         self.watchers.lock().remove_node(node);
         self.feeds.lock().remove_node(node);
@@ -352,10 +468,7 @@ mod tests {
         assert_eq!(nodes(&subscribers.inboxes, "alice"), [1, 2]);
         update(&subscribers, Topic::Inbox, 1, &[], &["alice"]);
         assert_eq!(nodes(&subscribers.inboxes, "alice"), [2]);
-        let may_have = |user: &[u8], node| {
-            let inboxes = subscribers.inboxes.lock();
-            inboxes.may_subscribe(user, NodeId(node))
-        };
+        let may_have = |user: &[u8], node| subscribers.may_be_connected(user, NodeId(node));
         assert!(may_have(b"alice", 2));
         subscribers.remove_node(NodeId(2));
         assert!(!may_have(b"alice", 2));
@@ -370,7 +483,42 @@ mod tests {
         assert_eq!(nodes(&subscribers.inboxes, "bob"), [1]);
         subscribers.clear();
         assert!(nodes(&subscribers.inboxes, "bob").is_empty());
-        assert!(may_have(b"bob", 1), "nodes still report their sessions");
+    }
+
+    fn resume(subscribers: &Subscribers, node: u64, user: &str, has_more_inboxes: bool) -> usize {
+        let request = TopicRequest {
+            topic: Topic::Inbox(user.parse().expect("an id")),
+            users: Vec::new(),
+            participant_count: 1,
+            live_user_count: 0,
+        };
+        let query = query::Resume {
+            slots: SlotRange::ALL,
+            node: NodeId(node),
+            since: None,
+            topics: vec![(request, Vec::new())],
+            has_more_inboxes,
+        };
+        subscribers.resume(&query).len()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn users_stay_online_at_a_new_leader_until_their_node_has_resumed() {
+        let subscribers = Subscribers::default();
+        let is_online =
+            |user: &str, node| subscribers.may_be_connected(user.as_bytes(), NodeId(node));
+        subscribers.expect_nodes([NodeId(1), NodeId(2)]);
+        assert!(is_online("ann", 1) && is_online("cy", 2) && !is_online("dee", 3));
+
+        // Node 1 has a crowd, and takes long. Node 2 never resumes in time.
+        for _ in 0..3 {
+            assert_eq!(resume(&subscribers, 1, "ann", true), 0, "no change");
+            tokio::time::advance(SETTLING / 2).await;
+        }
+        assert!(is_online("bob", 1) && !is_online("cy", 2) && !subscribers.is_settled());
+        resume(&subscribers, 1, "ann", false);
+        assert!(is_online("ann", 1) && !is_online("bob", 1) && subscribers.is_settled());
+        assert_eq!(resume(&subscribers, 2, "cy", true), 1, "watchers are told");
     }
 
     #[test]

@@ -75,6 +75,11 @@ impl<'a> ShardBatch<'a> {
         }
     }
 
+    /// The keys that the batch has written or deleted, some of them repeatedly.
+    pub fn written_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.pending.overlay.keys_since_savepoint()
+    }
+
     /// Writes the batch and the shard's applied record in one atomic step. Readers see the changes
     /// when this returns. They are durable after the next flush.
     ///

@@ -93,6 +93,13 @@ impl Overlay {
         self.savepoint.values.clear();
     }
 
+    /// The keys that were written since the savepoint, some of them repeatedly.
+    pub(crate) fn keys_since_savepoint(&self) -> impl Iterator<Item = &[u8]> {
+        let replaced = self.savepoint.replaced.iter().map(|(_, before, _)| before);
+        let added = &self.entries[self.savepoint.entries..];
+        replaced.chain(added).map(|pending| self.bytes(pending.key))
+    }
+
     /// Remembers a change from before the savepoint, and this many bytes of its value.
     fn save(&mut self, at: usize, value_bytes: u32) {
         if at < self.savepoint.entries {

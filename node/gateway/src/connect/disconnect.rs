@@ -107,7 +107,7 @@ impl Streams {
             self.cluster.until_read_only(true).await;
             let spread_ms = self.sessions.count().min(RECONNECT_SPREAD_MS_MAX);
             let spread = Duration::from_millis(spread_ms as u64);
-            self.sessions.disconnect_all(spread, || None).await;
+            self.sessions.disconnect_all(spread).await;
             self.cluster.until_read_only(false).await;
         }
     }

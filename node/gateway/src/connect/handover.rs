@@ -15,28 +15,21 @@ use crate::live::registry::Listener;
 /// Maximum time in which a device counts as online without a stream. A client may first wait 3 s for
 /// a node that it cannot reach.
 const HANDOVER_TIME_MAX: Duration = Duration::from_secs(6);
-/// The same while this node stops, which waits for it.
-const STOPPING_HANDOVER_TIME_MAX: Duration = Duration::from_secs(2);
 /// The first and the longest pause between two queries for the device. A subscription to the user's
-/// presence would cost three queries.
-const BACKOFF: Backoff = Backoff::from_millis(250, 1_000);
+/// presence would cost three queries, and wait for all other work.
+const BACKOFF: Backoff = Backoff::from_millis(100, 1_000);
 /// Time limit of a query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Waits until the device has a new stream, or cannot be expected to get one. Returns true if the
 /// stream is on another node.
 pub(super) async fn wait(streams: &Streams, identity: &Identity, listener: &Listener) -> bool {
-    let began = Instant::now();
+    let end = Instant::now() + HANDOVER_TIME_MAX;
     let mut backoff = BACKOFF;
     loop {
-        let end = if streams.sessions.is_stopping() {
-            began + STOPPING_HANDOVER_TIME_MAX
-        } else {
-            began + HANDOVER_TIME_MAX
-        };
         // The clients of a demoted cluster go to another one, whose events must come after these.
         let is_demoted = streams.cluster.meta().is_read_only();
-        if Instant::now() >= end || is_demoted || !streams.redirects.has_serving_peer() {
+        if Instant::now() >= end || is_demoted || streams.redirects.serving_peers() == 0 {
             return false;
         }
         sleep_until(end.min(Instant::now() + backoff.next_wait())).await;

@@ -10,7 +10,9 @@ mod disconnect;
 mod handover;
 mod identity;
 mod mark_read;
+mod move_clients;
 mod send;
+pub(crate) mod start_queue;
 mod watch;
 
 use std::collections::BTreeSet;
@@ -46,6 +48,7 @@ use crate::audit::{OK, Origin};
 use crate::connect::cursors::Cursors;
 use crate::connect::device::DiscardReplies;
 use crate::connect::identity::Identity;
+use crate::connect::start_queue::{StartPermit, StartQueue};
 use crate::features::Features;
 use crate::intake::direct_sends::DirectSends;
 use crate::intake::request_size::check_uncompressed;
@@ -54,7 +57,6 @@ use crate::intake::{Intake, direct};
 use crate::live::Live;
 use crate::live::ephemeral::EPHEMERAL_EVENT_RATE;
 use crate::live::feeds::FeedWatch;
-use crate::live::presence::Watch;
 use crate::live::registry::Listener;
 use crate::live::support::TeamWatches;
 use crate::metrics::GatewayMetrics;
@@ -82,6 +84,7 @@ pub(super) struct Streams {
     pub sessions: Arc<SessionTable>,
     pub live: Arc<Live>,
     pub accounts: Arc<Accounts>,
+    pub start_queue: StartQueue,
     pub cursors: Cursors,
     pub read_marks: Arc<ReadMarks>,
     pub redirects: Arc<Redirects>,
@@ -105,6 +108,10 @@ pub(super) fn connect(
     if let Err(status) = check_uncompressed(&parts.headers) {
         return status.into_http();
     }
+    // A crowd is turned away before it costs a session.
+    if let Err(failure) = streams.start_queue.check_space() {
+        return failure.into_status().into_http();
+    }
     let frames = FrameDecoder::new(body, streams.admission.pacer(&caller));
     let origin = Origin::of(Some(&caller), &parts.headers, &parts.extensions);
     let (number, session) = match streams.sessions.open_session(caller) {
@@ -127,7 +134,7 @@ pub(super) fn connect(
         heard_at: now,
         ephemeral_events: Bucket::full(EPHEMERAL_EVENT_RATE, now),
         reported_at: now,
-        presence: None,
+        watches_presence: false,
         feed: None,
         teams: None,
         watched: Vec::new(),
@@ -168,8 +175,8 @@ struct Reader {
     ephemeral_events: Bucket,
     /// When the device was last reported online to the user's shard.
     reported_at: Instant,
-    /// The users that the stream watches, if any.
-    presence: Option<Arc<Watch>>,
+    /// The stream watches some users.
+    watches_presence: bool,
     /// Created when the stream first watches its feed.
     feed: Option<Arc<FeedWatch>>,
     /// The support teams that the stream watches, if any.
@@ -188,7 +195,7 @@ struct Reader {
 
 impl Reader {
     async fn run(mut self) {
-        if let Some(identity) = self.hello().await {
+        if let Some((identity, start)) = Box::pin(self.wait_for_start()).await {
             self.session.identify(&identity.user, &identity.device);
             let active_users = &self.streams.accounts.cache.active_users;
             let activity = active_users.begin(self.session.caller(), &identity.user);
@@ -206,7 +213,7 @@ impl Reader {
                     if let Some(replaced) = replaced {
                         replaced.replace();
                     }
-                    self.serve(&identity, &listener, activity).await;
+                    self.serve(&identity, &listener, activity, start).await;
                 }
                 Err(failure) => self.session.reject(failure),
             }
@@ -217,13 +224,33 @@ impl Reader {
         self.streams.sessions.close_session(self.number);
     }
 
+    /// Waits for the hello, and then for the stream's turn. The hello proves that the client still
+    /// waits. Returns `None` when the stream has ended.
+    async fn wait_for_start(&mut self) -> Option<(Identity, StartPermit)> {
+        let identity = self.hello().await?;
+        // Both branches are cancel-safe.
+        let started = tokio::select! {
+            biased;
+            () = self.session.ending() => return None,
+            started = self.streams.start_queue.enter() => started,
+        };
+        let start = started.map_err(|failure| self.session.turn_away(failure));
+        Some((identity, start.ok()?))
+    }
+
     /// Serves the stream after its hello, until it ends or a ban ends it.
-    async fn serve(&mut self, identity: &Identity, listener: &Listener, mut activity: Activity) {
+    async fn serve(
+        &mut self,
+        identity: &Identity,
+        listener: &Listener,
+        mut activity: Activity,
+        start: StartPermit,
+    ) {
         let mut was_live = false;
         // Rare steps are boxed: otherwise each idle stream would hold the memory of the largest
         // one.
         let served = Box::pin(async {
-            was_live = Box::pin(self.welcome(identity)).await;
+            was_live = Box::pin(start.hold_during(self.welcome(identity))).await;
             if was_live {
                 let is_known = Box::pin(handover::is_known_online(&self.streams, identity)).await;
                 self.report_device(identity, self.connected_event(identity));
@@ -251,9 +278,7 @@ impl Reader {
         drop(activity);
         self.streams.redirects.close(self.number);
         let rooms = self.session.leave_rooms();
-        if let Some(presence) = &self.presence {
-            presence.end();
-        }
+        self.set_watched_users(&identity.user, BTreeSet::new());
         if let Some(feed) = &self.feed {
             feed.end();
         }

@@ -68,12 +68,19 @@ impl Reader {
                 self.streams.live.subscriptions.enter_room(user, room);
             }
         }
-        self.streams
-            .live
-            .watch_presence(&self.session, &mut self.presence, user, checked.users);
+        self.set_watched_users(user, checked.users);
         let live = &self.streams.live;
         live.watch_feed(&self.session, &mut self.feed, user, has_feed);
         live.watch_teams(&self.session, &mut self.teams, user, checked.teams);
+    }
+
+    /// Replaces the users whose presence the stream watches.
+    pub(super) fn set_watched_users(&mut self, reader: &UserId, users: BTreeSet<UserId>) {
+        let has_watched = std::mem::replace(&mut self.watches_presence, !users.is_empty());
+        if has_watched || self.watches_presence {
+            let stream = (self.number, &self.session);
+            self.streams.live.watch_presence(stream, reader, users);
+        }
     }
 
     /// Replaces the watched conversations, and leaves the rooms among the old ones.

@@ -10,6 +10,7 @@
 //! - [`own_rows`]: commands that wait for a delivery to their user's inbox.
 //! - [`ephemeral`]: ephemeral events, such as typing.
 //! - [`push_rounds`]: wakes the streams of a burst of pushes together.
+//! - [`stripes`]: divides tables of users by slot.
 //!
 //! Owner of the state: [`Live`] holds these parts, and each has its own locks.
 
@@ -19,6 +20,7 @@ mod own_rows;
 pub(crate) mod presence;
 mod push_rounds;
 pub(crate) mod registry;
+mod stripes;
 mod subscriptions;
 pub(crate) mod support;
 mod timelines;
@@ -32,6 +34,7 @@ use carillon_api::convert::Envelope;
 use carillon_api::error::Failure;
 use carillon_clock::now;
 use carillon_core::{NodeId, ShardId, TimestampMs, UserId};
+use carillon_ports::overload::OverloadMonitor;
 use carillon_proto::v1;
 use carillon_raft::FrameKind;
 use carillon_routing::cluster::Cluster;
@@ -48,7 +51,6 @@ use crate::live::presence::Watches;
 use crate::live::push_rounds::PushRounds;
 use crate::live::registry::{Listener, PushResult, Registry};
 use crate::live::subscriptions::Subscriptions;
-use crate::live::watchers::Watchers;
 use crate::metrics::GatewayMetrics;
 use crate::redirects::Redirects;
 use crate::session::Session;
@@ -62,6 +64,7 @@ pub(crate) struct Live {
     accounts: Arc<AccountCache>,
     metrics: Arc<GatewayMetrics>,
     tracer: Option<Arc<Tracer>>,
+    overload: Arc<OverloadMonitor>,
     watches: Arc<Watches>,
     redirects: Arc<Redirects>,
     pub registry: Arc<Registry>,
@@ -70,41 +73,46 @@ pub(crate) struct Live {
     pub ephemeral_events: EphemeralEvents,
 }
 
+/// What [`Live`] shares with the rest of the gateway.
+pub(crate) struct LiveOptions {
+    pub redirects: Arc<Redirects>,
+    pub cluster: Arc<Cluster>,
+    pub shards: Shards,
+    pub limits: Arc<Limits>,
+    pub accounts: Arc<AccountCache>,
+    pub metrics: Arc<GatewayMetrics>,
+    pub tracer: Option<Arc<Tracer>>,
+    pub overload: Arc<OverloadMonitor>,
+}
+
 impl Live {
-    pub fn new(
-        redirects: Arc<Redirects>,
-        cluster: Arc<Cluster>,
-        shards: Shards,
-        limits: Arc<Limits>,
-        accounts: Arc<AccountCache>,
-        metrics: Arc<GatewayMetrics>,
-        tracer: Option<Arc<Tracer>>,
-    ) -> Self {
+    pub fn new(options: LiveOptions) -> Self {
         let registry = Arc::new(Registry::new());
         let push_rounds = Arc::<PushRounds>::default();
         let watches = Arc::<Watches>::default();
-        let watchers = Watchers::new(shards.router.clone(), push_rounds.clone());
         let subscriptions = Subscriptions::new(
-            cluster.me(),
-            shards.router.clone(),
+            options.cluster.clone(),
+            options.shards.router.clone(),
+            options.overload.clone(),
             registry.clone(),
-            accounts.clone(),
+            options.accounts.clone(),
             watches.clone(),
-            watchers.clone(),
             push_rounds.clone(),
         );
+        let watchers = subscriptions.watchers.clone();
         Self {
-            limits,
-            shards,
-            accounts,
-            metrics,
-            tracer,
+            limits: options.limits,
+            shards: options.shards,
+            accounts: options.accounts,
+            metrics: options.metrics,
+            tracer: options.tracer,
+            overload: options.overload,
             watches,
-            redirects,
+            redirects: options.redirects,
             registry,
             subscriptions,
             push_rounds,
-            ephemeral_events: EphemeralEvents::new(cluster, watchers),
+            ephemeral_events: EphemeralEvents::new(options.cluster, watchers),
         }
     }
 
@@ -237,9 +245,10 @@ impl Sessions for Live {
             Push::Feed(topic) => self.subscriptions.on_feed(topic),
             Push::Presence(user) => {
                 if let Ok(user) = UserId::parse(Bytes::copy_from_slice(user)) {
-                    self.subscriptions.on_presence(user);
+                    self.subscriptions.presence_changed(user);
                 }
             }
+            Push::Position(shard, position) => self.subscriptions.on_position(shard, position),
         }
     }
 
@@ -247,7 +256,6 @@ impl Sessions for Live {
     /// or a `TimelineHead`.
     fn on_leader_changed(&self, shard: ShardId) {
         self.subscriptions.leader_changed(shard);
-        self.refresh_watches(shard);
     }
 
     fn on_ephemeral_frame(&self, kind: FrameKind, shard: ShardId, body: Bytes) {

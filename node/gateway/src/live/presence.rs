@@ -1,307 +1,208 @@
 //! Online state of users, for calls that query it and for streams that watch it.
 //!
-//! Level-triggered: a watched user whose presence may have changed is **marked**. The stream's task
-//! queries the marked users and sends the changes. Each query checks what the watcher may see, so a
-//! user who blocks the watcher always appears offline. All watched users are queried again
-//! periodically. This repairs lost updates, and finds what changes with time, such as an expired
-//! status.
+//! This node reads a watched user once for all its streams, and applies the user's blocks and privacy
+//! setting itself. [`crate::live::subscriptions`] subscribes to the user, and reads again whenever
+//! the leader pushes that the presence may have changed. One task then sends the changes to the
+//! streams. Both wait for all other work ([`Priority::Presence`]), and changes meanwhile combine.
 //!
-//! [`crate::live::subscriptions`] subscribes this node to the presence of all watched users.
+//! Some users are read for each watcher instead: those who block too many users to name them, and
+//! all users before cluster version 2.
 //!
-//! Owner of the state: for each stream its [`Watch`], under a mutex; [`Watches`] finds them by
-//! user.
+//! Owner of the state: the mutex around the [`PresenceTable`]. No session is locked while it is held.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+mod table;
+
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bytes::BytesMut;
 use carillon_api::error::Failure;
-use carillon_api::limits::PRESENCE_USERS_MAX;
 use carillon_clock::now;
-use carillon_core::{ShardId, Slot, UserId};
+use carillon_core::{NodeId, SlotRange, UserId};
+use carillon_ports::overload::Priority;
 use carillon_process::task;
 use carillon_proto::v1;
 use carillon_proto::v1::server_frame::Frame;
-use carillon_routing::query::{self, UserDevices};
+use carillon_routing::query::{self, DeviceLocation, UserDevices, UserPresence};
 use carillon_routing::scatter_gather::in_order;
-use hashbrown::HashMap;
 use parking_lot::Mutex;
 use rand::Rng as _;
-use tokio::sync::Notify;
-use tokio::time::Instant;
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::{Instant, timeout_at};
 
 use crate::live::Live;
+use crate::live::presence::table::{KnownPresence, PresenceTable, SharedPresence, Watcher};
 use crate::session::Session;
+use crate::session::frames::put_frame;
 
-/// Minimum time between two presence reports to a stream.
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for several shards to accept the subscriptions to newly watched users. So the first report
-/// has all of these users.
-const SUBSCRIBE_TIME: Duration = Duration::from_millis(50);
-/// Approximate interval at which all watched users are queried again.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(150);
-/// Time after which a new leader knows reliably which users are offline.
-const LEADER_SETTLE_TIME: Duration = Duration::from_secs(6);
+/// Maximum number of streams that get their changes in one turn.
+const STREAMS_PER_TURN_MAX: usize = 64;
+/// Maximum number of users whose presence expires in one turn.
+const EXPIRIES_PER_TURN_MAX: usize = 1_000;
+/// Maximum number of reads for single watchers at a time, and the time limit of each.
+const READS_MAX: usize = 256;
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// Approximate interval of reads before cluster version 2, whose leaders do not push every change.
+const V1_READ_INTERVAL: Duration = Duration::from_secs(150);
 
-/// The users that a stream watches.
-pub(crate) struct Watch {
-    reader: UserId,
-    state: Mutex<WatchState>,
-    /// Notified when a user is marked or the stream ends.
-    pending: Notify,
-    has_ended: AtomicBool,
-}
-
+/// The users whom the streams of this node watch.
 #[derive(Default)]
-struct WatchState {
-    /// For each user, the presence that the stream last got.
-    reported: BTreeMap<UserId, Option<v1::Presence>>,
-    pending: BTreeSet<UserId>,
+pub(crate) struct Watches {
+    table: Mutex<PresenceTable<Weak<Session>>>,
+    /// Notified when a report or an expiry may be due earlier than before.
+    changed: Notify,
 }
-
-/// The watching streams of this node, by watched user.
-#[derive(Default)]
-pub(crate) struct Watches(Mutex<HashMap<UserId, Vec<Weak<Watch>>>>);
 
 impl Watches {
-    /// Adds a stream that watches a user. Returns true if it is the first one.
-    fn add(&self, user: &UserId, watch: &Arc<Watch>) -> bool {
-        let mut watches = self.0.lock();
-        let watchers = watches.entry(user.clone()).or_default();
-        watchers.push(Arc::downgrade(watch));
-        watchers.len() == 1
-    }
-
-    /// Removes a stream that watches a user. Returns true if it was the last one.
-    fn remove(&self, user: &UserId, watch: &Arc<Watch>) -> bool {
-        let mut watches = self.0.lock();
-        let Some(watchers) = watches.get_mut(user) else {
-            return false;
-        };
-        watchers.retain(|other| other.as_ptr() != Arc::as_ptr(watch));
-        let last = watchers.is_empty();
-        if last {
-            watches.remove(user);
-        }
-        last
-    }
-
     /// Whether a stream watches the user.
     pub fn contains(&self, user: &UserId) -> bool {
-        self.0.lock().contains_key(user)
+        self.table.lock().contains(user)
     }
 
-    /// Marks a user whose presence may have changed. Returns false if no stream watches the user.
-    pub fn enqueue(&self, user: &UserId) -> bool {
-        let watchers = self.0.lock().get(user).cloned();
-        for watch in watchers.iter().flatten().filter_map(Weak::upgrade) {
-            watch.enqueue([user.clone()]);
-        }
-        watchers.is_some()
+    /// The watched users in these slots.
+    pub fn users_in(&self, slots: SlotRange) -> Vec<UserId> {
+        self.table.lock().users_in(slots)
     }
 
-    /// The watched users whose slot is selected.
-    pub fn users_of(&self, slots: impl Fn(Slot) -> bool) -> Vec<UserId> {
-        let watches = self.0.lock();
-        let users = watches.keys().filter(|user| slots(user.slot()));
-        users.cloned().collect()
-    }
-}
-
-impl Watch {
-    fn enqueue(&self, users: impl IntoIterator<Item = UserId>) {
-        self.state.lock().pending.extend(users);
-        self.pending.notify_one();
+    /// Where the devices of a watched user were at the last read.
+    pub fn locations_of(&self, user: &UserId) -> Vec<DeviceLocation> {
+        self.table.lock().locations_of(user)
     }
 
-    /// Ends the watch, because the stream has ended.
-    pub fn end(&self) {
-        self.has_ended.store(true, Ordering::Release);
-        self.pending.notify_one();
-    }
-
-    /// Marks a user again whose presence did not fit into the stream's queue.
-    fn requeue(&self, presence: &v1::Presence) {
-        if let Ok(user) = UserId::copied(&presence.user_id) {
-            if let Some(reported) = self.state.lock().reported.get_mut(&user) {
-                *reported = None;
-            }
-            self.enqueue([user]);
-        }
-    }
-
-    /// Whether this node still subscribes to the presence of some users. They will be marked.
-    fn is_subscribing(&self) -> bool {
-        let state = self.state.lock();
-        let mut users = state.reported.iter();
-        users.any(|(user, reported)| reported.is_none() && !state.pending.contains(user))
-    }
-
-    /// Removes marked users for the next query; skips those that are no longer watched.
-    fn next(&self) -> Vec<UserId> {
-        let mut state = self.state.lock();
-        let mut next = Vec::new();
-        while next.len() < PRESENCE_USERS_MAX
-            && let Some(user) = state.pending.pop_first()
-        {
-            if state.reported.contains_key(&user) {
-                next.push(user);
-            }
-        }
-        next
-    }
-
-    /// Keeps only the presences that differ from what the stream last got.
-    fn news(&self, presences: Vec<v1::Presence>) -> Vec<v1::Presence> {
-        let mut state = self.state.lock();
-        let mut news = presences;
-        news.retain(|presence| {
-            let user = UserId::copied(&presence.user_id).ok();
-            let reported = user.and_then(|user| state.reported.get_mut(&user));
-            match reported {
-                Some(reported) if !is_same(reported.as_ref(), presence) => {
-                    *reported = Some(presence.clone());
-                    true
-                }
-                _ => false,
-            }
-        });
-        news
+    /// Stores what the leader has answered for a user. `None` before cluster version 2, which has
+    /// no answer for all watchers.
+    pub fn store(&self, user: &UserId, read: Option<UserPresence>) {
+        let at = Instant::now();
+        let known = match read {
+            Some(read) => known_presence(read, at),
+            None => KnownPresence {
+                shared: None,
+                locations: Vec::new(),
+                expires_at: Some(at + V1_READ_INTERVAL.mul_f64(rand::rng().random_range(0.7..1.0))),
+            },
+        };
+        self.table.lock().store(user, known, at);
+        self.changed.notify_one();
     }
 }
 
-/// Compares two presences. While a user stays online, a new last-seen time is no change.
-fn is_same(reported: Option<&v1::Presence>, now: &v1::Presence) -> bool {
-    reported.is_some_and(|reported| {
-        let (is_there, at) = (reported.online && now.online, now.last_seen_ms);
-        let last_seen_ms = if is_there { at } else { reported.last_seen_ms };
-        v1::Presence {
-            last_seen_ms,
-            ..reported.clone()
-        } == *now
-    })
+fn known_presence(read: UserPresence, at: Instant) -> KnownPresence {
+    let devices = read.unfiltered.devices.iter();
+    let located = devices.filter(|(_, node)| *node != NodeId(0));
+    let locations = located.map(|(device, node)| DeviceLocation {
+        node: *node,
+        is_online: device.online,
+    });
+    let locations = locations.collect();
+    let valid_ms = read
+        .valid_until
+        .map(|until| until.0.saturating_sub(now().0));
+    let valid_for = valid_ms.map(|ms| Duration::from_millis(ms.max(0).unsigned_abs()));
+    let shared = |blocked: Vec<UserId>| {
+        SharedPresence::new(presence(read.unfiltered), read.hides_presence, &blocked)
+    };
+    KnownPresence {
+        shared: read.blocked.map(shared),
+        locations,
+        expires_at: valid_for.and_then(|valid_for| at.checked_add(valid_for)),
+    }
 }
 
 impl Live {
-    /// Sets the users that the stream of `reader` watches. Replaces the previous ones.
+    /// Sets the users that a stream of `reader` watches. Replaces the previous ones.
     pub(crate) fn watch_presence(
-        self: &Arc<Self>,
-        session: &Arc<Session>,
-        watch: &mut Option<Arc<Watch>>,
+        &self,
+        (stream, session): (u64, &Arc<Session>),
         reader: &UserId,
         users: BTreeSet<UserId>,
     ) {
-        let watch = match watch {
-            Some(watch) => watch,
-            None if users.is_empty() => return,
-            new => {
-                let started = Arc::new(Watch {
-                    reader: reader.clone(),
-                    state: Mutex::default(),
-                    pending: Notify::new(),
-                    has_ended: AtomicBool::new(false),
-                });
-                let session = Arc::downgrade(session);
-                task::spawn(self.clone().report_presence(session, started.clone()));
-                new.insert(started)
-            }
+        let watcher = Watcher {
+            stream,
+            reader: reader.clone(),
+            session: Arc::downgrade(session),
         };
-        let (mut new, mut gone) = (Vec::new(), Vec::new());
-        {
-            let mut state = watch.state.lock();
-            state.reported.retain(|user, _| {
-                let keeps = users.contains(user);
-                gone.extend((!keeps).then(|| user.clone()));
-                keeps
-            });
-            for user in users {
-                if !state.reported.contains_key(&user) {
-                    state.reported.insert(user.clone(), None);
-                    new.push(user);
-                }
-            }
-        }
-        self.unwatch(gone, watch);
-        let mut subscribed = Vec::new();
-        for user in new {
-            if self.watches.add(&user, watch) {
-                // The user is marked when the leader has accepted the subscription.
-                self.subscriptions.presence_watchers_changed(user)
-            } else {
-                subscribed.push(user)
-            }
-        }
-        watch.enqueue(subscribed);
-    }
-
-    fn unwatch(&self, users: impl IntoIterator<Item = UserId>, watch: &Arc<Watch>) {
-        for user in users {
-            if self.watches.remove(&user, watch) {
-                self.subscriptions.presence_watchers_changed(user);
-            }
+        let mut table = self.watches.table.lock();
+        let changed = table.watch(watcher, users, Instant::now());
+        drop(table);
+        self.watches.changed.notify_one();
+        for user in changed {
+            self.subscriptions.presence_changed(user);
         }
     }
 
-    /// Sends a stream the presence changes of the users that it watches, until it ends.
-    async fn report_presence(self: Arc<Self>, session: Weak<Session>, watch: Arc<Watch>) {
-        let refresh_after = || REFRESH_INTERVAL.mul_f64(rand::rng().random_range(0.7..1.0));
-        let mut refresh_at = Instant::now() + refresh_after();
-        while !watch.has_ended.load(Ordering::Acquire) {
-            // Both branches are cancel-safe: a timer, and a notification that stays stored.
-            tokio::select! {
-                () = watch.pending.notified() => {}
-                () = tokio::time::sleep_until(refresh_at) => {
-                    refresh_at = Instant::now() + refresh_after();
-                    let all: Vec<UserId> = watch.state.lock().reported.keys().cloned().collect();
-                    watch.enqueue(all);
+    /// Sends the changes of presence to the watching streams, until the node stops.
+    pub(crate) async fn report_presence(self: &Arc<Self>) {
+        let reads = Arc::new(Semaphore::new(READS_MAX));
+        loop {
+            self.wait_until_presence_is_due().await;
+            self.overload.turn(Priority::Presence).await;
+            let (expired, reports) = {
+                let (mut table, now) = (self.watches.table.lock(), Instant::now());
+                let expired = table.take_expired(now, EXPIRIES_PER_TURN_MAX);
+                (expired, table.take_reports(now, STREAMS_PER_TURN_MAX))
+            };
+            for user in expired {
+                self.subscriptions.presence_changed(user);
+            }
+            for mut report in reports {
+                self.send_presences(&report.watcher, std::mem::take(&mut report.news));
+                if !report.unshared.is_empty() {
+                    // In a task, because a shard without a leader must not delay the other streams.
+                    let (permit, live) = (reads.clone().acquire_owned().await, self.clone());
+                    task::spawn(async move {
+                        live.read_for_watcher(report.watcher, report.unshared).await;
+                        drop(permit);
+                    });
                 }
             }
-            if watch.is_subscribing() {
-                tokio::time::sleep(SUBSCRIBE_TIME).await;
-            }
-            let next = watch.next();
-            if next.is_empty() {
-                continue;
-            }
-            let deadline = Instant::now() + self.limits.op_timeout;
-            match self.devices(&watch.reader, &next, deadline).await {
-                Ok(known) => {
-                    let presences = known.into_iter().map(presence).collect();
-                    let Some(session) = session.upgrade() else {
-                        break;
-                    };
-                    for presence in watch.news(presences) {
-                        if !session.try_push(Frame::Presence(presence.clone())) {
-                            watch.requeue(&presence);
-                        }
-                    }
-                }
-                Err(failure) => {
-                    tracing::debug!(error = %failure, "cannot query presence; will retry");
-                    watch.enqueue(next);
-                }
-            }
-            // Changes during the pause are reported together. More users may be marked than one
-            // query covers.
-            watch.pending.notify_one();
-            tokio::time::sleep(REPORT_INTERVAL).await;
         }
-        let users = std::mem::take(&mut watch.state.lock().reported);
-        self.unwatch(users.into_keys(), &watch);
     }
 
-    /// Marks the watched users of a shard that has a new leader, once it knows which users are
-    /// offline. They are also marked when this node has subscribed there.
-    pub(super) fn refresh_watches(&self, shard: ShardId) {
-        let (router, watches) = (self.shards.router.clone(), self.watches.clone());
-        task::spawn(async move {
-            tokio::time::sleep(LEADER_SETTLE_TIME).await;
-            let is_there = |slot| router.shard_of(slot) == shard;
-            for user in watches.users_of(is_there) {
-                watches.enqueue(&user);
+    async fn wait_until_presence_is_due(&self) {
+        loop {
+            let changed = self.watches.changed.notified();
+            let due_at = self.watches.table.lock().due_at();
+            match due_at {
+                Some(at) if at <= Instant::now() => return,
+                Some(at) => drop(timeout_at(at, changed).await),
+                None => changed.await,
             }
-        });
+        }
+    }
+
+    /// Reads users who have no shared presence, and sends the stream what has changed.
+    async fn read_for_watcher(&self, watcher: Watcher<Weak<Session>>, users: Vec<UserId>) {
+        let deadline = Instant::now() + READ_TIMEOUT;
+        let read = self.devices(&watcher.reader, &users, deadline).await;
+        let read =
+            read.inspect_err(|error| tracing::debug!(%error, "cannot query presence; will retry"));
+        let read = read
+            .ok()
+            .map(|read| read.into_iter().map(presence).collect());
+        let news = {
+            let mut table = self.watches.table.lock();
+            table.finish_read(watcher.stream, users, read, Instant::now())
+        };
+        self.send_presences(&watcher, news);
+        self.watches.changed.notify_one();
+    }
+
+    /// Sends presences to a stream in one write. A slow stream gets them later.
+    fn send_presences(&self, watcher: &Watcher<Weak<Session>>, news: Vec<(UserId, v1::Presence)>) {
+        let Some(session) = watcher.session.upgrade().filter(|_| !news.is_empty()) else {
+            return;
+        };
+        let (users, presences): (Vec<_>, Vec<_>) = news.into_iter().unzip();
+        let (mut frames, mut wakers) = (BytesMut::new(), Vec::new());
+        for presence in presences {
+            put_frame(&mut frames, Frame::Presence(presence));
+        }
+        if !session.try_push_encoded(&frames, &mut wakers) {
+            let mut table = self.watches.table.lock();
+            table.repeat(watcher.stream, &users, Instant::now());
+        }
+        self.push_rounds.add(wakers);
     }
 
     /// Reads the devices of users, in the order of `users`, as far as `reader` may see them.
@@ -380,61 +281,5 @@ mod tests {
         );
         let gone = presence(of("bob", &devices[1..2]));
         assert!(!gone.online && gone.platforms.is_empty());
-    }
-
-    fn user(id: &str) -> UserId {
-        UserId::copied(id).expect("an id")
-    }
-
-    fn watch() -> Watch {
-        Watch {
-            reader: user("al"),
-            state: Mutex::default(),
-            pending: Notify::new(),
-            has_ended: AtomicBool::new(false),
-        }
-    }
-
-    #[test]
-    fn first_and_last_watching_streams_are_reported() {
-        let (watches, bo) = (Watches::default(), user("bo"));
-        let streams = [Arc::new(watch()), Arc::new(watch())];
-        assert!(!watches.enqueue(&bo), "the user is not watched");
-        assert!(watches.add(&bo, &streams[0]));
-        assert!(!watches.add(&bo, &streams[1]));
-        assert!(watches.contains(&bo) && watches.enqueue(&bo));
-        for stream in &streams {
-            assert!(stream.state.lock().pending.contains(&bo));
-        }
-        assert_eq!(
-            watches.users_of(|slot| slot == bo.slot()),
-            std::slice::from_ref(&bo)
-        );
-        assert!(!watches.remove(&bo, &streams[0]));
-        assert!(watches.remove(&bo, &streams[1]));
-        assert!(!watches.remove(&bo, &streams[1]), "only once");
-        assert!(!watches.contains(&bo));
-    }
-
-    #[test]
-    fn only_changed_presence_is_reported() {
-        let watch = watch();
-        watch.state.lock().reported.insert(user("bo"), None);
-        assert!(watch.is_subscribing());
-        watch.enqueue([user("bo"), user("cy")]);
-        assert!(!watch.is_subscribing());
-        assert_eq!(watch.next(), [user("bo")], "cy is not watched");
-        let seen = |online, last_seen_ms| v1::Presence {
-            user_id: "bo".to_owned(),
-            online,
-            last_seen_ms,
-            ..Default::default()
-        };
-        let news = |presence| watch.news(vec![presence]).len();
-        assert_eq!(news(seen(false, 0)), 1, "the first report");
-        assert_eq!(news(seen(false, 0)), 0);
-        assert_eq!(news(seen(true, 5)), 1);
-        assert_eq!(news(seen(true, 9)), 0, "the user is still online");
-        assert_eq!(news(seen(false, 9)), 1);
     }
 }

@@ -8,17 +8,14 @@ use std::task::Waker;
 
 use bytes::Bytes;
 use carillon_api::error::Failure;
-use carillon_core::{ConversationId, DeviceId, Seq, Slot, UserId};
+use carillon_core::{ConversationId, DeviceId, Seq, Slot, SlotRange, UserId};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use xxhash_rust::xxh3::xxh3_64;
 
+use crate::live::stripes::{STRIPES, stripe_of, stripes_of};
 use crate::session::Session;
 use crate::session::frames::Entry;
-
-/// Number of locks over which users are spread.
-const STRIPES: usize = 64;
 
 /// A stream or a call that listens to an inbox.
 #[derive(Clone)]
@@ -105,7 +102,7 @@ impl Registry {
     }
 
     fn stripe(&self, user: &[u8]) -> &Mutex<Stripe> {
-        &self.stripes[(xxh3_64(user) % STRIPES as u64) as usize]
+        &self.stripes[stripe_of(Slot::of(user))]
     }
 
     /// Adds a listener. Returns the stream of the same device that it replaces.
@@ -280,12 +277,12 @@ impl Registry {
         }
     }
 
-    /// The users with listeners whose slot is selected.
-    pub fn users_of(&self, slots: impl Fn(Slot) -> bool) -> Vec<UserId> {
+    /// The users with listeners in these slots.
+    pub fn users_in(&self, slots: SlotRange) -> Vec<UserId> {
         let mut users = Vec::new();
-        for stripe in &self.stripes {
+        for stripe in &self.stripes[stripes_of(slots)] {
             let ids = stripe.lock();
-            let wanted = ids.keys().filter(|id| slots(Slot::of(id)));
+            let wanted = ids.keys().filter(|id| slots.contains(Slot::of(id)));
             users.extend(wanted.map(|id| {
                 UserId::parse(id.clone()).expect("the key was a user's id when it was added")
             }));
@@ -342,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn users_of_selects_by_slot() {
+    fn users_are_selected_by_slot() {
         let registry = Registry::new();
         let users: Vec<UserId> = (0..100)
             .map(|n| UserId::copied(&format!("user-{n}")).expect("an id"))
@@ -350,10 +347,10 @@ mod tests {
         for user in &users {
             add(&registry, user, &waiter());
         }
-        assert_eq!(registry.users_of(|_| true).len(), users.len());
+        assert_eq!(registry.users_in(SlotRange::ALL).len(), users.len());
         let slot = users[7].slot();
-        assert!(registry.users_of(|other| other == slot).contains(&users[7]));
-        assert!(registry.users_of(|_| false).is_empty());
+        let found = registry.users_in(slot.into());
+        assert!(found.contains(&users[7]) && found.iter().all(|user| user.slot() == slot));
     }
 
     #[tokio::test]

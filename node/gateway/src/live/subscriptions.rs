@@ -9,6 +9,8 @@
 //! that changes during the query is marked again, and reported again in the right order. Kinds have
 //! separate tasks, so that clients that connect wait only for inboxes.
 //!
+//! At a new leader, [`resume`] marks only the topics that have changed.
+//!
 //! The meaning of a topic is elsewhere: [`crate::live::registry`] has the listeners of inboxes,
 //! [`crate::live::timelines`] the members of groups and the participants of rooms,
 //! [`crate::live::watchers`] the streams that watch conversations,
@@ -17,15 +19,21 @@
 //!
 //! Owner of the state: the mutex around the marks. A task ends when no topic is marked.
 
+mod resume;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Bound;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use carillon_api::error::Failure;
 use carillon_api::limits::SUBSCRIBE_TOPICS_MAX;
-use carillon_core::{ConversationId, NodeId, ShardId, Slot, UserId};
+use carillon_core::version::ClusterVersion;
+use carillon_core::{ConversationId, ShardId, UserId};
+use carillon_ports::overload::{OverloadMonitor, Priority};
 use carillon_process::task;
 use carillon_proto::backoff::Backoff;
+use carillon_routing::cluster::Cluster;
 use carillon_routing::operation::OperationError;
 use carillon_routing::pushes::{FeedTopic, LiveMessage, RevisionUpdate, TimelineUpdate};
 use carillon_routing::query::{self, Topic, TopicRequest, TopicState, Topics};
@@ -43,8 +51,9 @@ use crate::live::timelines::{TimelineRequest, Timelines};
 use crate::live::watchers::{Watchers, WatchersRequest};
 use crate::session::Session;
 
-/// Time limit of a query before it is retried.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit of a query. The router resends it to a new leader, so a retry after a shorter time
+/// would only run beside its original at a slow one.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The wait after a failed query. A new leader ends it early.
 const BACKOFF: Backoff = Backoff::from_millis(50, 2_000);
 /// Delay before the leader of a broadcast learns its new number of participants. Without it, each
@@ -52,9 +61,18 @@ const BACKOFF: Backoff = Backoff::from_millis(50, 2_000);
 const PARTICIPANTS_DELAY: Duration = Duration::from_millis(250);
 /// Maximum number of users in a query for their large groups. Each may have thousands.
 const LARGE_GROUPS_USERS_MAX: usize = 100;
+/// Maximum number of users whose presence one query reads.
+const PRESENCE_USERS_MAX: usize = 250;
+/// Pause after a query for fewer users. The changes of a user during it share the next read.
+const PRESENCE_PAUSE: Duration = Duration::from_millis(200);
 
-/// The kind of the topics whose queries are shorter.
+/// Number of marked presences of a shard from which they wait for no turn. Clients can mark users
+/// faster than a busy node reads them.
+const PRESENCE_BACKLOG_MAX: usize = 65_536;
+
+/// The kinds of the topics whose queries are shorter.
 const LARGE_GROUPS: &str = "large groups";
+const PRESENCE: &str = "presence";
 
 /// The name of a topic's kind. Each kind has its own queries, so that it delays no other.
 fn kind(topic: &Topic) -> &'static str {
@@ -62,7 +80,7 @@ fn kind(topic: &Topic) -> &'static str {
         Topic::Inbox(_) => "inbox",
         Topic::LargeGroups(_) => LARGE_GROUPS,
         Topic::Timeline(_) => "timeline",
-        Topic::Presence(_) => "presence",
+        Topic::Presence(_) => PRESENCE,
         Topic::Watchers(_) => "watchers",
         Topic::Feed(FeedTopic::User(_)) => "feed",
         Topic::Feed(FeedTopic::Source(_)) => "feed source",
@@ -89,7 +107,25 @@ impl PendingChange {
 #[derive(Default)]
 struct PendingChanges {
     topics: BTreeMap<Topic, PendingChange>,
+    /// The last topic of the previous batch.
+    taken_through: Option<Topic>,
     leader_changed: Arc<Notify>,
+}
+
+impl PendingChanges {
+    /// Removes up to `max` topics. It goes round, so that topics which are marked again and again do
+    /// not keep the later ones waiting.
+    fn take(&mut self, max: usize) -> Vec<(Topic, PendingChange)> {
+        let mut taken = Vec::new();
+        if let Some(last) = self.taken_through.take() {
+            let later = (Bound::Excluded(last), Bound::Unbounded);
+            taken.extend(self.topics.extract_if(later, |_, _| true).take(max));
+        }
+        let first = std::iter::from_fn(|| self.topics.pop_first());
+        taken.extend(first.take(max - taken.len()));
+        self.taken_through = taken.last().map(|(topic, _)| topic.clone());
+        taken
+    }
 }
 
 /// The task that reports the topics of one kind to one shard.
@@ -97,19 +133,23 @@ type Task = (&'static str, ShardId);
 
 /// Subscribes this node to topics at the leaders of their shards.
 pub(crate) struct Subscriptions {
-    node: NodeId,
+    cluster: Arc<Cluster>,
     router: Arc<Router>,
+    overload: Arc<OverloadMonitor>,
     registry: Arc<Registry>,
     accounts: Arc<AccountCache>,
     watches: Arc<Watches>,
     timelines: Timelines,
     /// The streams that watch their feed.
     pub feeds: FeedWatches,
-    watchers: Arc<Watchers>,
+    /// The streams that watch conversations.
+    pub watchers: Arc<Watchers>,
     /// The marked topics of each running task.
     tasks: Mutex<HashMap<Task, PendingChanges>>,
     /// The broadcasts that are marked after [`PARTICIPANTS_DELAY`]. A task waits while there are any.
     delayed: Mutex<BTreeSet<ConversationId>>,
+    /// How far this node has the changes of each shard.
+    resumptions: Mutex<HashMap<ShardId, resume::Resumption>>,
     myself: Weak<Subscriptions>,
 }
 
@@ -129,13 +169,27 @@ enum Details {
 }
 
 impl Details {
-    /// The users that the query names, and the number that it reports.
-    fn users(&self) -> (&[UserId], u32) {
+    /// The users that the query names.
+    fn users(&self) -> &[UserId] {
         match self {
-            Details::None => (&[], 0),
-            Details::Inbox { listeners } => (&[], *listeners),
-            Details::Timeline(request) => (&request.users, request.participant_count),
-            Details::Watchers(request) => (&request.users, request.count),
+            Details::None | Details::Inbox { .. } => &[],
+            Details::Timeline(request) => &request.users,
+            Details::Watchers(request) => &request.users,
+        }
+    }
+
+    fn to_request(&self, topic: &Topic) -> TopicRequest {
+        let (participant_count, live_user_count) = match self {
+            Details::None => (0, 0),
+            Details::Inbox { listeners } => (*listeners, 0),
+            Details::Timeline(request) => (request.participant_count, 0),
+            Details::Watchers(request) => (request.count, request.live_count),
+        };
+        TopicRequest {
+            topic: topic.clone(),
+            users: self.users().to_vec(),
+            participant_count,
+            live_user_count,
         }
     }
 }
@@ -149,25 +203,27 @@ struct Batch {
 
 impl Subscriptions {
     pub fn new(
-        node: NodeId,
+        cluster: Arc<Cluster>,
         router: Arc<Router>,
+        overload: Arc<OverloadMonitor>,
         registry: Arc<Registry>,
         accounts: Arc<AccountCache>,
         watches: Arc<Watches>,
-        watchers: Arc<Watchers>,
         push_rounds: Arc<PushRounds>,
     ) -> Arc<Self> {
         Arc::new_cyclic(|myself| Self {
-            node,
+            watchers: Watchers::new(router.clone(), push_rounds.clone()),
+            cluster,
             router,
+            overload,
             timelines: Timelines::new(registry.clone(), push_rounds),
             registry,
             accounts,
             watches,
-            watchers,
             feeds: FeedWatches::default(),
             tasks: Mutex::default(),
             delayed: Mutex::default(),
+            resumptions: Mutex::default(),
             myself: myself.clone(),
         })
     }
@@ -196,6 +252,7 @@ impl Subscriptions {
 
     /// Removes the ends of timelines, which may have moved back.
     pub fn history_changed(&self) {
+        self.forget_positions();
         for id in self.timelines.rewind() {
             self.mark(Topic::Timeline(id));
         }
@@ -211,9 +268,9 @@ impl Subscriptions {
         self.mark(Topic::LargeGroups(user));
     }
 
-    /// Marks a user whom the first stream watches, or the last one no longer does. If the user is
-    /// watched, the watching streams read the presence after the leader's answer.
-    pub fn presence_watchers_changed(&self, user: UserId) {
+    /// Marks a user whose presence may have changed, whom the first stream watches, or whom the last
+    /// one no longer does. A watched user is read after the leader's answer.
+    pub fn presence_changed(&self, user: UserId) {
         self.mark(Topic::Presence(user));
     }
 
@@ -295,14 +352,6 @@ impl Subscriptions {
         }
     }
 
-    /// Tells the streams that watch a user of a possible change of the user's presence.
-    pub fn on_presence(&self, user: UserId) {
-        if !self.watches.enqueue(&user) {
-            // The leader does not know that no stream watches the user.
-            self.mark(Topic::Presence(user));
-        }
-    }
-
     /// Marks a topic of feeds that the first stream needs, or the last one no longer does.
     pub fn feed_watchers_changed(&self, topic: FeedTopic) {
         self.mark(Topic::Feed(topic));
@@ -313,36 +362,6 @@ impl Subscriptions {
         if !self.feeds.mark(topic) {
             // The leader does not know that no stream needs the topic.
             self.mark(Topic::Feed(topic.clone()));
-        }
-    }
-
-    /// Marks all topics of a shard with a new leader, which does not know this node's
-    /// subscriptions.
-    pub fn leader_changed(&self, shard: ShardId) {
-        for ((_, other), pending) in self.tasks.lock().iter() {
-            if *other == shard {
-                pending.leader_changed.notify_one();
-            }
-        }
-        let is_there = |slot: Slot| self.router.shard_of(slot) == shard;
-        for user in self.registry.users_of(is_there) {
-            let change = PendingChange {
-                announce: true,
-                waiters: Vec::new(),
-            };
-            self.enqueue(Topic::Inbox(user), change);
-        }
-        for id in self.timelines.reset(is_there) {
-            self.mark(Topic::Timeline(id));
-        }
-        for id in self.watchers.reset(is_there) {
-            self.mark(Topic::Watchers(id));
-        }
-        for topic in self.feeds.topics_of(is_there) {
-            self.mark(Topic::Feed(topic));
-        }
-        for user in self.watches.users_of(is_there) {
-            self.mark(Topic::Presence(user));
         }
     }
 
@@ -386,17 +405,24 @@ impl Subscriptions {
     async fn run(self: Arc<Self>, task: Task) {
         let mut backoff = BACKOFF;
         loop {
+            if task.0 == PRESENCE && self.backlog(task) < PRESENCE_BACKLOG_MAX {
+                self.overload.turn(Priority::Presence).await;
+            }
             let version = self.router.routing_version();
             let Some(batch) = self.next_batch(task) else {
                 return;
             };
-            if batch.needed.is_empty() && batch.ended.is_empty() {
+            let topics = batch.needed.len() + batch.ended.len();
+            if topics == 0 {
                 continue;
             }
             match self.send(&batch).await {
                 Ok(states) => {
                     backoff.reset();
                     self.apply_answer(batch, states);
+                    if task.0 == PRESENCE && topics < PRESENCE_USERS_MAX {
+                        tokio::time::sleep(PRESENCE_PAUSE).await;
+                    }
                 }
                 Err(OperationError::ShuttingDown) => {
                     // Dropping the changes wakes the waiting callers with an error.
@@ -423,21 +449,22 @@ impl Subscriptions {
         }
     }
 
+    fn backlog(&self, task: Task) -> usize {
+        let tasks = self.tasks.lock();
+        tasks.get(&task).map_or(0, |pending| pending.topics.len())
+    }
+
     /// Takes the next batch of marked topics. Returns `None` and ends the task if none is marked.
     fn next_batch(&self, task: Task) -> Option<Batch> {
         let topics_max = match task.0 {
             LARGE_GROUPS => LARGE_GROUPS_USERS_MAX,
+            PRESENCE => PRESENCE_USERS_MAX,
             _ => SUBSCRIBE_TOPICS_MAX,
         };
         let (marked, leader_changed) = {
             let mut tasks = self.tasks.lock();
             let pending = tasks.get_mut(&task)?;
-            let mut marked = Vec::with_capacity(pending.topics.len().min(topics_max));
-            while marked.len() < topics_max
-                && let Some(next) = pending.topics.pop_first()
-            {
-                marked.push(next);
-            }
+            let marked = pending.take(topics_max);
             if marked.is_empty() {
                 tasks.remove(&task);
                 return None;
@@ -458,7 +485,7 @@ impl Subscriptions {
             }
             match self.request(&topic, space) {
                 Some(details) => {
-                    space = space.saturating_sub(details.users().0.len().max(1));
+                    space = space.saturating_sub(details.users().len().max(1));
                     batch.needed.push(NeededTopic {
                         topic,
                         change,
@@ -494,31 +521,54 @@ impl Subscriptions {
         is_needed.then_some(Details::None)
     }
 
+    /// Reports a batch to the leader, and then reads the presences among its topics.
     async fn send(&self, batch: &Batch) -> Result<Vec<TopicState>, OperationError> {
-        let topics = batch.needed.iter().map(|needed| {
-            let (users, participant_count) = needed.details.users();
-            TopicRequest {
-                topic: needed.topic.clone(),
-                users: users.to_vec(),
-                participant_count,
-                live_user_count: match &needed.details {
-                    Details::Watchers(request) => request.live_count,
-                    Details::None | Details::Inbox { .. } | Details::Timeline(_) => 0,
-                },
-            }
-        });
+        let needed = batch.needed.iter();
+        let requests = needed.map(|needed| needed.details.to_request(&needed.topic));
         let subscribe = query::Subscribe {
-            node: self.node,
+            node: self.cluster.me(),
             topics: Topics {
-                needed: topics.collect(),
+                needed: requests.collect(),
                 ended: batch.ended.clone(),
             },
         };
         let deadline = Instant::now() + QUERY_TIMEOUT;
-        match self.router.query(subscribe, deadline).await? {
-            Ok(states) if states.len() == batch.needed.len() => Ok(states),
-            other => Err(OperationError::unexpected_answer("a subscription", other)),
+        let states = match self.router.query(subscribe, deadline).await? {
+            Ok(states) if states.len() == batch.needed.len() => states,
+            other => return Err(OperationError::unexpected_answer("a subscription", other)),
+        };
+        let watched = batch
+            .needed
+            .iter()
+            .filter_map(|needed| match &needed.topic {
+                Topic::Presence(user) => Some(user.clone()),
+                _ => None,
+            });
+        self.read_presence(watched.collect(), deadline).await?;
+        Ok(states)
+    }
+
+    async fn read_presence(
+        &self,
+        users: Vec<UserId>,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        if users.is_empty() || self.router.require(ClusterVersion::V2).is_err() {
+            users.iter().for_each(|user| self.watches.store(user, None));
+            return Ok(());
         }
+        let query = query::Presences {
+            users: users.clone(),
+            now: carillon_clock::now(),
+        };
+        let presences = match self.router.query(query, deadline).await? {
+            Ok(presences) if presences.len() == users.len() => presences,
+            other => return Err(OperationError::unexpected_answer("a presence query", other)),
+        };
+        for (user, presence) in users.iter().zip(presences) {
+            self.watches.store(user, Some(presence));
+        }
+        Ok(())
     }
 
     fn apply_answer(&self, batch: Batch, states: Vec<TopicState>) {
@@ -542,9 +592,7 @@ impl Subscriptions {
                 Topic::Feed(topic) => {
                     self.feeds.mark(&topic);
                 }
-                Topic::Presence(user) => {
-                    self.watches.enqueue(&user);
-                }
+                Topic::Presence(_) => {}
             }
         }
         for topic in batch.ended {

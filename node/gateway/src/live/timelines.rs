@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use carillon_api::concealment::ConcealedEntry;
-use carillon_core::{ConversationId, Seq, Slot, UserId};
+use carillon_core::{ConversationId, Seq, SlotRange, UserId};
 use carillon_proto::v1;
 use carillon_routing::pushes::{RemainingMembers, TimelineUpdate};
 use carillon_routing::query::TopicState;
@@ -219,6 +219,16 @@ pub(crate) struct TimelineRequest {
     resets: u32,
 }
 
+impl TimelineRequest {
+    /// A request that names no users.
+    pub fn of_count(participant_count: u32) -> Self {
+        Self {
+            participant_count,
+            ..Self::default()
+        }
+    }
+}
+
 /// What must be refreshed after an entry.
 #[derive(Debug, Default)]
 pub(crate) struct StaleSubscriptions {
@@ -277,17 +287,25 @@ impl Timelines {
         }
     }
 
-    /// Starts over with the groups in these slots, whose leader does not know this node's
-    /// subscriptions. Returns them: they must be refreshed.
-    pub fn reset(&self, slots: impl Fn(Slot) -> bool) -> Vec<ConversationId> {
-        let mut reset = Vec::new();
-        for (id, group) in &mut self.state.lock().groups {
-            if slots(id.slot()) {
-                group.reset();
-                reset.push(id.clone());
-            }
+    /// The groups in these slots.
+    pub fn groups_in(&self, slots: SlotRange) -> Vec<ConversationId> {
+        let state = self.state.lock();
+        let ids = state.groups.keys();
+        ids.filter(|id| slots.contains(id.slot()))
+            .cloned()
+            .collect()
+    }
+
+    /// The number of users here who have entered a room; `None` if the group has no subscribers.
+    pub fn participant_count(&self, id: &ConversationId) -> Option<u32> {
+        Some(self.state.lock().groups.get(id)?.participant_count)
+    }
+
+    /// Starts over with a group whose entries may have been lost. It must be refreshed.
+    pub fn reset(&self, id: &ConversationId) {
+        if let Some(group) = self.state.lock().groups.get_mut(id) {
+            group.reset();
         }
-        reset
     }
 
     /// Starts over with all groups, and removes their ends: a group would drop new entries with

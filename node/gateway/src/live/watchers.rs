@@ -22,7 +22,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use carillon_api::limits::UNCROWDED_WATCHERS_MAX;
 use carillon_core::annotations::Revision;
-use carillon_core::ids::Slot;
+use carillon_core::ids::SlotRange;
 use carillon_core::{ConversationId, UserId};
 use carillon_process::task;
 use carillon_proto::v1::MessagesUpdated;
@@ -229,24 +229,26 @@ impl Watchers {
         true
     }
 
-    /// Starts over with the conversations in these slots, whose pushes may have been lost: it is
-    /// not known which users have reacted. Returns them: they must be subscribed again.
-    pub fn reset(&self, slots: impl Fn(Slot) -> bool) -> Vec<ConversationId> {
+    /// The watched conversations in these slots.
+    pub fn conversations_in(&self, slots: SlotRange) -> Vec<ConversationId> {
+        let state = self.state.lock();
+        let ids = state.conversations.keys();
+        ids.filter(|id| slots.contains(id.slot()))
+            .cloned()
+            .collect()
+    }
+
+    /// Starts over with a conversation whose pushes may have been lost: it is not known which users
+    /// have reacted. It must be subscribed again.
+    pub fn reset(&self, id: &ConversationId) {
         let mut state = self.state.lock();
         let request = state.requests + 1;
-        let mut reset = Vec::new();
-        for (id, conversation) in state
-            .conversations
-            .iter_mut()
-            .filter(|(id, _)| slots(id.slot()))
-        {
+        if let Some(conversation) = state.conversations.get_mut(id) {
             conversation.revision = 0;
             for watcher in conversation.users.values_mut().flatten() {
                 (watcher.request, watcher.revision) = (request, None);
             }
-            reset.push(id.clone());
         }
-        reset
     }
 
     /// Sends a complete frame to the streams of these users that watch the conversation, except to

@@ -444,6 +444,11 @@ impl Session {
     /// Ends a stream with only a status, for example one that could not start.
     pub fn reject(&self, failure: Failure) {
         self.record_end(&failure);
+        self.turn_away(failure);
+    }
+
+    /// The same without an entry in the recent errors, from which a crowd would push all others.
+    pub fn turn_away(&self, failure: Failure) {
         self.change(|queue| {
             queue.close(
                 End {

@@ -31,9 +31,17 @@ enum Phase {
     Draining {
         spread: Duration,
     },
-    /// The node is shutting down.
+    /// The same because the node stops. It accepts no stream again.
+    Stopping {
+        spread: Duration,
+    },
+    /// The stopping node has asked all clients to go.
     Closed,
 }
+
+/// The shortest time between two clients of a stopping node. It matters only for waiting calls, and if
+/// no other node takes streams.
+const STOP_TIME_PER_CLIENT: Duration = Duration::from_micros(250);
 
 /// The sessions of this node. It admits new ones, and ends all of them when the node drains.
 pub struct SessionTable {
@@ -87,7 +95,8 @@ impl SessionTable {
         *self.next_nodes.lock() = nodes;
     }
 
-    fn next_node(&self) -> Option<NodeAddress> {
+    /// One of the nodes to which a drain sends clients.
+    pub(crate) fn next_node(&self) -> Option<NodeAddress> {
         self.next_nodes.lock().choose(&mut rand::rng()).cloned()
     }
 
@@ -98,7 +107,7 @@ impl SessionTable {
 
     /// Whether this node shuts down.
     pub(crate) fn is_stopping(&self) -> bool {
-        *self.phase.borrow() == Phase::Closed
+        matches!(*self.phase.borrow(), Phase::Stopping { .. } | Phase::Closed)
     }
 
     /// The number of streams and of waiting `Sync` calls.
@@ -106,15 +115,19 @@ impl SessionTable {
         self.permits.in_use()
     }
 
-    /// Rejects new streams and asks the clients of existing ones to reconnect elsewhere, each after
-    /// a random time up to `spread`. Waits up to `max_wait` until all streams are closed and
-    /// handed over. Accepted sends are answered first.
-    pub async fn drain(&self, spread: Duration, max_wait: Duration) {
+    /// Rejects new streams for good, because the node stops. Returns the shortest time over which its
+    /// clients go.
+    pub fn begin_stop(&self) -> Duration {
+        let clients = u32::try_from(self.count()).unwrap_or(u32::MAX);
+        let spread = STOP_TIME_PER_CLIENT * clients;
+        self.set_phase(Phase::Stopping { spread });
+        spread
+    }
+
+    /// Waits up to `max_wait` until all streams are closed and handed over, and all waiting calls
+    /// have ended.
+    pub async fn close(&self, max_wait: Duration) {
         self.phase.send_replace(Phase::Closed);
-        let spread_ms = u32::try_from(spread.as_millis()).unwrap_or(u32::MAX);
-        for session in self.all().iter().filter_map(Weak::upgrade) {
-            session.drain(rand::rng().random_range(0..=spread_ms), self.next_node());
-        }
         if tokio::time::timeout(max_wait, self.permits.empty())
             .await
             .is_err()
@@ -131,21 +144,14 @@ impl SessionTable {
         self.set_phase(Phase::Open);
     }
 
-    /// Stops accepting streams and asks the connected clients to reconnect elsewhere, one after the
-    /// other over `spread`. Returns when all have been asked. Does not reopen a node that is
-    /// shutting down. Cancel-safe.
-    pub async fn disconnect_for_drain(&self, spread: Duration) {
+    /// Stops accepting streams, because the node is drained. Waiting calls end over `spread`.
+    pub fn begin_drain(&self, spread: Duration) {
         self.set_phase(Phase::Draining { spread });
-        self.disconnect_all(spread, || self.next_node()).await;
     }
 
-    /// Asks the connected clients to reconnect at once, one after the other over `spread`. They
-    /// count as online until their next stream, so they must not wait for long. Cancel-safe.
-    pub(crate) async fn disconnect_all(
-        &self,
-        spread: Duration,
-        next_node: impl Fn() -> Option<NodeAddress>,
-    ) {
+    /// Asks the connected clients to reconnect at once, one after the other over `spread`, because
+    /// their address now leads to another cluster. Cancel-safe.
+    pub(crate) async fn disconnect_all(&self, spread: Duration) {
         let mut sessions = self.all();
         sessions.shuffle(&mut rand::rng());
         let pause = spread / u32::try_from(sessions.len().max(1)).unwrap_or(u32::MAX);
@@ -153,14 +159,15 @@ impl SessionTable {
         for (number, session) in (0..).zip(sessions) {
             tokio::time::sleep_until(began + pause * number).await;
             if let Some(session) = session.upgrade() {
-                session.drain(0, next_node());
+                session.drain(0, None);
             }
         }
     }
 
     fn set_phase(&self, phase: Phase) {
         self.phase.send_if_modified(|now| {
-            let changes = *now != Phase::Closed && *now != phase;
+            let is_final = matches!(now, Phase::Stopping { .. } | Phase::Closed);
+            let changes = !is_final && *now != phase;
             if changes {
                 *now = phase;
             }
@@ -181,8 +188,7 @@ impl SessionTable {
         let _ = reached.await;
     }
 
-    /// Waits until a waiting call must end: at once on shutdown, after a random part of `spread`
-    /// while the node drains.
+    /// Waits until a waiting call must end: after a random part of the spread of a drain or a stop.
     pub(crate) async fn wait_for_disconnect_turn(&self) {
         let mut phase = self.phase.subscribe();
         loop {
@@ -190,7 +196,7 @@ impl SessionTable {
                 .wait_for(|phase| *phase != Phase::Open)
                 .await
                 .map(|now| *now);
-            let Ok(Phase::Draining { spread }) = now else {
+            let Ok(Phase::Draining { spread } | Phase::Stopping { spread }) = now else {
                 return;
             };
             let delay = rand::rng().random_range(Duration::ZERO..=spread);
@@ -224,7 +230,7 @@ impl SessionTable {
             .lock()
             .insert(number, Arc::downgrade(&session));
         if self.is_draining() {
-            // `drain` may have run in between and missed this session.
+            // The drain may have begun in between and missed this session.
             session.drain(0, self.next_node());
         }
         Ok((number, session))

@@ -13,6 +13,7 @@ use carillon_proto::v1;
 use prost::Message as _;
 
 use super::parts::MessageRef;
+use crate::pushes::PushPosition;
 
 /// The changed messages of a watched conversation.
 #[derive(Debug, Default, Decode, Encode)]
@@ -105,6 +106,30 @@ pub struct UserDevices {
     pub devices: Vec<(v1::Device, NodeId)>,
     /// The user's status text.
     pub status: String,
+}
+
+/// What a node needs to show the presence of a user to any watcher.
+#[derive(Debug, Default, Decode, Encode)]
+pub struct UserPresence {
+    /// The devices and the status, as the user sees them.
+    pub unfiltered: UserDevices,
+    /// Other users see no devices.
+    pub hides_presence: bool,
+    /// The users who see neither devices nor status. `None`: too many to name.
+    pub blocked: Option<Vec<UserId>>,
+    /// When the presence may change without a push: the status ends, or a device is overdue.
+    pub valid_until: Option<TimestampMs>,
+}
+
+/// The answer to a `Resume`.
+#[derive(Debug, Default, Decode, Encode)]
+pub struct ResumeAnswer {
+    /// The indexes of the topics that may have changed. The node must read them again.
+    pub changed: Vec<u32>,
+    /// The leader pushes all changes after this position.
+    pub position: PushPosition,
+    /// All nodes have resumed their inboxes, so the leader knows which users are offline.
+    pub is_settled: bool,
 }
 
 /// A page of an inbox.

@@ -2,7 +2,7 @@
 
 use carillon_codec::{Decode, Encode};
 use carillon_core::tenants::Tenancy;
-use carillon_core::{ConversationId, Seq, Slot, SlotRange, TimestampMs, UserId};
+use carillon_core::{ConversationId, NodeId, Seq, Slot, SlotRange, TimestampMs, UserId};
 use carillon_proto::v1;
 
 use crate::pushes::FeedTopic;
@@ -73,6 +73,15 @@ pub struct TopicRequest {
     pub participant_count: u32,
     /// Watchers: this many at the start of `users` have a stream that asks for live messages.
     pub live_user_count: u32,
+}
+
+/// The node that the record of a device names. Whether the device is online there is not in the state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct DeviceLocation {
+    /// The node to which the device was last connected.
+    pub node: NodeId,
+    /// The leader has counted the device as online.
+    pub is_online: bool,
 }
 
 /// Where a search looks for messages.

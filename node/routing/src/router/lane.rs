@@ -74,6 +74,12 @@ impl Operation {
         }
     }
 
+    /// Whether it is a query whose caller has gone. Commands go on: some callers do not wait.
+    pub(super) fn is_abandoned(&self) -> bool {
+        matches!(self.payload, Payload::Query(_))
+            && matches!(&self.sink, Sink::Call(caller) if caller.is_closed())
+    }
+
     /// Completes the operation after an attempt that the leader has not executed. That `error` would
     /// mislead the caller of a command whose earlier attempt may have been applied.
     pub(super) fn not_executed(self, shard: ShardId, error: OperationError) -> CompletedOperation {

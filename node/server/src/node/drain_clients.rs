@@ -5,10 +5,15 @@
 //! streams.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use carillon_control::map::{MetaState, NodeState};
+use tokio::time::{Instant, timeout_at};
 
 use crate::node::Node;
+
+/// Maximum time for which the clients of a drained node wait for its leaderships to move.
+const LEADERS_WAIT_MAX: Duration = Duration::from_secs(3);
 
 impl Node {
     /// Disconnects clients whenever this node is drained, and accepts them again afterwards, until
@@ -30,15 +35,27 @@ impl Node {
             }
             let spread = self.config.clients.drain_time;
             tracing::info!(drain_time = ?spread, "draining: disconnecting clients");
+            sessions.begin_drain(spread);
             // After disconnecting the clients, wait until the node's state changes.
             let told = async {
-                sessions.disconnect_for_drain(spread).await;
+                self.wait_until_leaders_have_moved().await;
+                self.gateway.move_clients(spread).await;
                 std::future::pending::<()>().await;
             };
             tokio::select! {
                 () = told => {}
                 changed = changed => if changed.is_err() { return },
             }
+        }
+    }
+
+    /// The other nodes resume their subscriptions at the new leaders before they get more devices.
+    async fn wait_until_leaders_have_moved(&self) {
+        let deadline = Instant::now() + LEADERS_WAIT_MAX;
+        for replica in self.replicas().all() {
+            let mut leadership = replica.group().leadership();
+            // A leadership that stays must not keep the clients here.
+            let _ = timeout_at(deadline, leadership.wait_for(|now| !now.me_leading)).await;
         }
     }
 }

@@ -273,19 +273,19 @@ async fn run_until(
     mut stop: LocalBoxFuture<'static, ()>,
 ) -> anyhow::Result<ExitReason> {
     // Bind the ports first, so that a port in use is an error before anything else happens.
-    let client_listener = bind("clients", config.listen.client).await?;
-    let peer_listener = bind("peers", config.listen.peer).await?;
-    let http_listener = bind("metrics and probes", config.listen.http).await?;
+    let client_listener = bind("clients", config.listen.client)?;
+    let peer_listener = bind("peers", config.listen.peer)?;
+    let http_listener = bind("metrics and probes", config.listen.http)?;
     let admin_listener = match config.listen.admin {
-        Some(address) => Some(bind("operators", address).await?),
+        Some(address) => Some(bind("operators", address)?),
         None => None,
     };
     let web_listener = match config.listen.web {
-        Some(address) => Some(bind("browsers", address).await?),
+        Some(address) => Some(bind("browsers", address)?),
         None => None,
     };
     let console_listener = match config.listen.console {
-        Some(address) => Some(bind("the console", address).await?),
+        Some(address) => Some(bind("the console", address)?),
         None => None,
     };
     // Load the certificates before anything is opened, so that the operator sees such an error at
@@ -668,6 +668,8 @@ impl Node {
         task::spawn(self.gateway.clone().disconnect_revoked());
         task::spawn(self.gateway.audit().clone().run());
         task::spawn(self.gateway.overload().clone().run());
+        task::spawn(self.gateway.clone().start_streams());
+        task::spawn(self.gateway.clone().report_presence());
         task::spawn(self.disk_monitor.clone().run());
         task::spawn(data::exit_when_deleted(self.config.data_dir.clone()));
         task::spawn(self.security.clone().watch_files());

@@ -140,6 +140,7 @@ pub(super) async fn serve_clients(
     )
     .behind(TrustedProxies::of(clients))
     .encrypted(node.security.tls(), ClientCertPolicy::Clients)
+    .with_short_queue(node.gateway.overload())
     .under(overload);
     let mut services = vec![CHAT, BACKEND, MODERATION];
     if node.config.listen.admin.is_none() {
@@ -162,6 +163,7 @@ async fn serve_pages(node: Arc<Node>, listener: TcpListener, connections: Arc<Co
     )
     .behind(TrustedProxies::of(&node.config.clients))
     .encrypted(node.security.tls(), ClientCertPolicy::Web)
+    .with_short_queue(gateway.overload())
     .under(Some(gateway.overload()));
     let is_open = node.security.tls().is_none();
     let origins = Origins::new(&node.config.web.origins, is_open);

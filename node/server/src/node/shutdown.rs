@@ -1,14 +1,17 @@
 //! A node's graceful stop: leaderships, clients, operations, then the disk.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use carillon_config::DRAIN_STREAMS_PER_S_MIN;
 use carillon_core::ids::NodeId;
 use carillon_peer::is_clock_skewed;
 use carillon_process::task;
 use carillon_shard::Replica;
 use futures_util::future::join_all;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::node::Node;
 
@@ -16,18 +19,27 @@ use crate::node::Node;
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time that the transfers wait for the status of other nodes.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(250);
-/// Time over which clients are told to reconnect.
-const RECONNECT_SPREAD: Duration = Duration::from_millis(500);
+
+/// A node that can take a leadership. The better ones sort first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Successor {
+    Fit,
+    ClockSkewed,
+}
 
 impl Node {
-    /// Stops the node gracefully: transfers leaderships, disconnects clients, completes accepted
-    /// operations, and flushes the state. Takes at most the configured time.
+    /// Stops the node gracefully: transfers leaderships, moves clients, completes accepted
+    /// operations, and flushes the state. Takes at most the configured time, and what the clients need.
     pub(super) async fn shut_down(self: &Arc<Self>) {
         tracing::info!("shutting down: transferring leadership");
         self.stopping.store(true, Ordering::Release);
         self.ready.send_replace(false);
-        let limit = self.config.shutdown_timeout;
-        if tokio::time::timeout(limit, self.shut_down_in_order())
+        let sessions = self.gateway.sessions();
+        let spread = sessions.begin_stop();
+        let streams = u32::try_from(sessions.count()).unwrap_or(u32::MAX);
+        let moving = Duration::from_secs(1) * streams / DRAIN_STREAMS_PER_S_MIN;
+        let limit = self.config.shutdown_timeout + moving;
+        if timeout(limit, self.shut_down_in_order(spread))
             .await
             .is_err()
         {
@@ -38,22 +50,28 @@ impl Node {
         }
     }
 
-    async fn shut_down_in_order(self: &Arc<Self>) {
-        let drained = self
-            .gateway
-            .sessions()
-            .drain(RECONNECT_SPREAD, self.config.shutdown_timeout / 2);
-        let audit = self.gateway.audit();
-        tokio::join!(self.transfer_all_leaders(), drained, audit.flush());
-        let outstanding = async {
-            while self.services.router.outstanding() > 0 {
-                tokio::time::sleep(Duration::from_millis(10)).await;
+    async fn shut_down_in_order(self: &Arc<Self>, spread: Duration) {
+        // Leaders go first: the other nodes resume their subscriptions before they get more devices.
+        let quarter = self.config.shutdown_timeout / 4;
+        let _ = timeout(quarter, self.transfer_all_leaders()).await;
+        let began = Instant::now();
+        // Waiting calls end by themselves over the spread.
+        tokio::join!(self.gateway.move_clients(spread), sleep(spread));
+
+        // A crowd takes long enough for an election, or for a lagging follower to catch up.
+        let new_leaders = async {
+            if began.elapsed() >= HANDOVER_TIMEOUT {
+                let _ = timeout(quarter, self.transfer_all_leaders()).await;
             }
         };
-        if tokio::time::timeout(self.config.shutdown_timeout / 4, outstanding)
-            .await
-            .is_err()
-        {
+        let closed = self.gateway.sessions().close(quarter);
+        tokio::join!(new_leaders, closed, self.gateway.audit().flush());
+        let outstanding = async {
+            while self.services.router.outstanding() > 0 {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        if timeout(quarter, outstanding).await.is_err() {
             tracing::warn!(
                 operations = self.services.router.outstanding(),
                 "client operations still in flight at shutdown"
@@ -85,43 +103,55 @@ impl Node {
         }
     }
 
-    /// The reachable nodes that report a skewed clock in time.
-    async fn skewed_nodes(&self) -> Vec<NodeId> {
+    /// The reachable nodes that do not stop. A node that does not report in time counts as fit.
+    async fn successors(&self) -> BTreeMap<NodeId, Successor> {
         let mut others = self.cluster().reachable_nodes();
         others.remove(&self.config.node());
-        let skewed = others.into_iter().map(async |node| {
-            let status = tokio::time::timeout(STATUS_TIMEOUT, self.calls.status_of(node));
-            is_clock_skewed(&status.await.ok()??).then_some(node)
+        let successors = others.into_iter().map(async |node| {
+            let status = timeout(STATUS_TIMEOUT, self.calls.status_of(node));
+            let Ok(Some(status)) = status.await else {
+                return Some((node, Successor::Fit));
+            };
+            let is_stopping = status.node.as_ref().is_some_and(|node| node.stopping);
+            let successor = if is_clock_skewed(&status) {
+                Successor::ClockSkewed
+            } else {
+                Successor::Fit
+            };
+            (!is_stopping).then_some((node, successor))
         });
-        join_all(skewed).await.into_iter().flatten().collect()
+        join_all(successors).await.into_iter().flatten().collect()
     }
 
     /// Transfers all leaderships concurrently, so that failing transfers do not add up.
     async fn transfer_all_leaders(&self) {
-        let skewed = self.skewed_nodes().await;
-        let replicas = self.replicas().all();
-        let mut transfers = Vec::new();
-        for replica in &replicas {
-            if replica.is_leader() {
-                transfers.push(self.transfer_leader_at_shutdown(replica, &skewed));
-            }
+        let mut led = self.replicas().all();
+        led.retain(|replica| replica.is_leader());
+        if led.is_empty() {
+            return;
         }
-        join_all(transfers).await;
+        let successors = self.successors().await;
+        let transfer = |replica| self.transfer_leader_at_shutdown(replica, &successors);
+        join_all(led.iter().map(|replica| &**replica).map(transfer)).await;
     }
 
-    /// Tries the reachable voters in turn, those with a skewed clock last.
-    async fn transfer_leader_at_shutdown(&self, replica: &Replica, skewed: &[NodeId]) {
+    /// Tries the voters among the successors in turn, those with a skewed clock last.
+    async fn transfer_leader_at_shutdown(
+        &self,
+        replica: &Replica,
+        successors: &BTreeMap<NodeId, Successor>,
+    ) {
         let (shard, group) = (replica.shard(), replica.group());
         let mut targets: Vec<NodeId> = group
             .status()
             .voters
             .iter()
             .map(|member| member.node)
-            .filter(|node| *node != self.config.node() && self.cluster().is_up(*node))
+            .filter(|node| successors.contains_key(node))
             .collect();
         let targets_count = targets.len().max(1);
         targets.rotate_left(shard.0 as usize % targets_count);
-        targets.sort_by_key(|node| skewed.contains(node));
+        targets.sort_by_key(|node| successors[node]);
         for target in targets {
             match group.transfer_leader(target, HANDOVER_TIMEOUT).await {
                 Ok(()) => return,

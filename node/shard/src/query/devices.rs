@@ -1,11 +1,13 @@
 //! Queries for the devices of users.
 
 use carillon_api::convert;
-use carillon_core::read;
-use carillon_core::users::Account;
+use carillon_core::keys::UserKeys;
+use carillon_core::records::PushTargetRecord;
+use carillon_core::users::{Account, Status};
 use carillon_core::view::ReadView;
+use carillon_core::{DeviceId, NodeId, UserId, read};
 use carillon_proto::v1;
-use carillon_routing::query::{self, UserDevices};
+use carillon_routing::query::{self, UserDevices, UserPresence};
 
 use crate::query::{Answerable, QueryError};
 
@@ -14,49 +16,75 @@ use crate::query::{Answerable, QueryError};
 /// Only the reader's own devices have their push targets.
 impl Answerable for query::Devices {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let mut answer = Vec::new();
-        for user in &self.users {
-            let is_hidden = read::contact(view, user, &self.reader).block_mode.is_some();
-            let hides_presence =
-                *user != self.reader && read::user_settings(view, user).hides_presence;
-            let known = if is_hidden || hides_presence {
-                Vec::new()
-            } else {
-                read::devices(view, user)
-            };
-            let targets = if *user == self.reader {
-                read::push_targets(view, user)
-            } else {
-                Vec::new()
-            };
-            let devices = known.into_iter().map(|(device, record)| {
-                let shown = v1::Device {
-                    device_id: device.as_str().to_owned(),
-                    platform: record.platform.as_str().to_owned(),
-                    first_seen_ms: record.first_at.0,
-                    last_seen_ms: record.seen_at.0,
-                    online: false,
-                    client: record.client.as_str().to_owned(),
-                    push_target: targets
-                        .iter()
-                        .find(|(other, _)| *other == device)
-                        .map(|(_, target)| convert::push_target(target)),
-                };
-                (shown, record.node)
-            });
-            let record = read::user(view, user);
-            let status = match record.account {
-                // Deleted users have no visible status.
-                Account::Deleted { .. } => "",
-                _ if is_hidden => "",
-                _ => record.status.at(self.now),
-            };
-            answer.push(UserDevices {
+        let of_user = |user: &UserId| {
+            let mut shown = UserDevices {
                 user_id: user.to_string(),
-                status: status.to_owned(),
-                devices: devices.collect(),
-            });
-        }
-        Ok(answer)
+                ..UserDevices::default()
+            };
+            if read::contact(view, user, &self.reader).block_mode.is_some() {
+                return shown;
+            }
+            shown.status = status(view, user).at(self.now).to_owned();
+            if *user == self.reader {
+                shown.devices = devices(view, user, &read::push_targets(view, user));
+            } else if !read::user_settings(view, user).hides_presence {
+                shown.devices = devices(view, user, &[]);
+            }
+            shown
+        };
+        Ok(self.users.iter().map(of_user).collect())
     }
+}
+
+/// The same for all readers at once: the asking node applies the blocks and the setting.
+impl Answerable for query::Presences {
+    fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let of_user = |user: &UserId| {
+            let status = status(view, user);
+            let blocked = UserKeys::new(user).blocked().get(view).unwrap_or_default();
+            UserPresence {
+                unfiltered: UserDevices {
+                    user_id: user.to_string(),
+                    status: status.at(self.now).to_owned(),
+                    devices: devices(view, user, &[]),
+                },
+                hides_presence: read::user_settings(view, user).hides_presence,
+                blocked: blocked.all().map(<[_]>::to_vec),
+                valid_until: status.until.filter(|until| *until > self.now),
+            }
+        };
+        Ok(self.users.iter().map(of_user).collect())
+    }
+}
+
+/// The status of a user. Deleted users have none.
+fn status(view: &impl ReadView, user: &UserId) -> Status {
+    let record = read::user(view, user);
+    match record.account {
+        Account::Deleted { .. } => Status::default(),
+        _ => record.status,
+    }
+}
+
+/// The devices of a user, each with the node to which it was last connected.
+fn devices(
+    view: &impl ReadView,
+    user: &UserId,
+    targets: &[(DeviceId, PushTargetRecord)],
+) -> Vec<(v1::Device, NodeId)> {
+    let devices = read::devices(view, user).into_iter();
+    let shown = devices.map(|(device, record)| {
+        let target = targets.iter().find(|(other, _)| *other == device);
+        let shown = v1::Device {
+            device_id: device.as_str().to_owned(),
+            platform: record.platform.as_str().to_owned(),
+            first_seen_ms: record.first_at.0,
+            last_seen_ms: record.seen_at.0,
+            online: false,
+            client: record.client.as_str().to_owned(),
+            push_target: target.map(|(_, target)| convert::push_target(target)),
+        };
+        (shown, record.node)
+    });
+    shown.collect()
 }

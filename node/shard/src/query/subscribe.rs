@@ -26,6 +26,13 @@ impl Answerable for query::Subscribe {
     }
 }
 
+/// The leader fills the answer from its memory.
+impl Answerable for query::Resume {
+    fn answer(&self, _view: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        Ok(Self::Answer::default())
+    }
+}
+
 fn inbox(view: &impl ReadView, user: &UserId) -> TopicState {
     let (record, now) = (read::user(view, user), now());
     let is_restricted =

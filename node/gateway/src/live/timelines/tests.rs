@@ -154,7 +154,8 @@ fn answer_from_before_reset_is_ignored() {
     let (timelines, al) = (timelines(), user("al"));
     assert_eq!(timelines.set_large_groups(&al, vec![team()]), [team()]);
     let early = timelines.request(&team(), 10).expect("al is in the group");
-    assert_eq!(timelines.reset(|_| true), [team()]);
+    assert_eq!(timelines.groups_in(SlotRange::ALL), [team()]);
+    timelines.reset(&team());
     assert!(timelines.apply_answer(&team(), &early, &answer(5, &[0])));
     let request = timelines.request(&team(), 10).expect("al is in the group");
     assert_eq!(
@@ -212,7 +213,7 @@ fn only_subscribed_broadcast_admits_without_query() {
         assert_eq!(timelines.enter(&user("bo"), &id), id.is_broadcast());
         let from = timelines.state.lock().groups[&id].users[&user("bo")].from;
         assert_eq!(from, id.is_broadcast().then_some(Seq(7)));
-        timelines.reset(|_| true);
+        timelines.reset(&team());
         assert!(!timelines.enter(&user("cy"), &id), "after a new leader");
     }
 }
