@@ -251,7 +251,8 @@ def restart(load, idle):
         }
         for second in seconds
     ]
-    return {"checks": checks, "duration_s": (absences[-1][1] - began_ms) / 1000, "curve": curve}
+    cores = sum(second["cores"] for second in seconds) / len(seconds)
+    return {"checks": checks, "duration_s": (absences[-1][1] - began_ms) / 1000, "cores": cores, "curve": curve}
 
 
 def lose_node(load, idle, signal_number):

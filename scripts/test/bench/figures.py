@@ -232,14 +232,10 @@ def cores(results):
 
 
 def million(results):
-    """What a million online users need."""
+    """What the sends of a million online users need."""
     sends_per_s = THREE_NODES_RATE * MILLION_NODES // 3
-    users = results.value("app", CARILLON, "devices")
-    idle_cores = results.at("websocket-tls", CARILLON, 0, "server_cores")
     app_us = send_us(results, "app", CARILLON, THREE_NODES_RATE)
     tls = ratio(*(send_us(results, series, CARILLON, STEADY_RATE) for series in ("websocket-tls", "websocket")))
-    kib = device_kib(results, "websocket-tls")
-    connect_us = results.value("websocket-tls", CARILLON, "connect", "cpu_us_per_device")
     growths = [ratio(count(results, MILLION_NODES, 1, name), count(results, 3, 1, name)) for name in COUNTS]
     growth = computed(lambda *factors: max(1, *factors), *growths)
     low = computed(lambda us, factor: sends_per_s * us / 1e6 * max(1, factor), app_us, tls)
@@ -253,18 +249,7 @@ def million(results):
         ("C", f"CPU time of a send, 3 nodes at {THREE_NODES_RATE:,} sends/s, µs", [app_us], "measured"),
         ("T", "its factor with TLS", [tls], "measured"),
         ("G", f"largest growth of a count from 3 to {MILLION_NODES} nodes", [growth], "counted in the simulation"),
-        ("I", f"cores with {number(users)} idle devices", [idle_cores], "measured"),
-        ("M", "memory of a device, KiB", [kib], "measured"),
-        ("K", "CPU time to connect, µs", [connect_us], "measured"),
         ("", "cores for sends, low / high", [low, high], "computed: R × C × T, and that × G"),
-        (
-            "",
-            "cores for idle devices, at most",
-            [computed(lambda idle, n: idle * MILLION / n, idle_cores, users)],
-            "computed: I, in proportion",
-        ),
-        ("", "memory of all devices, GiB", [computed(lambda each: each * MILLION / 2**20, kib)], "computed from M"),
-        ("", "CPU time when all reconnect, s", [connect_us], "computed from K"),
         ("", "log entries / syncs / frames / packets of a node per second", per_node, "computed from the counts"),
     ]
     head = ["", f"a million users on {MILLION_NODES} nodes", "value", "source"]

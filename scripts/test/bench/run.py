@@ -44,7 +44,10 @@ LARGE_PAGES = {
     "docs/operate/sizing.md": [large_figures.large_sizing],
 }
 CROWD = "crowd"
-CROWD_PAGES = {"docs/internals/performance.md": [crowd_figures.crowd]}
+CROWD_PAGES = {
+    "docs/internals/performance.md": [crowd_figures.crowd],
+    "docs/operate/sizing.md": [crowd_figures.crowd_million],
+}
 OTHER_SERIES = [series for part in PARTS.values() for series in part]
 IMAGES = ROOT / "docs/images"
 PLOTS = {"latency.svg": plots.latency, "endurance.svg": plots.endurance}

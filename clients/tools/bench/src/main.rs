@@ -61,7 +61,8 @@ fn main() -> ExitCode {
             return live_bench::run(live, &arguments.cluster, arguments.output).await;
         }
         let is_default = bench.command.is_none() && bench.standard.is_none();
-        if arguments.cluster.is_secured() && !is_default {
+        let is_crowd = matches!(bench.command, Some(BenchCommand::Crowd(_)));
+        if arguments.cluster.is_secured() && !is_default && !is_crowd {
             return Err(failure::advised(
                 "this benchmark needs a cluster in development mode",
                 "measure any other cluster with: carillon bench live",
