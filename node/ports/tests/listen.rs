@@ -438,7 +438,7 @@ fn all_addresses_are_those_of_ipv4_when_the_kernel_has_no_ipv6() {
         let runtime = runtime.enable_io().build().expect("a runtime");
         let bind = |address: &str| {
             let address = address.parse().expect("an address");
-            runtime.block_on(carillon_ports::http::bind("clients", address))
+            runtime.block_on(async { carillon_ports::http::bind("clients", address) })
         };
         let bound = bind("[::]:0").expect("the fallback").local_addr();
         assert_eq!(bound.expect("an address").ip().to_string(), "0.0.0.0");
