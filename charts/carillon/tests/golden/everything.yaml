@@ -754,6 +754,16 @@ spec:
             }}'
         expr: carillon:problems{kind="NotificationBacklog"}
         for: 5m
+      - alert: CarillonClientCapacityLow
+        annotations:
+          description: Run carillon admin status. It names the affected nodes and shards,
+            and says what to do.
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
+            $labels.kind }}.md
+          summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
+            }}'
+        expr: carillon:problems{kind="ClientCapacityLow"}
+        for: 10m
       - alert: CarillonApiKeyExpiring
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,

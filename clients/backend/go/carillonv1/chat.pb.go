@@ -7116,7 +7116,7 @@ type Hello struct {
 	// The zone that the client prefers; may be empty. The node redirects the stream there while the
 	// zone has a ready node.
 	Zone string `protobuf:"bytes,7,opt,name=zone,proto3" json:"zone,omitempty"`
-	// This stream follows one that ended with DRAINING in the last 5 s. If the device still counts as
+	// The device's last stream that had a Welcome ended with DRAINING. If the device still counts as
 	// online, the application backend gets no event about it.
 	Handover bool `protobuf:"varint,8,opt,name=handover,proto3" json:"handover,omitempty"`
 	// The stream stays on this node until the node is drained: it is never redirected.

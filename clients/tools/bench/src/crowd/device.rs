@@ -1,45 +1,34 @@
-//! The devices of one worker process: their probe sends, and how they choose a node and a time for
-//! each attempt. clients/typescript/src/connection/connection.ts is the model.
+//! The devices of one worker process: their state, and their probe sends.
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
-use rand::seq::{SliceRandom as _, index};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
-use tokio::task::spawn_local;
-use tokio::time::{Instant, interval, sleep};
+use rand::seq::index;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::time::{Instant, interval};
 
 use super::CrowdArguments;
 use super::counts::{Counts, FinishedSend, unix_ms};
-use super::nodes::{Nodes, SEND_LIMIT, backoff};
-use super::stream::{self, End};
+use super::nodes::{Nodes, SEND_LIMIT};
 
-/// Number of devices of all workers that connect and catch up at once, for the first time.
-const FIRST_CONNECTS_MAX: usize = 96;
 /// Number of random devices that a probe tries in order to find a connected one.
 const PICKS_MAX: usize = 64;
-/// After a stream of this length, the backoff starts again.
-const STABLE_TIME: Duration = Duration::from_secs(5);
-const HANDOVER_TIME: Duration = Duration::from_secs(5);
-/// The longest pause before the next node of a round.
-const NEXT_NODE_PAUSE_MAX: Duration = Duration::from_millis(50);
 
 pub struct Crowd {
     pub nodes: Nodes,
     pub counts: RefCell<Counts>,
     /// Whether the impatient devices obey delays, too.
     pub obeys: Cell<bool>,
-    impatient_share: f64,
-    users: Range<usize>,
+    pub impatient_share: f64,
+    pub users: Range<usize>,
     slots: Vec<Slot>,
     all_users: usize,
     watches: usize,
-    workers: usize,
+    pub workers: usize,
     rate: u32,
 }
 
@@ -94,15 +83,6 @@ impl Crowd {
 
     pub fn slot(&self, user: usize) -> &Slot {
         &self.slots[user - self.users.start]
-    }
-
-    /// Starts the devices as fast as the cluster serves them.
-    pub async fn connect(self: Rc<Self>) {
-        let turns = Arc::new(Semaphore::new(FIRST_CONNECTS_MAX.div_ceil(self.workers)));
-        for user in self.users.clone() {
-            let turn = turns.clone().acquire_owned().await.ok();
-            spawn_local(Device::new(self.clone(), user, turn).run());
-        }
     }
 
     /// Lets random connected devices send, at this worker's share of the rate.
@@ -175,7 +155,7 @@ pub struct Device {
 }
 
 impl Device {
-    fn new(crowd: Rc<Crowd>, user: usize, first_turn: Option<OwnedSemaphorePermit>) -> Self {
+    pub fn new(crowd: Rc<Crowd>, user: usize, first_turn: Option<OwnedSemaphorePermit>) -> Self {
         // Each run has the same contacts.
         let mut random = StdRng::seed_from_u64(user as u64);
         let watched = index::sample(&mut random, crowd.all_users, crowd.watches);
@@ -189,177 +169,5 @@ impl Device {
             change_token: None,
             first_turn,
         }
-    }
-
-    async fn run(mut self) {
-        // Each device has its own order of nodes, as behind a load balancer.
-        let count = self.crowd.nodes.count();
-        let mut order: Vec<usize> = (0..count).map(|step| (self.user + step) % count).collect();
-        order[1..].shuffle(&mut rand::rng());
-
-        let mut failed = 0;
-        for node in order.into_iter().cycle() {
-            let began = Instant::now();
-            self.crowd.counts.borrow_mut().attempts += 1;
-            let end = stream::run(&mut self, node).await;
-
-            let starts_again = matches!(end, End::SentAway(_)) || began.elapsed() > STABLE_TIME;
-            failed = if starts_again { 0 } else { failed + 1 };
-            let pause = self.pause(&end, failed);
-            self.count(end, node);
-            sleep(pause).await;
-        }
-    }
-
-    /// Returns the pause after a stream or an attempt. `failed` counts the attempts in a row.
-    fn pause(&self, end: &End, failed: usize) -> Duration {
-        let crowd = &self.crowd;
-        let is_impatient = ((self.user % 100) as f64) < crowd.impatient_share * 100.0;
-        let (asked, retry_delay_ms) = match end {
-            _ if is_impatient && !crowd.obeys.get() => (Duration::ZERO, None),
-            End::SentAway(pause) => (*pause, None),
-            End::Rejected(error) => match error.spread() {
-                Some(spread) => (spread.mul_f64(rand::random()), None),
-                None => (Duration::ZERO, error.retry_delay_ms),
-            },
-            End::Broken(_) => (Duration::ZERO, None),
-        };
-
-        let is_round_over = failed > 0 && failed.is_multiple_of(crowd.nodes.count());
-        asked.max(if is_round_over {
-            backoff(failed / crowd.nodes.count(), retry_delay_ms)
-        } else {
-            NEXT_NODE_PAUSE_MAX.mul_f64(rand::random())
-        })
-    }
-
-    fn count(&self, end: End, node: usize) {
-        let slot = self.crowd.slot(self.user);
-        let was_connected = slot.node.take().is_some();
-        let mut counts = self.crowd.counts.borrow_mut();
-        match end {
-            End::SentAway(_) => {
-                counts.nodes[node].sent_away += 1;
-                let until = Instant::now() + HANDOVER_TIME;
-                slot.handover_until.set(Some(until));
-            }
-            End::Rejected(error) => {
-                counts.rejected += 1;
-                counts.error(format!("attempt: {}", error.reason));
-            }
-            End::Broken(why) if was_connected => {
-                counts.nodes[node].lost += 1;
-                counts.error(format!("stream: {why}"));
-            }
-            End::Broken(why) => counts.error(format!("attempt: {why}")),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use carillon_cli::arguments::Arguments;
-    use carillon_proto::v1::{self, client_frame, server_frame::Frame};
-    use clap::Parser as _;
-    use prost::Message as _;
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    use tokio::net::{TcpListener, TcpStream};
-    use tokio::task::LocalSet;
-
-    use super::*;
-    use crate::{BenchCommand, Command};
-
-    /// Reads a short frame with a mask of zero.
-    async fn read(socket: &mut TcpStream) -> client_frame::Frame {
-        let mut header = [0; 6];
-        socket.read_exact(&mut header).await.expect("a header");
-        let mut payload = vec![0; usize::from(header[1] & 0x7f)];
-        socket.read_exact(&mut payload).await.expect("a payload");
-        let frame = v1::ClientFrame::decode(payload.as_slice()).expect("a frame");
-        frame.frame.expect("a known kind")
-    }
-
-    /// Accepts a WebSocket, answers its hello with these frames, and returns the hello.
-    async fn serve(listener: &TcpListener, frames: Vec<Frame>) -> (v1::Hello, TcpStream) {
-        let (mut socket, _) = listener.accept().await.expect("a connection");
-        let mut request = Vec::new();
-        while !request.ends_with(b"\r\n\r\n") {
-            request.push(socket.read_u8().await.expect("a request"));
-        }
-        let upgraded = socket.write_all(b"HTTP/1.1 101 \r\n\r\n").await;
-        upgraded.expect("written");
-        let client_frame::Frame::Hello(hello) = read(&mut socket).await else {
-            panic!("the first frame is no hello");
-        };
-
-        for frame in frames {
-            let payload = v1::ServerFrame { frame: Some(frame) }.encode_to_vec();
-            let message = [&[0x82, payload.len() as u8], payload.as_slice()].concat();
-            socket.write_all(&message).await.expect("written");
-        }
-        (hello, socket)
-    }
-
-    #[tokio::test]
-    async fn device_hands_over_and_counts_what_it_sees_when_a_node_sends_it_away() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let web = listener.local_addr().expect("an address");
-        let line =
-            format!("carillon bench crowd --devices 2 --endpoint 127.0.0.1:1 --web-endpoint {web}");
-        let parsed = Arguments::<Command>::parse_from(line.split(' '));
-        let Command::Bench(bench) = parsed.command;
-        let Some(BenchCommand::Crowd(arguments)) = bench.command else {
-            panic!("not the crowd");
-        };
-        let nodes = Nodes::new(&arguments, &parsed.cluster).expect("valid addresses");
-        let crowd = Crowd::new(&arguments, nodes, 0);
-        let device = || Device::new(crowd.clone(), 0, None);
-
-        let welcome = Frame::Welcome(v1::Welcome {
-            heartbeat_interval_ms: 15_000,
-            ..Default::default()
-        });
-        let presence = |online| {
-            Frame::Presence(v1::Presence {
-                user_id: "crowd-1".to_owned(),
-                online,
-                ..Default::default()
-            })
-        };
-        let draining = Frame::Disconnect(v1::Disconnect {
-            reason: v1::disconnect::Reason::Draining.into(),
-            ..Default::default()
-        });
-        let overloaded = Frame::Error(v1::RequestError::default());
-        let tasks = LocalSet::new();
-        tasks.spawn_local(device().run());
-        let node = async {
-            let first = vec![welcome.clone(), presence(true), draining.clone()];
-            let (hello, mut socket) = serve(&listener, first).await;
-            assert!(!hello.handover);
-            let client_frame::Frame::Watch(watch) = read(&mut socket).await else {
-                panic!("the second frame is no watch");
-            };
-            assert_eq!(watch.user_ids, ["crowd-0", "crowd-1"]);
-            assert_eq!(watch.conversation_ids, ["direct:crowd-0,crowd-1"]);
-
-            assert!(serve(&listener, vec![overloaded]).await.0.handover);
-            let third = serve(&listener, vec![welcome, presence(false), draining]).await;
-            assert!(third.0.handover);
-            listener.accept().await.expect("the fourth attempt");
-        };
-        tasks.run_until(node).await;
-
-        let counts = crowd.take_counts();
-        assert_eq!((counts.attempts, counts.rejected), (4, 1));
-        assert_eq!((counts.nodes[0].sent_away, counts.nodes[0].lost), (2, 0));
-        assert_eq!((counts.seen_offline, counts.moving), (1, 1));
-
-        let end = End::Rejected(crate::load::frames::RequestError {
-            metadata: [("spread_ms".to_owned(), "60000".to_owned())].into(),
-            ..Default::default()
-        });
-        let longest = (0..100).map(|_| device().pause(&end, 0)).max();
-        assert!((30..60).contains(&longest.expect("pauses").as_secs()));
     }
 }

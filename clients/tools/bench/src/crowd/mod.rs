@@ -4,6 +4,7 @@
 //! A process may open only so many files, so worker processes hold the devices. The first process
 //! asks them for their counts with a line on stdin, and they end when their stdin closes.
 
+mod attempts;
 mod counts;
 mod device;
 mod nodes;
