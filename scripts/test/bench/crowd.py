@@ -19,7 +19,7 @@ import servers
 from parts import BASELINE, CARILLON, Series
 from servers import BenchError
 
-CASES = ["restart", "kill", "freeze", "outage"]
+CASES = ["restart", "kill", "pause", "outage"]
 WATCHES, SENDS_PER_S, IMPATIENT_SHARE = 20, 50, 0.5
 ACK_P99_MS_MAX, MEMORY_FACTOR_MAX, RETURN_FACTOR_MAX, ATTEMPTS_MAX = 1000, 1.5, 2, 3
 # An election, and the retries of the sends that it has interrupted.
@@ -256,7 +256,7 @@ def restart(load, idle):
 
 
 def lose_node(load, idle, signal_number):
-    """Kills or freezes the node that is nearest to an equal share of the devices."""
+    """Kills or pauses the node that is nearest to an equal share of the devices."""
     held = [node["connected"] for node in load.seconds[-1]["nodes"]]
     index = min(range(len(held)), key=lambda index: abs(held[index] - load.devices / len(held)))
     server = list(load.cluster.servers.values())[index]
@@ -292,7 +292,7 @@ def outage(load, _idle):
         server.wait()
     load.wait(lambda second: not total(second, "connected"))
 
-    # The load pauses until each backoff has ended. Refused attempts would only take the cores from the nodes' start.
+    # The load pauses until each backoff has ended. Failed attempts would only take the cores from the nodes' start.
     os.killpg(load.process.pid, signal.SIGSTOP)
     backoffs_end = time.monotonic() + BACKOFF_MAX_S
     load.start_nodes(load.cluster.numbers)
@@ -337,7 +337,7 @@ def measure(run):
     cases = {
         "restart": restart,
         "kill": lambda *arguments: lose_node(*arguments, signal.SIGKILL),
-        "freeze": lambda *arguments: lose_node(*arguments, signal.SIGSTOP),
+        "pause": lambda *arguments: lose_node(*arguments, signal.SIGSTOP),
         "outage": outage,
     }
     options = run.options

@@ -8,7 +8,7 @@ from plots import DASHED, DOTTED, GREY, INDIGO, LEFT, ORANGE, SOLID, WIDTH
 CASE_NAMES = {
     "restart": "rolling restart",
     "kill": "one node is killed",
-    "freeze": "one node is frozen",
+    "pause": "one node is paused",
     "outage": "all nodes were down",
 }
 
