@@ -12,6 +12,7 @@ use carillon_client::{BackendClient, ClientError, Credentials, Range, text};
 use carillon_proto::admin::UpdateClusterSettingsRequest;
 use carillon_proto::json::from_value;
 use carillon_proto::v1;
+use carillon_tests::crowd::{Crowd, Screen, WATCHED_USERS};
 use carillon_tests::harness::{
     Cluster, ClusterOptions, RESTART_LIMIT, copy_files, http, require_simulation,
 };
@@ -261,6 +262,44 @@ async fn users_reply_to_old_messages_once_version_2_is_finalized() -> Result<()>
     cluster.restart(1).await?;
     check_replies(&cluster).await?;
     cluster.check_checksums(STEP_LIMIT).await
+}
+
+/// Version 1 neither resumes subscriptions nor shares the reads of presence.
+#[tokio::test(flavor = "multi_thread")]
+async fn watches_follow_presence_in_version_1_and_across_its_finalization() -> Result<()> {
+    if releases().await?.is_empty() {
+        return Ok(());
+    }
+    let stored = Stored::unpack(Path::new("baseline/0.4.0"))?;
+    let mut cluster = stored.start().await?;
+    replicate(&mut cluster).await?;
+    let seed = carillon_tests::load::seed();
+    println!("run again with CARILLON_TEST_SEED={seed}");
+    let addresses = [2, 3].map(|node| cluster.node(node).addresses().client.clone());
+    let users = Screen::ring("user", 2 * WATCHED_USERS);
+    let watch = |screen: &Screen| Screen {
+        user: format!("watcher-of-{}", screen.user),
+        users: screen.users.clone(),
+        conversations: Vec::new(),
+    };
+    let watchers = Crowd::arrive(&addresses, users.iter().map(watch).collect(), seed)?;
+    let all_are = async |online: bool| {
+        let is_expected = |presence: &v1::Presence| presence.online == online;
+        watchers.wait_presences(STEP_LIMIT, is_expected).await
+    };
+
+    for is_finalized in [false, true] {
+        let devices = Crowd::arrive(&addresses, users.clone(), seed)?;
+        all_are(true).await.context("after the connect")?;
+        if is_finalized {
+            ensure!(cluster.finalize_upgrade(1).await?, "nothing was finalized");
+        }
+        cluster.kill9(1).await?;
+        drop(devices);
+        all_are(false).await.context("at new leaders")?;
+        cluster.restart(1).await?;
+    }
+    Ok(())
 }
 
 /// Grows the cluster from one replica to three.
