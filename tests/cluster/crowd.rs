@@ -94,7 +94,7 @@ async fn presence_follows_users_whose_node_fails_or_stops() -> Result<()> {
         all_are(true, "after a restart").await?;
     }
 
-    // The leader closes the link to a silent node, while the devices keep their streams.
+    // The leader closes the link to an unreachable node, while the devices keep their streams.
     cluster.pause(1)?;
     all_are(false, "during a pause").await?;
     cluster.resume(1)?;

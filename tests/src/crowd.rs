@@ -27,7 +27,7 @@ pub const WATCHED_USERS: usize = 20;
 const STREAMS_PER_CONNECTION: usize = 100;
 /// The default of `clients.heartbeat`.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
-/// A device gives up a stream that is silent for this time.
+/// A device closes a stream that is silent for this time.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// Maximum pause after a failure that names no `spread_ms`, in milliseconds.
 const PAUSE_MS_MAX: u64 = 2_000;
@@ -110,7 +110,7 @@ impl Crowd {
         devices.map(|(screen, seen)| (screen, lock(seen)))
     }
 
-    /// Forgets the frames and the failures so far.
+    /// Removes the frames and the failures so far.
     pub fn forget_frames(&self) {
         for (_, mut seen) in self.devices() {
             seen.frames.clear();
@@ -204,7 +204,7 @@ impl Device {
                 frame: Some(frame),
             });
         };
-        let silent = |_| Status::deadline_exceeded("the node is silent");
+        let silent = |_| Status::deadline_exceeded("the node does not respond");
 
         let hello = hello(&self.screen.user, "phone", None);
         send(client_frame::Frame::Hello(hello));

@@ -92,7 +92,7 @@ mod tests {
 
     use super::*;
 
-    /// So many draws miss the first or the last tenth of a range with a chance below 1 in 10^45.
+    /// These draws miss the first or the last tenth of a range with a chance below 1 in 10^45.
     const DRAWS: usize = 1_000;
 
     fn rejected(retry_delay_ms: u32, spread_ms: &str) -> OpenFailure {

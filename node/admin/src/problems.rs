@@ -562,7 +562,7 @@ fn shortage(
     what: &str,
     limit: fn(&NodeStatus) -> u32,
 ) -> Option<String> {
-    // Nobody expects a single node to survive its loss. Release 0.4 reports no limits.
+    // A cluster of one node cannot survive the loss of a node anyway. Release 0.4 reports no limits.
     if nodes.len() < 2 || nodes.iter().any(|node| limit(node) == 0) {
         return None;
     }

@@ -1,7 +1,7 @@
 //! Takes connections from the kernel's listen queue, and keeps their wait in it short.
 //!
 //! If connections arrive faster than the node accepts them, each waits in the queue until its client
-//! has given up, and the node works only for clients that have gone. So a queue that has not been
+//! has timed out, and the node works only for clients that have gone. So a queue that has not been
 //! empty for too long is flushed: closing a connection costs far less than its handshake. This is the
 //! idea of CoDel, with the drop of the whole queue in place of single packets.
 //!

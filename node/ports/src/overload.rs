@@ -166,10 +166,10 @@ impl OverloadMonitor {
 
     /// Waits until the node has time for a batch of this work. Cancel-safe.
     pub async fn turn(&self, priority: Priority) {
-        let give_up_at = Instant::now() + TURN_WAIT_MAX;
+        let deadline = Instant::now() + TURN_WAIT_MAX;
         while task_delay().await >= priority.delay_max()
             && self.is_enabled()
-            && Instant::now() < give_up_at
+            && Instant::now() < deadline
         {
             tokio::time::sleep(TURN_PAUSE).await;
         }

@@ -598,19 +598,25 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn full_link_drops_only_presence_and_live_messages() {
-        let link = Link::new(NodeId(2), 100);
-        let _out = link.open();
+    async fn full_link_drops_only_positions_and_live_messages() {
         let long = Bytes::from(vec![b'x'; 200]);
-        send_push(&link, ShardId(3), Push::Presence(&long));
-        send_push(&link, ShardId(3), Push::Live(&live(long.clone())));
-        assert!(link.watch().borrow().up);
-        let push = Push::Inbox {
+        let closes_link = |push| {
+            let link = Link::new(NodeId(2), 10);
+            let _out = link.open();
+            send_push(&link, ShardId(3), push);
+            !link.watch().borrow().up
+        };
+        let live = live(long.clone());
+        assert!(!closes_link(Push::Live(&live)));
+        assert!(!closes_link(Push::Position(
+            ShardId(3),
+            PushPosition::default()
+        )));
+        assert!(closes_link(Push::Presence(&long)));
+        assert!(closes_link(Push::Inbox {
             kind: EntryKind::Message,
             subject: &long,
             targets: Targets::Listed(&[]),
-        };
-        send_push(&link, ShardId(3), push);
-        assert!(!link.watch().borrow().up);
+        }));
     }
 }

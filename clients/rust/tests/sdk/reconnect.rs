@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use crate::fake::{Attempt, FakeCluster, Overload};
 use crate::session::{builder, connect, next, until};
 
-/// So many clients do not all draw from the same half of a range: the chance is below 1 in 10^11.
+/// These clients do not all draw from the same half of a range: the chance is below 1 in 10^11.
 const CROWD: usize = 40;
 
 fn users() -> Vec<String> {

@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn move_takes_as_long_as_the_other_nodes_need() {
         assert_eq!(run(12_000, 0, 2_000), (6, 2 * WINDOW_PER_NODE));
-        assert_eq!(run(12_000, 0, 400), (29, 2 * WINDOW_PER_NODE));
+        assert_eq!(run(12_000, 0, 400), (30, 2 * WINDOW_PER_NODE));
     }
 
     #[test]

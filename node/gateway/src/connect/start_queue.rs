@@ -158,7 +158,7 @@ impl StartQueue {
         loop {
             self.sold_out.notified().await;
             self.overload.turn(Priority::NewStreams).await;
-            // A stream that gives up returns its ticket, so more than a batch may be left.
+            // A stream that times out returns its ticket, so more than a batch may be left.
             let left = self.tickets.available_permits();
             self.tickets
                 .add_permits(TICKETS_PER_TURN.saturating_sub(left));

@@ -252,7 +252,7 @@ impl Subscriptions {
 
     /// Removes the ends of timelines, which may have moved back.
     pub fn history_changed(&self) {
-        self.forget_positions();
+        self.clear_positions();
         for id in self.timelines.rewind() {
             self.mark(Topic::Timeline(id));
         }

@@ -55,7 +55,7 @@ impl Node {
         let quarter = self.config.shutdown_timeout / 4;
         let _ = timeout(quarter, self.transfer_all_leaders()).await;
         let began = Instant::now();
-        // Waiting calls end by themselves over the spread.
+        // Waiting calls end automatically over the spread.
         tokio::join!(self.gateway.move_clients(spread), sleep(spread));
 
         // A crowd takes long enough for an election, or for a lagging follower to catch up.

@@ -1,7 +1,7 @@
 //! A crowd of mostly idle devices that reconnect like the SDKs. The load injects no faults: it
 //! reports what the devices see in each second, while an operator or a script stops nodes.
 //!
-//! A process may open only so many files, so worker processes hold the devices. The first process
+//! A process has a limit of open files, so worker processes hold the devices. The first process
 //! asks them for their counts with a line on stdin, and they end when their stdin closes.
 
 mod attempts;

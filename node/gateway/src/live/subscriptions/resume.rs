@@ -102,8 +102,8 @@ impl Subscriptions {
         }
     }
 
-    /// Forgets all positions, because the logs may have been rewound.
-    pub(super) fn forget_positions(&self) {
+    /// Removes all positions, because the logs may have been rewound.
+    pub(super) fn clear_positions(&self) {
         for resumption in self.resumptions.lock().values_mut() {
             resumption.position = None;
         }
@@ -166,7 +166,7 @@ impl Subscriptions {
         Ok(())
     }
 
-    /// Waits until the leader has the inboxes of all nodes, or has given up on them.
+    /// Waits until the leader has the inboxes of all nodes, or its wait for them has timed out.
     async fn wait_until_settled(&self, slots: SlotRange) -> Result<(), OperationError> {
         let mut backoff = SETTLE_BACKOFF;
         loop {
@@ -313,7 +313,7 @@ impl Subscriptions {
             self.enqueue(topic, change);
         }
         for head in inbox_heads {
-            // This fails if the user has no listener any more.
+            // This fails if the user no longer has a listener.
             let _ = head.await;
         }
     }

@@ -213,7 +213,7 @@ fn only_subscribed_broadcast_admits_without_query() {
         assert_eq!(timelines.enter(&user("bo"), &id), id.is_broadcast());
         let from = timelines.state.lock().groups[&id].users[&user("bo")].from;
         assert_eq!(from, id.is_broadcast().then_some(Seq(7)));
-        timelines.reset(&team());
+        timelines.reset(&id);
         assert!(!timelines.enter(&user("cy"), &id), "after a new leader");
     }
 }
