@@ -175,7 +175,7 @@ impl OverloadMonitor {
         }
     }
 
-    /// Counts a stream that was turned away because too many wait for their start.
+    /// Counts a stream that was turned away because the node or its start queue is full.
     pub fn count_turned_away(&self) {
         self.metrics.streams.inc();
     }

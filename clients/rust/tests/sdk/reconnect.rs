@@ -78,7 +78,7 @@ async fn first_connect_uses_its_time_when_the_spread_is_longer() {
     let (limit, began) = (Duration::from_millis(500), std::time::Instant::now());
 
     let bob = builder(&cluster, "bob").connect_timeout(limit);
-    let error = bob.connect().await.err().expect("turned away");
+    let error = bob.connect().await.expect_err("turned away");
 
     assert!(began.elapsed() >= limit);
     let is_documented = matches!(

@@ -116,7 +116,12 @@ pub(super) fn connect(
     let origin = Origin::of(Some(&caller), &parts.headers, &parts.extensions);
     let (number, session) = match streams.sessions.open_session(caller) {
         Ok(opened) => opened,
-        Err(failure) => return failure.into_status().into_http(),
+        Err(failure) => {
+            if streams.sessions.is_full() {
+                streams.start_queue.count_turned_away();
+            }
+            return failure.into_status().into_http();
+        }
     };
     if let Some(admitted) = parts.extensions.get::<Admitted>()
         && admitted.permit.is_stream_of_user()

@@ -218,8 +218,13 @@ impl StartQueue {
         }
     }
 
-    fn turn_away(&self) -> Failure {
+    /// Counts a stream that finds this queue or the node full.
+    pub(super) fn count_turned_away(&self) {
         self.overload.count_turned_away();
+    }
+
+    fn turn_away(&self) -> Failure {
+        self.count_turned_away();
         let spread = self.crowd.lock().turn_away(Instant::now());
         let spread_ms = spread.as_millis() as u64;
         let message = "too many streams wait at this node; connect again after the retry delay";

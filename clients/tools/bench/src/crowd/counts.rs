@@ -114,6 +114,10 @@ impl Second {
             ack,
         }
     }
+
+    pub fn has_connected_device(&self) -> bool {
+        self.counts.nodes.iter().any(|node| node.connected > 0)
+    }
 }
 
 impl fmt::Display for Second {
@@ -133,7 +137,11 @@ impl fmt::Display for Second {
             self.sends_failed,
             ack.p50_ms,
             ack.p99_ms,
-        )
+        )?;
+        match counts.errors.iter().max_by_key(|(_, count)| **count) {
+            Some((reason, count)) => write!(f, "; {count} × {reason}"),
+            None => Ok(()),
+        }
     }
 }
 

@@ -112,6 +112,10 @@ pub async fn run(
         }
         seconds.push(second);
     }
+    anyhow::ensure!(
+        seconds.iter().any(Second::has_connected_device),
+        "no device has connected; check --endpoint and --web-endpoint"
+    );
     Ok(seconds)
 }
 
