@@ -94,5 +94,12 @@ async fn route_and_ingress_are_created_and_removed() -> anyhow::Result<()> {
         }
     }
     chat.remove().await?;
+
+    // The API server starts the storage of a kind at its first use. If that is the deletion of the
+    // definition, its finalizer can fail with "storage is (re)initializing", and the deletion hangs.
+    for unused in ["gatewayclasses", "gateways", "referencegrants"] {
+        let kind = format!("{unused}.gateway.networking.k8s.io");
+        bed.kubectl(&["get", &kind, "--all-namespaces"]).await?;
+    }
     bed.kubectl(&["delete", "--filename", &definitions]).await
 }
