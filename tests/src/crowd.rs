@@ -59,7 +59,7 @@ impl Screen {
 
 /// What a device has seen.
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct Observations {
     /// The device has a stream, whose `Watch` the node has accepted.
     pub is_watching: bool,
     /// The newest presence of each user on the present stream.
@@ -73,7 +73,7 @@ pub struct Seen {
 /// Devices that stay connected until the crowd is dropped.
 #[derive(Debug)]
 pub struct Crowd {
-    devices: Vec<(Screen, Arc<Mutex<Seen>>)>,
+    devices: Vec<(Screen, Arc<Mutex<Observations>>)>,
     _tasks: JoinSet<()>,
 }
 
@@ -105,7 +105,7 @@ impl Crowd {
     }
 
     /// Returns each device's screen, and what it has seen.
-    pub fn devices(&self) -> impl Iterator<Item = (&Screen, MutexGuard<'_, Seen>)> {
+    pub fn devices(&self) -> impl Iterator<Item = (&Screen, MutexGuard<'_, Observations>)> {
         let devices = self.devices.iter();
         devices.map(|(screen, seen)| (screen, lock(seen)))
     }
@@ -153,7 +153,7 @@ pub fn spread_ms(status: &Status) -> Option<u64> {
     rpc::error_metadata(status, "spread_ms").parse().ok()
 }
 
-fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
+fn lock(seen: &Mutex<Observations>) -> MutexGuard<'_, Observations> {
     seen.lock().expect("a check has panicked")
 }
 
@@ -161,7 +161,7 @@ struct Device {
     screen: Screen,
     /// One for each node.
     channels: Vec<Channel>,
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<Observations>>,
 }
 
 impl Device {
