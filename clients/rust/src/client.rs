@@ -356,7 +356,7 @@ impl FirstConnect<'_> {
                 return Err(failure.error);
             }
             sleep(pause).await;
-            index += 1;
+            index = attempts.next_index(index);
         }
     }
 }

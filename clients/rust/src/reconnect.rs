@@ -3,6 +3,9 @@
 //! A client tries all endpoints without a pause, so that it leaves a sick node quickly. After such
 //! a round it backs off. A node that names a spread turns the client away from all endpoints. Each
 //! wait is uniformly random, so that clients that have failed together do not return together.
+//!
+//! After a spread the client asks the same node once more. That node is alive and expects the client,
+//! while the next endpoint may be the failed node that has caused the crowd.
 
 use std::time::Duration;
 
@@ -45,6 +48,8 @@ pub(crate) struct Attempts {
     failed_in_round: usize,
     /// The longest retry delay that a node has named in this round.
     retry_delay: Duration,
+    /// Whether the next attempt goes to the same endpoint.
+    stays: bool,
 }
 
 impl Attempts {
@@ -52,10 +57,14 @@ impl Attempts {
     pub(crate) fn failed(&mut self, failure: &OpenFailure, endpoints: usize) -> Duration {
         if let Some(spread) = failure.spread() {
             // The node is healthy, and its spread replaces the backoff.
-            *self = Self::default();
+            *self = Self {
+                stays: !self.stays,
+                ..Self::default()
+            };
             return spread.mul_f64(rand::random());
         }
 
+        self.stays = false;
         let retry_delay = failure.rejection.as_ref().and_then(|it| it.retry_delay);
         self.retry_delay = self.retry_delay.max(retry_delay.unwrap_or_default());
         self.failed_in_round += 1;
@@ -63,6 +72,11 @@ impl Attempts {
             return Duration::ZERO;
         }
         self.end_round()
+    }
+
+    /// The index of the endpoint to try after the last failure, which was at `index`.
+    pub(crate) fn next_index(&self, index: usize) -> usize {
+        index + usize::from(!self.stays)
     }
 
     /// Whether the last failure has ended a round.
@@ -82,7 +96,10 @@ impl Attempts {
 
     /// Begins a new round. The backoff stays, because the new stream may end soon.
     pub(crate) fn opened(&mut self) {
-        (self.failed_in_round, self.retry_delay) = (0, Duration::ZERO);
+        *self = Self {
+            rounds: self.rounds,
+            ..Self::default()
+        };
     }
 }
 
@@ -141,6 +158,18 @@ mod tests {
         assert_waits(&[&busy, &lost], 2_000, 4_000);
         assert_waits(&[&busy, &lost, &lost, &lost], 0, 200);
         assert_waits(&[&lost, &rejected(60_000, "")], 5_000, 5_000);
+    }
+
+    #[test]
+    fn client_asks_a_node_that_has_turned_it_away_once_more() {
+        let (lost, away) = (rejected(0, ""), rejected(0, "1000"));
+        let (mut attempts, mut index) = (Attempts::default(), 0);
+        let indexes = [&away, &away, &away, &lost, &away].map(|failure| {
+            attempts.failed(failure, 3);
+            index = attempts.next_index(index);
+            index
+        });
+        assert_eq!(indexes, [0, 1, 1, 2, 2]);
     }
 
     #[test]

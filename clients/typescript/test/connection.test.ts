@@ -765,6 +765,17 @@ test.each([
   },
 );
 
+test("a client asks a node that has turned it away once more, and then the next one", async () => {
+  const chat = await beginWithRandom(0.5);
+  await waitAfter(drop);
+  for (let attempt = 0; attempt < 3; attempt++) await waitAfter(stream => stream.turnAway("1000"));
+  await waitAfter(drop);
+  const urls = streams.slice(1).map(stream => String(stream.url));
+  const stayed = urls.slice(1).map((url, index) => url === urls[index]);
+  assert.deepEqual(stayed, [true, false, true, false]);
+  chat.close();
+});
+
 test("a send, a watch or activity does not shorten the wait of a client that is turned away", async () => {
   const chat = await beginWithRandom(0.5);
   await waitAfter(drop);

@@ -191,7 +191,7 @@ impl Session {
         let wait = self.attempts.failed(&failure, self.parts.endpoints.len());
         let is_late = |at: &mut Instant| at.elapsed() + wait >= HANDOVER_TIME_MAX;
         let mut is_reported = self.sent_away_at.take_if(is_late).is_some();
-        self.next_index += 1;
+        self.next_index = self.attempts.next_index(self.next_index);
         if self.attempts.is_round_over() {
             is_reported |= std::mem::take(&mut self.is_starting);
             // One learned node in each round: the device may reach none of them.

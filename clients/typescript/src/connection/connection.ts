@@ -350,7 +350,7 @@ export class Connection {
   async #run() {
     const endpoints = this.#endpoints;
     // `delayMs` is the longest retry delay that a node has named in this round.
-    for (let failed = 0, delayMs = 0; !this.isClosed;) {
+    for (let failed = 0, delayMs = 0, stays = false; !this.isClosed;) {
       const { urls } = endpoints;
       const endpoint = urls[endpoints.index % urls.length]!;
       const end = await this.#runStream(endpoint).catch((error): StreamEnd => ({ error }));
@@ -376,8 +376,10 @@ export class Connection {
       const isRoundOver = failed > 0 && failed % urls.length === 0;
       const learned = this.#nodes[Math.floor(Math.random() * this.#nodes.length)];
       const next = urlOfNode(isRoundOver ? learned : disconnect?.next_node, endpoint);
+      // Ask a node that has named a spread once more: it is alive, and the next endpoint may not be.
+      stays = spreadMs > 0 && !stays;
       if (next) endpoints.prefer(next);
-      else endpoints.index++;
+      else if (!stays) endpoints.index++;
 
       let waitMs = isSentAway ? 0 : Math.random() * (spreadMs > 0 ? spreadMs : FAILOVER_MS_MAX);
       if (isRoundOver) [waitMs, delayMs] = [reconnectMs(failed / urls.length, delayMs), 0];

@@ -40,13 +40,20 @@ impl Device {
         let mut order: Vec<usize> = (0..count).map(|step| (self.user + step) % count).collect();
         order[1..].shuffle(&mut rand::rng());
 
-        let mut failed = 0;
-        for node in order.into_iter().cycle() {
+        let (mut index, mut failed, mut stays) = (0, 0, false);
+        loop {
+            let node = order[index % count];
             let began = Instant::now();
             self.crowd.counts.borrow_mut().attempts += 1;
             let end = stream::run(&mut self, node).await;
 
-            let starts_again = matches!(end, End::SentAway(_)) || began.elapsed() > STABLE_TIME;
+            let has_spread =
+                self.obeys() && matches!(&end, End::Rejected(error) if error.spread().is_some());
+            stays = has_spread && !stays;
+            index += usize::from(!stays);
+
+            let is_sent_away = matches!(end, End::SentAway(_));
+            let starts_again = is_sent_away || has_spread || began.elapsed() > STABLE_TIME;
             failed = if starts_again { 0 } else { failed + 1 };
             let pause = self.pause(&end, failed);
             self.count(end, node);
@@ -54,12 +61,17 @@ impl Device {
         }
     }
 
+    /// Whether the device obeys the delays that nodes ask for.
+    fn obeys(&self) -> bool {
+        let is_impatient = ((self.user % 100) as f64) < self.crowd.impatient_share * 100.0;
+        !is_impatient || self.crowd.obeys.get()
+    }
+
     /// Returns the pause after a stream or an attempt. `failed` counts the attempts in a row.
     fn pause(&self, end: &End, failed: usize) -> Duration {
         let crowd = &self.crowd;
-        let is_impatient = ((self.user % 100) as f64) < crowd.impatient_share * 100.0;
         let (asked, retry_delay_ms) = match end {
-            _ if is_impatient && !crowd.obeys.get() => (Duration::ZERO, None),
+            _ if !self.obeys() => (Duration::ZERO, None),
             End::SentAway(pause) => (*pause, None),
             End::Rejected(error) => match error.spread() {
                 Some(spread) => (spread.mul_f64(rand::random()), None),
