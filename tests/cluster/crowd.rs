@@ -164,6 +164,32 @@ async fn node_spreads_a_burst_of_streams_and_admits_all_later() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn full_node_counts_rejected_streams_and_has_a_problem() -> Result<()> {
+    let cluster = Cluster::start(ClusterOptions {
+        nodes: 1,
+        shards: 1,
+        replication_factor: 1,
+        extra_config: "\n[clients]\nsessions_max = 1\n".to_owned(),
+        ..ClusterOptions::default()
+    })
+    .await?;
+    let ann = arrive(&cluster, &[1], watching("ann", 1, &[]))?;
+    ann.wait_connected(LIMIT).await?;
+
+    let bob = Session::open(&address(&cluster, 1), "bob", "phone", None).await;
+    ensure!(bob.is_err(), "the node has admitted a second stream");
+    let metrics = Scrape::of(&cluster).await?;
+    let shed = metrics.sum("carillon_requests_shed_total{kind=\"stream\"}")?;
+    assert_eq!(shed, 1.0);
+    cluster
+        .wait_problem(|problem| problem.message.contains("clients.sessions_max"))
+        .await?;
+
+    drop(ann);
+    cluster.wait_no_problems().await
+}
+
 /// Checks that each failure tells its device when to return. Returns the number of failures.
 fn check_rejections(crowd: &Crowd) -> Result<usize> {
     const SPREAD_MS_MAX: u64 = 60_000;

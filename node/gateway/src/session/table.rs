@@ -101,7 +101,7 @@ impl SessionTable {
     }
 
     /// Whether a further stream would exceed `sessions_max`.
-    pub(crate) fn is_full(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         self.count() >= self.limits.sessions_max
     }
 

@@ -70,6 +70,7 @@ pub(super) struct ProblemState {
     pub stores: Mutex<BTreeMap<StoreKind, Problem>>,
     state_writes: FailureStreak,
     admissions: FailureStreak,
+    streams: FailureStreak,
     sends: FailureStreak,
     throttles: FailureStreak,
     /// The leaders with entries to apply: their applied index, and since when they have had it.
@@ -120,6 +121,7 @@ impl Node {
             for (streak, is_failing) in [
                 (&state.state_writes, self.store.stats().write_stopped),
                 (&state.admissions, self.gateway.overload().is_shedding()),
+                (&state.streams, self.gateway.sessions().is_full()),
             ] {
                 streak.record(&if is_failing { Err("") } else { Ok(()) });
             }
@@ -220,6 +222,12 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 Warning,
                 format!("node {node} is overloaded, and rejects new connections"),
                 "give it more CPU, or add nodes",
+            )),
+            state.streams.error().map(|_| Problem::new(
+                Kind::NodeOverloaded,
+                Warning,
+                format!("node {node} has as many streams as clients.sessions_max allows, and rejects new ones"),
+                "start the nodes that are down, add a node, or give the nodes more memory",
             )),
             state.sends.error().map(|shards| Problem::new(
                 Kind::NodeOverloaded,

@@ -145,6 +145,25 @@ impl fmt::Display for Second {
     }
 }
 
+/// Returns the totals of a whole load, in one line.
+pub fn summary(seconds: &[Second]) -> String {
+    let sum = |count: fn(&Second) -> u64| seconds.iter().map(count).sum::<u64>();
+    let sends = seconds.iter().flat_map(|second| &second.counts.sends);
+    let mut latencies = Latencies::with_digits(2);
+    for ack_us in sends.filter_map(|send| send.ack_us) {
+        latencies.record(0, ack_us * 1_000);
+    }
+    format!(
+        "total: {} attempts, {} rejected, {} seen offline, {} of {} sends failed, ack p99 {:.0} ms",
+        sum(|second| second.counts.attempts),
+        sum(|second| second.counts.rejected),
+        sum(|second| second.counts.seen_offline),
+        sum(|second| second.sends_failed),
+        sum(|second| second.counts.sends.len() as u64),
+        latencies.quantiles().p99_ms,
+    )
+}
+
 pub fn unix_ms(time: SystemTime) -> u64 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     since.as_millis() as u64

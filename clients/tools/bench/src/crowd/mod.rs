@@ -116,6 +116,9 @@ pub async fn run(
         seconds.iter().any(Second::has_connected_device),
         "no device has connected; check --endpoint and --web-endpoint"
     );
+    if output == Output::Table {
+        output::line(&counts::summary(&seconds))?;
+    }
     Ok(seconds)
 }
 

@@ -350,7 +350,7 @@ fn show_nodes(nodes: Vec<proto::NodeStatus>, output: Output) -> anyhow::Result<(
         "uptime",
         "leaders",
         "replicas",
-        "sessions",
+        "streams",
         "state size",
         "log size",
         "round trip",
@@ -374,7 +374,11 @@ fn show_nodes(nodes: Vec<proto::NodeStatus>, output: Output) -> anyhow::Result<(
             format::duration(node.uptime_seconds),
             node.leaders.to_string(),
             node.replicas_placed.to_string(),
-            node.sessions.to_string(),
+            match node.sessions_max {
+                // The node is unreachable, or runs release 0.4.
+                0 => node.sessions.to_string(),
+                max => format!("{}/{max}", node.sessions),
+            },
             format::bytes(node.state_bytes),
             format::bytes(node.log_bytes),
             match node.round_trips_us.iter().max() {

@@ -16,6 +16,7 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::NOT_DONE;
+use super::observation::counted;
 use crate::arguments::Output;
 use crate::duration::parse_duration;
 use crate::failure::advised;
@@ -134,6 +135,9 @@ pub async fn drain(
             NodeState::Decommissioning => (state, "decommission"),
             _ => (state, "drain"),
         };
+        if options.begins() {
+            warn_of_client_capacity(admin).await?;
+        }
         let set = admin
             .set_node_state(selector.node, state, options.force)
             .await;
@@ -163,6 +167,21 @@ pub async fn drain(
         ExitCode::SUCCESS
     } else {
         ExitCode::from(NOT_DONE)
+    })
+}
+
+/// Warns if the other nodes cannot hold the devices of a drained one. It is no reason to refuse,
+/// because a restart is also the way to raise the limits.
+pub(super) async fn warn_of_client_capacity(admin: &AdminClient) -> std::io::Result<()> {
+    // If the cluster does not answer, the drain itself says so.
+    let diagnosis = admin.call(proto::ListProblemsRequest {}).await;
+    let mut problems = diagnosis.unwrap_or_default().problems;
+    problems.retain(|problem| problem.kind() == proto::ProblemKind::ClientCapacityLow);
+    problems.iter().try_for_each(|problem| {
+        output::note(&format!(
+            "warning: some devices will find no node: {}; {}",
+            problem.message, problem.action
+        ))
     })
 }
 
@@ -200,10 +219,19 @@ async fn wait_drained(
 ) -> anyhow::Result<proto::GetDrainResponse> {
     let deadline = Instant::now() + limit;
     let bar = output::progress_bar(output, 100, "{bar:32} {pos:>3} %  {msg}");
+    let mut streams_at_start = 0;
     loop {
         let drain = admin.get_drain(selector.node, NodeState::Unspecified).await;
         let drain = drain.with_context(|| format!("cannot read the progress of {selector}"))?;
-        bar.set_position(u64::from(drain.percent));
+        // The cluster's percentage counts replicas, and a drain for a restart moves only streams.
+        streams_at_start = drain.sessions_remaining.max(streams_at_start);
+        bar.set_position(match drain.phase() {
+            proto::DrainPhase::DisconnectingClients if drain.percent == 0 => {
+                let moved = u64::from(streams_at_start - drain.sessions_remaining);
+                moved * 100 / u64::from(streams_at_start.max(1))
+            }
+            _ => drain.percent.into(),
+        });
         if drain.done || Instant::now() >= deadline {
             bar.finish_and_clear();
             return Ok(drain);
@@ -218,14 +246,13 @@ async fn wait_drained(
 
 /// Returns the phase of a drain, and what remains to be moved.
 fn remaining(drain: &proto::GetDrainResponse) -> String {
-    let (leaders, streams) = (drain.leaders_remaining, drain.sessions_remaining);
-    let (replicas, bytes) = (
-        drain.replicas_remaining,
-        format::bytes(drain.bytes_remaining),
-    );
     format!(
-        "{}: {leaders} leaders, {streams} streams, {replicas} replicas ({bytes}) remaining",
-        drain.phase()
+        "{}: {}, {}, {} ({}) remaining",
+        drain.phase(),
+        counted(drain.leaders_remaining as usize, "leader"),
+        counted(drain.sessions_remaining as usize, "stream"),
+        counted(drain.replicas_remaining as usize, "replica"),
+        format::bytes(drain.bytes_remaining),
     )
 }
 

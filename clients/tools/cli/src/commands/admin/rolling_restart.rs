@@ -16,6 +16,8 @@ use proto::NodeState;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use super::membership::warn_of_client_capacity;
+use super::observation::counted;
 use crate::arguments::Output;
 use crate::duration::parse_duration;
 use crate::failure::advised;
@@ -23,6 +25,8 @@ use crate::output;
 
 /// Interval between two queries.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Interval between two lines of progress on stderr, if it is no terminal.
+const NOTE_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub struct RollingRestartArguments {
@@ -47,6 +51,7 @@ pub async fn run(
     } else {
         arguments.nodes.clone()
     };
+    warn_of_client_capacity(admin).await?;
     let bar = output::progress_bar(
         output,
         nodes.len() as u64,
@@ -61,7 +66,16 @@ pub async fn run(
             node: *node,
             limit: arguments.timeout,
         };
-        restart.restart().await?;
+        tokio::select! {
+            restarted = restart.restart() => restarted?,
+            _ = tokio::signal::ctrl_c() => {
+                bar.finish_and_clear();
+                return Err(advised(
+                    format!("interrupted; node {node} may stay drained"),
+                    format!("run the command again, or return the node to service: carillon admin uncordon {node}"),
+                ));
+            }
+        }
         bar.inc(1);
         let seconds = began.elapsed().as_secs_f64();
         if output == Output::Table {
@@ -70,7 +84,7 @@ pub async fn run(
         restarted.push(json!({ "node_id": node, "seconds": seconds }));
     }
     bar.finish_and_clear();
-    let text = format!("restarted all {} nodes", nodes.len());
+    let text = format!("restarted {}", counted(nodes.len(), "node"));
     output::result(output, &text, &json!({ "restarted": restarted }))
 }
 
@@ -125,8 +139,9 @@ impl NodeRestart<'_> {
         draining
             .wait("draining", async || {
                 let drain = self.admin.get_drain(node, NodeState::Unspecified).await?;
-                let (leaders, streams) = (drain.leaders_remaining, drain.sessions_remaining);
-                let left = format!("{leaders} leaders and {streams} streams remaining");
+                let leaders = counted(drain.leaders_remaining as usize, "leader");
+                let streams = counted(drain.sessions_remaining as usize, "stream");
+                let left = format!("{leaders} and {streams} remaining");
                 Ok((!drain.done).then_some(left).into_iter().collect())
             })
             .await?;
@@ -141,10 +156,7 @@ impl NodeRestart<'_> {
             let now = nodes.into_iter().find(|status| status.node_id == node);
             let back =
                 now.is_some_and(|now| now.up && now.boot_id != before.boot_id && !now.stopping);
-            let away = format!(
-                "node {node} is stopped; your process supervisor must start it \
-                                again"
-            );
+            let away = format!("node {node} is stopped; your process supervisor must start it");
             Ok((!back).then_some(away).into_iter().collect())
         })
         .await
@@ -185,14 +197,19 @@ impl NodeRestart<'_> {
         missing: impl AsyncFn() -> Result<Vec<String>, carillon_client::ClientError>,
     ) -> anyhow::Result<()> {
         let deadline = Instant::now() + self.limit;
+        let mut next_note = Instant::now() + NOTE_INTERVAL;
         loop {
             let left = match missing().await {
                 Ok(left) if left.is_empty() => return Ok(()),
                 Ok(left) => left.into_iter().next().unwrap_or_default(),
                 Err(error) => error.to_string(),
             };
-            self.bar
-                .set_message(format!("node {}: {what}; {left}", self.node));
+            let progress = format!("node {}: {what}; {left}", self.node);
+            if self.bar.is_hidden() && Instant::now() >= next_note {
+                output::note(&progress)?;
+                next_note = Instant::now() + NOTE_INTERVAL;
+            }
+            self.bar.set_message(progress);
             if Instant::now() >= deadline {
                 return Err(advised(
                     format!(
