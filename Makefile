@@ -81,10 +81,12 @@ e2e-autoscaling:
 	@tests/kubernetes/autoscaling/run.sh
 
 # Restarts all members under a crowd of devices, on a test bed of its own.
+e2e-crowd: export CARILLON_PROFILE ?= bench
 e2e-crowd:
 	@scripts/build/install-tools.sh e2e
 	@scripts/build/install-tools.sh charts
 	@scripts/build/dev.sh all
+	@scripts/build/release.sh --package carillon-node --package carillon-cli --package carillon-bench
 	@tests/kubernetes/crowd/run.sh
 
 # Runs on a test bed of its own. BASELINE=COMMIT starts from another commit than tests/baseline/commit.

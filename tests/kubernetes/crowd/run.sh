@@ -10,6 +10,10 @@ here=$(cd "$(dirname "$0")" && pwd)
 . "$here/../setup.sh"
 . "$bed/lib/settings.sh"
 cd "$ROOT"
+# The nodes and the load are optimized: those of the tests cannot hold such a crowd on two cores.
+mkdir "$work/bin"
+cp "$CARILLON_BIN_DIR"/{carillon-operator,kubectl-carillon} "$CARGO_TARGET_DIR"/release/carillon{,-node,-bench} "$work/bin"
+export CARILLON_BIN_DIR=$work/bin
 PATH=$CARILLON_BIN_DIR:$BIN:$CARILLON_CACHE/bin:$PATH
 
 DEVICES=${DEVICES:-10000}

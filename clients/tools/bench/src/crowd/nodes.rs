@@ -55,7 +55,7 @@ impl Nodes {
         let connections = || (0..groups * addresses.len()).map(|_| SharedConnection::default());
         Ok(Self {
             web_addresses: web,
-            dialer: Dialer::new(cluster)?.with_many_sources(),
+            dialer: Dialer::new(cluster)?.for_crowd(),
             for_calls: connections().collect(),
             for_streams: connections().collect(),
             addresses,

@@ -40,7 +40,7 @@ pub struct Dialer {
     /// The connectors for HTTP/1.1 and for HTTP/2.
     tls: Option<(TlsConnector, TlsConnector)>,
     authorization: Option<String>,
-    has_many_sources: bool,
+    is_for_crowd: bool,
 }
 
 impl Dialer {
@@ -63,14 +63,15 @@ impl Dialer {
                 )
             }),
             authorization: token.map(|token| format!("Bearer {}", token.trim())),
-            has_many_sources: false,
+            is_for_crowd: false,
         })
     }
 
-    /// Connects to loopback from many addresses. One has too few ports for a crowd.
-    pub fn with_many_sources(self) -> Self {
+    /// Saves ports, because one address has too few for a crowd: connects to loopback from many
+    /// addresses, and closes other connections with a reset.
+    pub fn for_crowd(self) -> Self {
         Self {
-            has_many_sources: true,
+            is_for_crowd: true,
             ..self
         }
     }
@@ -91,8 +92,15 @@ impl Dialer {
 
     async fn connect(&self, address: &str, protocol: Protocol) -> io::Result<Socket> {
         let socket = match address.parse::<SocketAddrV4>() {
-            Ok(target) if self.has_many_sources && target.ip().is_loopback() => {
+            Ok(target) if self.is_for_crowd && target.ip().is_loopback() => {
                 loopback_socket()?.connect(target.into()).await?
+            }
+            _ if self.is_for_crowd => {
+                let socket = TcpStream::connect(address).await?;
+                // A closed socket would keep its port for a minute. Once half of the ports are used,
+                // Linux searches all of them in each `connect`.
+                socket.set_zero_linger()?;
+                socket
             }
             _ => TcpStream::connect(address).await?,
         };
