@@ -561,7 +561,8 @@ impl Default for ClientConfig {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Logging {
-    /// A tracing filter, for example `info,carillon=debug`. Default: `info,openraft=error`.
+    /// A tracing filter, for example `info,carillon=debug`. Default:
+    /// `info,openraft=error,openraft::raft::raft_inner=off`.
     pub filter: String,
     /// `text` or `json`. Default: `text`.
     pub format: LogFormat,
@@ -589,7 +590,8 @@ impl Logging {
 impl Default for Logging {
     fn default() -> Self {
         Self {
-            filter: "info,openraft=error".to_owned(),
+            // That module logs an error for each message to a replica that has stopped in order.
+            filter: "info,openraft=error,openraft::raft::raft_inner=off".to_owned(),
             format: LogFormat::Text,
         }
     }
