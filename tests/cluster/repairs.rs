@@ -45,11 +45,15 @@ pub fn flip_bit(data: &Path, thirds: usize) -> Result<PathBuf> {
     flip_bit_at(data, |table| Some(table.len() * thirds / 3))
 }
 
-fn flip_bit_at(data: &Path, find: impl Fn(&[u8]) -> Option<usize>) -> Result<PathBuf> {
+fn largest_table(data: &Path) -> Result<PathBuf> {
     let files = fs::read_dir(data.join("state"))?.flatten();
     let tables = files.filter(|file| file.path().extension().is_some_and(|end| end == "sst"));
     let sizes = tables.filter_map(|table| Some((table.metadata().ok()?.len(), table.path())));
-    let (_, path) = sizes.max().context("the node has no table")?;
+    Ok(sizes.max().context("the node has no table")?.1)
+}
+
+fn flip_bit_at(data: &Path, find: impl Fn(&[u8]) -> Option<usize>) -> Result<PathBuf> {
+    let path = largest_table(data)?;
     let table = fs::read(&path)?;
     let offset = find(&table).context("the table lacks the wanted bytes")?;
     let file = fs::File::options().write(true).open(&path)?;
@@ -123,6 +127,38 @@ async fn bad_blocks_on_two_nodes_fail_no_read_and_are_deleted_last() {
         Ok(())
     });
     run.await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_an_unreadable_sector_is_rebuilt() -> Result<()> {
+    if !require_simulation() {
+        return Ok(());
+    }
+    let mut cluster = Cluster::start(ClusterOptions {
+        shards: 1,
+        ..ClusterOptions::default()
+    })
+    .await?;
+    let length = write_history(&cluster).await?;
+    let table = largest_table(cluster.node(1).data_dir())?;
+    cluster.break_sector(&table, table.metadata()?.len() / 3)?;
+
+    // One error may pass, so it only ends the node.
+    let bo = api(&cluster, "bo")?;
+    cluster.transfer(1, 1).await?;
+    ensure!(timeline(&bo, GROUP).await?.len() == length);
+    cluster.wait_exit(1, RESTART_LIMIT).await?;
+    cluster.restart(1).await?;
+
+    cluster.transfer(1, 1).await?;
+    ensure!(timeline(&bo, GROUP).await?.len() == length);
+    let problem = cluster.wait_problem(is_damaged(1)).await?;
+    ensure!(
+        problem.message.contains("Input/output error"),
+        "{problem:?}"
+    );
+    wait_rebuilt(&mut cluster, 1).await?;
+    cluster.check_checksums(RESTART_LIMIT).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -31,7 +31,7 @@ use rocksdb::{
     SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
 
-use crate::bad_block::BadBlock;
+use crate::bad_block::{BadBlock, CORRUPTION};
 use crate::contain::{Interruption, is_contained};
 use crate::error::StoreError;
 use crate::metrics::{StoreMetrics, count_if_slow};
@@ -129,7 +129,11 @@ impl Engine {
             ColumnFamilyDescriptor::new(META, StoreOptions::meta()),
         ];
         let database = options.database().map_err(failed)?;
-        let db = DB::open_cf_descriptors(&database, &options.path, families).map_err(failed)?;
+        let opened = DB::open_cf_descriptors(&database, &options.path, families);
+        let db = opened.map_err(|error| StoreError::Open {
+            path: options.path.clone(),
+            reason: bad_block.classify(error.into_string()),
+        })?;
         Ok(Self {
             db,
             path: options.path.clone(),
@@ -170,10 +174,8 @@ impl Engine {
 
     /// Marks the store unusable, calls the hook and returns the error.
     pub(crate) fn poison(&self, operation: &'static str, reason: impl ToString) -> StoreError {
-        self.poison_with(StoreError::Poisoned {
-            operation,
-            reason: reason.to_string(),
-        })
+        let reason = self.bad_block.classify(reason.to_string());
+        self.poison_with(StoreError::Poisoned { operation, reason })
     }
 
     pub(crate) fn poison_with(&self, error: StoreError) -> StoreError {
@@ -197,13 +199,12 @@ impl Engine {
         std::process::abort()
     }
 
-    /// Returns the error of a read, and records a bad block. An I/O error is none: it may pass, and
-    /// may hit all nodes at once.
+    /// Returns the error of a read, and records a bad block.
     pub(crate) fn read_error(&self, error: rocksdb::Error) -> StoreError {
-        if error.kind() != ErrorKind::Corruption {
-            return StoreError::file("read", &self.path, error);
+        let reason = self.bad_block.classify(error.into_string());
+        if !reason.starts_with(CORRUPTION) {
+            return StoreError::file("read", &self.path, reason);
         }
-        let reason = error.into_string();
         self.bad_block.record(&reason);
         self.set_compactions_enabled(false);
         StoreError::BadBlock { reason }

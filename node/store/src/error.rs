@@ -138,7 +138,7 @@ impl StoreError {
         // RocksDB's bindings derive the kind of an error from its text in the same way.
         match self {
             Self::Open { reason, .. } | Self::Poisoned { reason, .. } => {
-                reason.starts_with("Corruption") || is_missing_file(reason)
+                reason.starts_with(crate::bad_block::CORRUPTION) || is_missing_file(reason)
             }
             other => matches!(other, Self::BadBlock { .. }),
         }

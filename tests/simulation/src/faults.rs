@@ -49,6 +49,9 @@ impl World {
                 let host = self.hosts.entry(host(id)).or_default();
                 (host.sync_delay_ns, host.syncs_fail) = (parse(delay_ns), parse(fail));
             }
+            ["sector", inode, offset] => {
+                self.reads.bad_sector = Some((parse(inode), parse(offset)))
+            }
             ["reads", "delayed"] => return self.reads.delayed,
             ["reads", "on-runtime"] => return self.reads.on_runtime,
             ["reads", delay_ns] => self.reads.delay_ns = parse(delay_ns),

@@ -31,6 +31,8 @@ pub struct Reads {
     pub delayed: u64,
     /// The delayed reads during which no thread of their process has polled its sockets.
     pub on_runtime: u64,
+    /// The inode of a file, and an offset in it whose reads fail.
+    pub bad_sector: Option<(u64, u64)>,
 }
 
 type CPath = *const c_char;
@@ -91,7 +93,14 @@ impl Turn {
         None
     }
 
-    unsafe fn delay_read(&mut self) -> Option<isize> {
+    /// Fails or delays a read of some bytes of a file.
+    unsafe fn prepare_read(&mut self, fd: c_int, bytes: Range<u64>) -> Option<isize> {
+        if let Some((inode, offset)) = self.reads.bad_sector
+            && bytes.contains(&offset)
+            && metadata(fd).is_some_and(|file| file.ino() == inode)
+        {
+            return to_libc(Err(libc::EIO));
+        }
         if self.reads.delay_ns > 0 && self.process_id() != TEST {
             let polls = self.process().polls;
             self.wait(None, self.now_ns + self.reads.delay_ns);
@@ -174,11 +183,11 @@ replace! {
     }
 
     fn pread(turn, fd: c_int, data: *mut u8, size: usize, offset: u64) -> isize {
-        turn.delay_read()
+        turn.prepare_read(fd, offset..offset + size as u64)
     }
 
     fn pread64(turn, fd: c_int, data: *mut u8, size: usize, offset: u64) -> isize {
-        turn.delay_read()
+        turn.prepare_read(fd, offset..offset + size as u64)
     }
 
     fn fsync(turn, fd: c_int) -> c_int {

@@ -60,6 +60,12 @@ impl Cluster {
         inject(format!("reads {}", delay.as_nanos()))
     }
 
+    /// Lets each read of this byte of a file fail with `EIO`, in place of an earlier bad sector.
+    pub fn break_sector(&self, file: &std::path::Path, offset: u64) -> Result<()> {
+        let inode = std::os::unix::fs::MetadataExt::ino(&file.metadata()?);
+        inject(format!("sector {inode} {offset}"))
+    }
+
     /// The number of delayed reads, and of those during which their node polled no socket.
     pub fn delayed_reads(&self) -> Result<[u64; 2]> {
         Ok([ask("reads delayed")?, ask("reads on-runtime")?])
