@@ -1,15 +1,17 @@
 //! Full disks. A node whose disk is nearly full accepts no messages and transfers its leaders, and
 //! the other nodes stay available. A node that must write when no space is left exits with that
-//! error. While all disks are full, clients can read but not write. All nodes recover once space is
-//! free.
+//! error. While all disks are full, clients can read, free space and stop attackers. All nodes recover
+//! once space is free.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use carillon_client::{BackendClient, Credentials};
-use carillon_proto::admin::{ListAuditRecordsRequest, NodeStatus};
+use carillon_proto::admin::{ListAuditRecordsRequest, NodeStatus, OffloadConversationRequest};
 use carillon_proto::v1;
-use carillon_tests::harness::{Cluster, SmallDisk, fill_disk_except, require_small_disks};
+use carillon_tests::harness::{
+    Cluster, ClusterOptions, SmallDisk, fill_disk_except, require_small_disks,
+};
 use carillon_tests::load::LoadOptions;
 use carillon_tests::scenario::Scenario;
 use carillon_tests::{eventually, rpc, timeline};
@@ -17,6 +19,7 @@ use tokio::time::sleep;
 use tonic::Code;
 
 use super::faults::ballast;
+use super::tiers::{self, admin, api, small_group};
 
 /// The node whose disk fills up.
 const NODE: u64 = 3;
@@ -202,6 +205,87 @@ async fn reads_work_when_all_disks_are_full() {
             load.wait_progress_within(PROGRESS_LIMIT).await
         })
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reserve_is_for_what_frees_space_or_stops_an_attacker() -> Result<()> {
+    const EXPIRES_AFTER_S: u32 = 10;
+    if !require_small_disks() {
+        return Ok(());
+    }
+    let cold = tempfile::tempdir()?;
+    let config = tiers::options(&cold).extra_config;
+    let cluster = Cluster::start(ClusterOptions {
+        nodes: 1,
+        replication_factor: 1,
+        extra_config: config.replace("scan_interval = \"1s\"", "scan_interval = \"1h\"") + CONFIG,
+        small_disks: vec![SmallDisk {
+            node: 1,
+            size_bytes: DISK_BYTES,
+        }],
+        ..ClusterOptions::default()
+    })
+    .await?;
+    for group in ["old", "older", "spam"] {
+        small_group(&cluster, group).await?;
+    }
+    let mut chat = rpc::chat(&cluster.node(1).addresses().client)?;
+    let expiring = v1::SendMessageRequest {
+        expiry: Some(v1::Expiry {
+            after_seconds: EXPIRES_AFTER_S,
+            starts_on_read: false,
+        }),
+        ..rpc::send_request("direct:al,bo", "expiring", rpc::text("soon gone"))
+    };
+    chat.send_message(rpc::as_user("al", expiring)).await?;
+    sleep(IDLE).await;
+    fill(&cluster, 1, SHORT_BYTES)?;
+    until(&cluster, 1, "short of space", |status| status.disk_pressure).await?;
+
+    let (al, admin) = (api(&cluster, "al")?, admin(&cluster)?);
+    let offload = |group: &str| {
+        let conversation_id = group.to_owned();
+        admin.call(OffloadConversationRequest { conversation_id })
+    };
+    ensure!(offload("old").await?.messages > 0, "nothing is offloaded");
+    let conversation_id = "spam".to_owned();
+    al.call(v1::DeleteConversationRequest { conversation_id })
+        .await?;
+    let backend = BackendClient::new(&cluster.client_addresses(), Credentials::default())?;
+    let ban = v1::BanUserRequest {
+        user_id: "eve".to_owned(),
+        ..Default::default()
+    };
+    backend.call(ban).await?;
+    let revocation = v1::RevokeTokensRequest {
+        user_id: "mal".to_owned(),
+        ..Default::default()
+    };
+    backend.call(revocation).await?;
+    let deletion = v1::DeleteUserRequest {
+        user_id: "zed".to_owned(),
+    };
+    backend.call(deletion).await?;
+    eventually(NOTICE_LIMIT, async || {
+        let left = timeline::read(&chat, "bo", "direct:al,bo").await?.entries;
+        ensure!(
+            !format!("{left:?}").contains("soon gone"),
+            "it has not expired"
+        );
+        Ok(())
+    })
+    .await?;
+    let request = rpc::send_request("old", "more", rpc::text("more"));
+    let sent = chat.send_message(rpc::as_user("al", request)).await;
+    rpc::assert_rejected(sent, Code::ResourceExhausted, "RATE_LIMITED");
+
+    fill(&cluster, 1, OUT_BYTES)?;
+    cluster
+        .wait_log(1, "disk almost full", NOTICE_LIMIT)
+        .await?;
+    let error = offload("older").await.expect_err("the disk has no space");
+    ensure!(error.to_string().contains("disk_reserve_bytes"), "{error}");
+    Ok(())
 }
 
 /// Background writes of the log and the store, above all flushes, must fit into the reserve.

@@ -1,4 +1,4 @@
-//! The disk reserve of a node: free space that no command of a client may use.
+//! The disk reserve of a node: free space for commands that free more, or stop an attacker.
 
 use crate::{DiskConfig, LogConfig, StoreConfig};
 

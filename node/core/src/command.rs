@@ -63,6 +63,7 @@ pub use self::users::{
 use crate::conversation_state::ConversationState;
 use crate::devices::{ConcurrentDevices, DeviceEvent};
 use crate::feeds::FollowersChange;
+use crate::files::FileChange;
 use crate::ids::{ConversationId, Slot, SlotRange, UserId};
 use crate::numbering::CommandId;
 use crate::records::{ContactRecord, ScheduledRecord, SupportRecord, UserRecord};
@@ -72,7 +73,9 @@ use crate::reply::{
 };
 use crate::reports::Resolution;
 use crate::settings::GroupChange;
+use crate::timers::Timer;
 use crate::user_settings::UserSettings;
+use crate::users::AccountChange;
 use crate::version::ClusterVersion;
 
 /// A command with its own type of reply.
@@ -100,6 +103,9 @@ pub trait TypedCommand: Encode {
     /// position that only grows. A router sends all other commands as [`Numbered`], which costs a
     /// read and a write.
     const IS_REPEATABLE: bool = false;
+    /// Whether the command frees space or stops an attacker, so that a leader accepts it while its
+    /// disk has only the reserve left. [`may_use_reserve`] leaves out the changes that do neither.
+    const MAY_USE_RESERVE: bool = false;
 
     /// Appends the encoded command to `out`.
     #[inline]
@@ -279,6 +285,16 @@ macro_rules! commands {
             }
         }
 
+        /// Whether an encoded command may use the disk's reserve: see
+        /// [`TypedCommand::MAY_USE_RESERVE`].
+        pub fn may_use_reserve(command: &[u8]) -> bool {
+            let (_, command) = Numbered::split(command);
+            match command.first() {
+                $($(Some(&$tag) => $command::MAY_USE_RESERVE && !is_ordinary_change(command),)+)+
+                _ => false,
+            }
+        }
+
         /// Whether an encoded command is repeatable: see [`TypedCommand::IS_REPEATABLE`].
         pub fn is_repeatable(command: &[u8]) -> bool {
             match command.first() {
@@ -302,34 +318,34 @@ commands! {
         1 SendMessage(conversation) -> MessageSent, IS_REPEATABLE;
         2 CreateGroup(conversation) -> GroupCreated;
         3 AddMembers(conversation) -> GroupChanged;
-        4 RemoveMembers(conversation) -> GroupChanged;
-        5 ChangeGroup(conversation) -> GroupChanged;
-        6 ChangeMessage(conversation) -> MessageChanged;
-        7 EraseMessage(conversation) -> ();
-        99 EraseTexts(conversation) -> ();
+        4 RemoveMembers(conversation) -> GroupChanged, MAY_USE_RESERVE;
+        5 ChangeGroup(conversation) -> GroupChanged, MAY_USE_RESERVE;
+        6 ChangeMessage(conversation) -> MessageChanged, MAY_USE_RESERVE;
+        7 EraseMessage(conversation) -> (), MAY_USE_RESERVE;
+        99 EraseTexts(conversation) -> (), MAY_USE_RESERVE;
         8 ChangeRelation(conversation) -> RelationChanged;
         9 UpdateContact(user) -> Box<ContactRecord>;
         10 UpdateDevice(user) -> (), IS_DEFERRABLE;
-        11 DeleteDevice(user) -> ();
+        11 DeleteDevice(user) -> (), MAY_USE_RESERVE;
         12 ChangeProfile(user) -> Box<UserRecord>;
-        13 ChangeAccount(user) -> Box<UserRecord>;
+        13 ChangeAccount(user) -> Box<UserRecord>, MAY_USE_RESERVE;
         14 JoinGroup(conversation) -> Option<GroupChanged>;
         15 RejectJoinRequests(conversation) -> GroupChanged;
-        100 ChangeFollowers(author) -> GroupChanged;
+        100 ChangeFollowers(author) -> GroupChanged, MAY_USE_RESERVE;
         101 UpdateFollow(user) -> ();
         16 ChangeSupport(conversation) -> Box<SupportRecord>;
         17 ChangeSchedule(user) -> Option<Box<ScheduledRecord>>;
         18 ImportMessage(conversation) -> MessageSent;
         116 ImportAnnotation(conversation) -> MessageChanged;
-        19 RunTimer(timer) -> Option<Box<ScheduledRecord>>;
-        20 AdvanceOutbox() -> (), IS_DEFERRABLE;
-        21 AdvanceWebhooks() -> ();
+        19 RunTimer(timer) -> Option<Box<ScheduledRecord>>, MAY_USE_RESERVE;
+        20 AdvanceOutbox() -> (), IS_DEFERRABLE, MAY_USE_RESERVE;
+        21 AdvanceWebhooks() -> (), MAY_USE_RESERVE;
         22 ChangeDeadLetter(event) -> ();
         86 SaveFilters(filters) -> ItemsAccepted;
-        96 StoreAuditRecord(record) -> ();
-        23 Offload(conversation) -> ();
+        96 StoreAuditRecord(record) -> (), MAY_USE_RESERVE;
+        23 Offload(conversation) -> (), MAY_USE_RESERVE;
         24 Rehydrate(conversation) -> ();
-        126 MoveOffloadTimer(conversation) -> ();
+        126 MoveOffloadTimer(conversation) -> (), MAY_USE_RESERVE;
         25 Deliver() -> (), IS_REPEATABLE;
         33 DeliverRun() -> (), IS_REPEATABLE;
         26 UpdateConversationState(user) -> Box<ConversationState>;
@@ -354,21 +370,21 @@ commands! {
         53 CountInvitations(user) -> ();
         56 ReserveMembership(user) -> ItemsAccepted;
         54 DeclineInvitation(conversation) -> ();
-        88 EndGrants(conversation) -> ();
-        89 ModerateGroup(conversation) -> GroupChanged;
-        55 EraseConsentRecords(owner) -> ();
-        120 RecordErasure(erasure) -> ();
-        70 ChangeFile(file) -> ();
+        88 EndGrants(conversation) -> (), MAY_USE_RESERVE;
+        89 ModerateGroup(conversation) -> GroupChanged, MAY_USE_RESERVE;
+        55 EraseConsentRecords(owner) -> (), MAY_USE_RESERVE;
+        120 RecordErasure(erasure) -> (), MAY_USE_RESERVE;
+        70 ChangeFile(file) -> (), MAY_USE_RESERVE;
         57 RewindInbox(user) -> ();
         79 CreateReport(subject) -> ();
-        80 ResolveReport(report) -> Box<Resolution>;
-        81 EraseFromReport(report) -> ();
-        82 ModerateMessage(conversation) -> ();
+        80 ResolveReport(report) -> Box<Resolution>, MAY_USE_RESERVE;
+        81 EraseFromReport(report) -> (), MAY_USE_RESERVE;
+        82 ModerateMessage(conversation) -> (), MAY_USE_RESERVE;
         60 RunRoleStep() -> RoleProgress, IS_REPEATABLE, ALLOWED_WHILE_READ_ONLY;
         61 SetPushTarget(user) -> PushTargetSet;
         62 ChangePushTarget(user) -> ();
         63 ClaimPushToken(token) -> TokenClaimed;
-        64 ReleasePushToken(token) -> ();
+        64 ReleasePushToken(token) -> (), MAY_USE_RESERVE;
         65 SendNotification(user) -> ();
         66 NotifyMembers() -> ItemsAccepted, IS_BULK;
         67 BeginNotifications() -> ItemsAccepted, IS_BULK;
@@ -428,6 +444,26 @@ fn may_end_streams(command: &[u8]) -> bool {
                 ..
             })) if concurrent_devices != ConcurrentDevices::Unlimited
         )
+}
+
+/// Whether an encoded command of a kind that may use the reserve neither frees space nor stops anyone.
+/// A change with which a user could grow the state without end is ordinary, too.
+fn is_ordinary_change(command: &[u8]) -> bool {
+    match Command::decode(&Bytes::copy_from_slice(command)) {
+        Ok(Command::ChangeGroup(group)) => group.change != GroupChange::Delete,
+        Ok(Command::ChangeMessage(message)) => message.content.is_some(),
+        Ok(Command::ChangeAccount(account)) => account.change == AccountChange::Reactivate,
+        Ok(Command::ChangeFollowers(feed)) => feed.change != FollowersChange::Account,
+        Ok(Command::RunTimer(run)) => matches!(run.timer, Timer::Send(..) | Timer::AddMentioned(_)),
+        Ok(Command::ChangeFile(file)) => {
+            matches!(
+                file.change,
+                FileChange::Create { .. } | FileChange::Refer { .. }
+            )
+        }
+        Ok(_) => false,
+        Err(_) => true,
+    }
 }
 
 impl Command {

@@ -1,11 +1,11 @@
 //! Disk space of a node, and whether the node still accepts writes.
 //!
 //! A node whose disk is full cannot write its log and state, and ends. So there is a reserve that
-//! no command may use:
+//! ordinary commands may not use:
 //!
-//! - Free space below the reserve: the node rejects commands, and transfers the leadership of its
-//!   shards where another node can lead.
-//! - Below half of the reserve: as a follower, it also rejects log entries with commands.
+//! - Free space below the reserve: the node accepts only commands that free space or stop an
+//!   attacker, and transfers the leadership of its shards where another node can lead.
+//! - Below half of the reserve: it rejects all commands, and as a follower their log entries.
 //!
 //! Accepted entries, flushes, the meta group and elections may use the reserve, and reads continue.
 //! The node accepts commands again as soon as there is free space. The warm disk has a reserve,
@@ -184,7 +184,8 @@ impl DiskMonitor {
         self.known_level.load(Ordering::Relaxed) == DiskPressure::None as u64
     }
 
-    /// Whether the node accepts log entries with commands from other leaders.
+    /// Whether the node accepts log entries with commands from other leaders, and the commands that
+    /// may use the reserve.
     pub fn takes_entries(&self) -> bool {
         self.known_level.load(Ordering::Relaxed) != DiskPressure::Critical as u64
     }

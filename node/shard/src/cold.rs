@@ -258,6 +258,10 @@ impl Replica {
                 "no cold tier is configured".to_owned(),
             ));
         };
+        // The shard would reject each range after its upload.
+        if !self.services.disk_monitor.takes_entries() {
+            return Err(self.disk_full());
+        }
         let webhooks_enabled = self.batch_context().webhooks.entries;
         let router = &self.services.router;
         let offloaded = cold.offload(&self.reader, &conversation, webhooks_enabled, router);

@@ -14,8 +14,8 @@ use carillon_control::map::META_SHARD;
 use carillon_core::apply::{Effects, SideEffect};
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{
-    BATCH_HEADER_BYTES_MAX, allowed_during_merge, encode_batch_header, push_command, pushed_bytes,
-    version_with,
+    BATCH_HEADER_BYTES_MAX, allowed_during_merge, encode_batch_header, may_use_reserve,
+    push_command, pushed_bytes, version_with,
 };
 use carillon_core::reply::{MessageSent, Reply};
 use carillon_core::{Seq, TimestampMs};
@@ -38,10 +38,21 @@ const DELIVERIES_WAITING_EXTRA: usize = 3 * BATCH_ITEMS_MAX as usize;
 const STEPS_WAITING_EXTRA: usize = 64;
 
 impl Replica {
-    /// Whether the disk has space for commands. Always true for the meta group, whose commands are
+    /// Whether the disk has space for a command. Always true for the meta group, whose commands are
     /// few and small.
-    fn has_disk_space(&self) -> bool {
-        self.services.disk_monitor.accepts_commands() || self.shard == META_SHARD
+    fn has_disk_space(&self, command: &[u8]) -> bool {
+        let disk = &self.services.disk_monitor;
+        disk.accepts_commands()
+            || self.shard == META_SHARD
+            || (disk.takes_entries() && may_use_reserve(command))
+    }
+
+    /// The rejection of a command for which the disk has no space.
+    pub(super) fn disk_full(&self) -> AttemptError {
+        AttemptError::Overloaded {
+            limit: disk::RESERVE_LIMIT,
+            max: self.services.disk_monitor.reserve_bytes(),
+        }
     }
 
     /// Whether an operator has skipped an entry because of this command.
@@ -77,11 +88,8 @@ impl Replica {
         match payload {
             // Accept deliveries of stored messages nevertheless: they are few, and reads behind
             // them would wait.
-            Payload::Command(_) if !self.has_disk_space() => {
-                return Err(AttemptError::Overloaded {
-                    limit: disk::RESERVE_LIMIT,
-                    max: self.services.disk_monitor.reserve_bytes(),
-                });
+            Payload::Command(command) if !self.has_disk_space(command) => {
+                return Err(self.disk_full());
             }
             Payload::Command(command) if self.has_failed_before(command) => {
                 let text = "this command has stopped a shard before, so this release rejects it";

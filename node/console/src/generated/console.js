@@ -554,6 +554,7 @@ var uU=Object.create;var dv=Object.defineProperty;var dU=Object.getOwnPropertyDe
 <ul>
 <li>On Kubernetes, increase <code>spec.storage.size</code> of the ImCluster. No node restarts. With <code>spec.storage.autoGrow</code>, the operator does this until it reaches <code>maxSize</code>.</li>
 <li>The volumes cannot grow: add nodes.</li>
+<li>Until there is space, offload, delete or ban (<code>docs/operate/disk-pressure.md</code>). That works while half of the reserve is free.</li>
 <li>Outside Kubernetes, delete other files from the disk. Or stop the node and move <code>data_dir</code> to a larger disk.</li>
 </ul>
 <p>The node accepts messages again when the free space exceeds the reserve by a quarter.</p>
