@@ -2,12 +2,16 @@
 //! Messages acknowledged before that time are there, later ones are not, despite crashes, splits
 //! and merges.
 
+mod chain;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
+use carillon_backup_format::Checkpoint;
 use carillon_client::admin_proto as proto;
 use carillon_client::{AdminClient, Api, text};
 use carillon_tests::eventually;
@@ -134,6 +138,17 @@ pub(super) async fn window(admin: &AdminClient, store: &str) -> Result<proto::Lo
     };
     let mut found = admin.call(request).await?.log_archives;
     found.pop().context("the store has no archive")
+}
+
+/// The file of the checkpoint with this time, if the store has it.
+pub(super) fn checkpoint_file(store: &Path, at_ms: i64) -> Result<Option<PathBuf>> {
+    let has_time = |path: &PathBuf| {
+        let bytes = std::fs::read(path).unwrap_or_default();
+        serde_json::from_slice::<Checkpoint>(&bytes).is_ok_and(|found| found.at_ms == at_ms)
+    };
+    let files = files_in(store)?.into_iter();
+    let mut checkpoints = files.filter(|path| path.ends_with("checkpoint.json"));
+    Ok(checkpoints.find(has_time))
 }
 
 /// Waits until the archive covers `since_ms`, and returns the latest archived time.
@@ -266,11 +281,8 @@ async fn archive_deletes_data_older_than_retention() -> Result<()> {
         Ok(())
     })
     .await?;
-    let marks = files_in(store.path())?;
-    let of_first =
-        |path: &std::path::PathBuf| path.ends_with(format!("{first_ms}/checkpoint.json"));
     ensure!(
-        !marks.iter().any(of_first),
+        checkpoint_file(store.path(), first_ms)?.is_none(),
         "the first checkpoint is still there"
     );
     // A store that rejects writes, as after a rotation of its keys, is a problem while it lasts.

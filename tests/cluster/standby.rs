@@ -24,7 +24,9 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 use tonic::Code;
 
-use super::archive::{Writers, archived, archived_since, are_there, now_ms, restored, window};
+use super::archive::{
+    Writers, archived, archived_since, are_there, checkpoint_file, now_ms, restored, window,
+};
 use super::backup::{
     USERS, address, check_unread_counts, create_groups, files_in, group, part_with_deltas,
     timeline, try_backup,
@@ -383,8 +385,7 @@ async fn standby_recovers_from_a_gap_and_fails_over_at_a_checkpoint() -> Result<
     // The archive loses a checkpoint that the standby needs.
     standby.kill_all().await?;
     let lost_ms = archived_since(&source_admin, &store, now_ms()).await?;
-    let mut files = files_in(store.path())?.into_iter();
-    let lost = files.find(|path| path.ends_with(format!("{lost_ms}/checkpoint.json")));
+    let lost = checkpoint_file(store.path(), lost_ms)?;
     std::fs::remove_file(lost.context("the checkpoint has no file")?)?;
     standby.spawn_all()?;
     standby.wait_all_ready(ROLE_LIMIT).await?;

@@ -10,14 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use carillon_backup_format::{Chunk, Cutter, entry_key};
+use carillon_backup_format::{Chunk, Cutter, entry_key, hash_of};
 use carillon_clock::now;
 use carillon_core::command::offloaded;
 use carillon_core::ids::ShardId;
 use carillon_core::offloading::SegmentId;
 use carillon_log::failpoint;
 use carillon_metrics::{Gauge, Registry, metrics};
-use carillon_proto::internal::{BackupArchived, ShardLogIndex, TakeCheckpoint};
+use carillon_proto::internal::{ArchivedSegment, BackupArchived, ShardLogIndex, TakeCheckpoint};
 use carillon_routing::cluster::Cluster;
 use carillon_shard::ReplicaCheckpoint;
 use carillon_shard::flush::LogRetention;
@@ -28,7 +28,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::log_archiver::checkpoint_directory;
+use crate::chain::CheckpointId;
 use crate::{BackupStore, LOG, NodeContext, SEGMENTS};
 
 /// Maximum number of files that wait to be copied, each of a few megabytes.
@@ -212,7 +212,7 @@ pub async fn archive_logs(
     let copier = LogCopier {
         backup_store: context.archive.backup_store(&request.store)?,
         cluster: context.cluster.meta().cluster_id.clone(),
-        at_ms: request.taken_at_ms,
+        checkpoint: CheckpointId::new(request.number, request.taken_at_ms),
     };
     // Keys are ordered by slot.
     checkpoints.sort_by_key(|shard| shard.slots.first);
@@ -239,21 +239,23 @@ pub async fn archive_logs(
         .try_collect()
         .await?;
     let contents = cutting.await??;
+    let mut segments = Vec::new();
     for segment in contents.segments {
-        copier.segment(context, segment).await?;
+        segments.extend(copier.segment(context, segment).await?);
     }
     failpoint::hit("archive.copied");
     Ok(BackupArchived {
         bytes: files.iter().map(|(_, bytes)| bytes).sum(),
         files: files.into_iter().map(|(name, _)| name).collect(),
         has_gap: contents.has_gap,
+        segments,
     })
 }
 
 struct LogCopier {
     backup_store: BackupStore,
     cluster: String,
-    at_ms: i64,
+    checkpoint: CheckpointId,
 }
 
 impl LogCopier {
@@ -261,34 +263,42 @@ impl LogCopier {
         let name = chunk.name.to_string();
         let stored = tokio::task::spawn_blocking(move || chunk.stored()).await?;
         let bytes = stored.len() as u64;
-        let directory = checkpoint_directory(&self.cluster, self.at_ms);
-        let path = self
-            .backup_store
-            .path(&directory.each_ref().map(String::as_str));
-        self.backup_store
-            .write(&path.join(name.as_str()), stored)
-            .await?;
+        let (store, id) = (&self.backup_store, self.checkpoint);
+        let path = store.checkpoint_path(&self.cluster, id, &name);
+        store.write(&path, stored).await?;
         Ok((name, bytes))
     }
 
-    /// Copies a segment that the log refers to, unless the archive has it.
-    async fn segment(&self, context: &NodeContext, segment: SegmentId) -> anyhow::Result<()> {
-        let name = segment.to_string();
-        let path = self
-            .backup_store
-            .path(&[&self.cluster, LOG, SEGMENTS, &name]);
-        if self.backup_store.store.head(&path).await.is_ok() {
-            return Ok(());
-        }
+    /// Copies a segment that the log refers to, unless the archive has it. Returns `None` if the cold
+    /// tier has lost it: all later entries must not wait for a segment that is gone.
+    async fn segment(
+        &self,
+        context: &NodeContext,
+        segment: SegmentId,
+    ) -> anyhow::Result<Option<ArchivedSegment>> {
         let cold = context.cold.as_ref();
         let cold = cold.context(
             "the log refers to the cold tier, but [cold] is not configured on this node",
         )?;
-        match cold.whole(segment).await {
-            // All later entries must not wait for a segment that is gone.
-            Err(error) if error.is_loss() => Ok(()),
-            whole => self.backup_store.write(&path, whole?).await,
+        let whole = match cold.whole(segment).await {
+            Err(error) if error.is_loss() => return Ok(None),
+            whole => whole?,
+        };
+
+        let (name, size_bytes) = (segment.to_string(), whole.len() as u64);
+        let path = self
+            .backup_store
+            .path(&[&self.cluster, LOG, SEGMENTS, &name]);
+        let stored = self.backup_store.store.head(&path).await;
+        if !stored.is_ok_and(|stored| stored.size == size_bytes) {
+            self.backup_store.write(&path, whole.clone()).await?;
         }
+        let hash = tokio::task::spawn_blocking(move || hash_of(&whole)).await?;
+        Ok(Some(ArchivedSegment {
+            name,
+            size_bytes,
+            hash,
+        }))
     }
 }
 

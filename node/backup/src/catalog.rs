@@ -10,6 +10,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStoreExt as _};
 
+use crate::chain::{CHECKPOINT, CheckpointId};
 use crate::verifier::files_of;
 use crate::{
     BackupStore, CLAIMS, DELETED, HEARTBEAT_TIMEOUT, IN_PROGRESS, LOG, MANIFEST, VERIFIED,
@@ -147,7 +148,7 @@ impl BackupStore {
         // A backup that starts after this uses only files that a manifest refers to.
         let files = self.files(&[cluster]).await?;
         let mut needed: HashSet<Path> = HashSet::new();
-        let mut oldest_ms = i64::MAX;
+        let mut bases = Vec::new();
         // An older backup may have the last copy of a segment that a later one lacks.
         let mut lost_segments = HashSet::new();
         for name in self.directories(&[cluster]).await? {
@@ -163,13 +164,13 @@ impl BackupStore {
             };
             lost_segments.extend(manifest.lost_segments.iter().cloned());
             if manifest.is_archive_base {
-                oldest_ms = oldest_ms.min(manifest.at_ms);
+                bases.push((CheckpointId::before(&manifest), manifest.at_ms));
             }
             needed.insert(self.path(&[cluster, &name, VERIFIED]));
             for &slots in &manifest.parts {
                 let path = self.part_path(cluster, &name, manifest.at_ms, slots);
                 // A backup that has lost this list must not keep all later ones from being deleted.
-                let part = self.read_intact_json(&path).await?;
+                let part = self.intact_part(&manifest, &name, slots).await?;
                 needed.insert(path);
                 for file in files_of(part.as_slice()) {
                     needed.extend([
@@ -180,23 +181,7 @@ impl BackupStore {
             }
         }
         let permanent = [DELETED, CLAIMS].map(|directory| self.path(&[cluster, directory]));
-        // Keep the log archive from the oldest remaining base backup on.
-        let log = self.path(&[cluster, LOG]);
-        let checkpoint_ms = |file: &ObjectMeta| {
-            let mut below = file.location.prefix_match(&log)?;
-            below.nth(1)?.as_ref().parse::<i64>().ok()
-        };
-        // Also keep the checkpoint before it, which says since when the archive has no gap.
-        let before = files.iter().filter_map(checkpoint_ms);
-        let before = before.filter(|at_ms| *at_ms <= oldest_ms).max();
-        let is_needed_by_archive = |file: &ObjectMeta| match checkpoint_ms(file) {
-            Some(at_ms) => oldest_ms < i64::MAX && Some(at_ms) >= before,
-            // Segments count by their upload time.
-            None => {
-                file.location.prefix_matches(&log)
-                    && file.last_modified.timestamp_millis() >= oldest_ms
-            }
-        };
+        let is_needed_by_archive = needed_by_archive(self.path(&[cluster, LOG]), &files, &bases);
         let unneeded: Vec<_> = files
             .into_iter()
             .filter(|file| !needed.contains(&file.location) && !is_needed_by_archive(file))
@@ -214,5 +199,35 @@ impl BackupStore {
             files: deleted.len() as u64,
             cleanup_deferred: false,
         })
+    }
+}
+
+/// Returns whether the log archive in the directory `log` needs a file. It begins at the oldest of
+/// `bases`, which has the id before each base backup, and its time.
+fn needed_by_archive(
+    log: Path,
+    files: &[ObjectMeta],
+    bases: &[(CheckpointId, i64)],
+) -> impl Fn(&ObjectMeta) -> bool + use<> {
+    let oldest = bases.iter().map(|(id, _)| *id).min();
+    // Also keep the checkpoint before it, which says since when the archive has no gap.
+    let checkpoints = files
+        .iter()
+        .filter(|file| file.location.filename() == Some(CHECKPOINT))
+        .filter_map(|file| {
+            let id = CheckpointId::of_file(&log, &file.location)?;
+            Some((id, file.last_modified.timestamp_millis()))
+        });
+    let before = checkpoints.filter(|(id, _)| Some(*id) <= oldest).max();
+    let first = before.map(|(id, _)| id).or(oldest);
+    // Segments count by their upload time. The clock of the cluster may have been ahead of the store's.
+    let times = bases.iter().chain(&before).map(|(_, at_ms)| *at_ms);
+    let since_ms = times.min().unwrap_or(i64::MAX);
+
+    move |file| match CheckpointId::of_file(&log, &file.location) {
+        Some(id) => first.is_some_and(|first| id >= first),
+        None => {
+            file.location.prefix_matches(&log) && file.last_modified.timestamp_millis() >= since_ms
+        }
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use bytes::Bytes;
 use carillon_backup_format::{
-    Chunk, ChunkLocation, Delta, FORMAT, Part, Segment, ShardLogPosition, StateCutter,
+    Chunk, ChunkLocation, Delta, FORMAT, Part, Segment, ShardLogPosition, StateCutter, hash_of,
 };
 use carillon_clock::ago;
 use carillon_cold::ColdTier;
@@ -69,6 +69,8 @@ pub(super) struct Copier {
     /// The previous backup's chunks that may get a delta, in key order.
     previous: Vec<ChunkLocation>,
     segments: Mutex<KnownFiles>,
+    /// The hashes of the segments that a backup lists already, by name.
+    segment_hashes: Mutex<HashMap<String, String>>,
     bytes_per_s: u64,
     /// When the next file may be transferred.
     leaves: Mutex<Instant>,
@@ -102,7 +104,7 @@ impl Copier {
             "" => None,
             base => backup_store.manifest(&cluster, base).await?,
         };
-        let mut previous = Vec::new();
+        let (mut previous, mut segment_hashes) = (Vec::new(), HashMap::new());
         if let Some(base) = base {
             let is_here = |&(first, last): &(u16, u16)| {
                 let mut ours = snapshots.iter().map(ShardSnapshot::slots);
@@ -110,14 +112,20 @@ impl Copier {
             };
             let mut parts = Vec::new();
             for &slots in base.parts.iter().filter(|slots| is_here(slots)) {
-                let path = backup_store.part_path(&cluster, &command.base, base.at_ms, slots);
                 // Without the list, its files are copied again.
-                parts.extend(backup_store.read_intact_json::<Part>(&path).await?);
+                parts.extend(
+                    backup_store
+                        .intact_part(&base, &command.base, slots)
+                        .await?,
+                );
             }
             let files = files_of(&parts);
             let unusable = backup_store.unusable(&cluster, &files).await?;
             for file in files.difference(&unusable) {
                 know(file.kind, file.name.clone(), &file.owner, file.bytes);
+                if file.kind == SEGMENTS {
+                    segment_hashes.insert(file.name.clone(), file.hash.clone());
+                }
             }
             // After an erasure, the file below a delta may have data of the erased users.
             if base.erased_ms == command.erased_ms {
@@ -148,6 +156,7 @@ impl Copier {
             chunks,
             previous,
             segments: Mutex::new(segments),
+            segment_hashes: Mutex::new(segment_hashes),
             bytes_per_s: command.bytes_per_s.max(1),
             leaves: Mutex::new(Instant::now()),
             slots: AtomicU64::default(),
@@ -288,7 +297,10 @@ impl Copier {
         let name = segment.to_string();
         let known = self.segments.lock().get(&name).cloned();
         let (backup, bytes) = match known {
-            Some(known) => known,
+            Some(known) => {
+                self.hash_unlisted(segment, known.1).await?;
+                known
+            }
             None => {
                 let SegmentSource::ColdTier(cold) = &self.source else {
                     return Ok(None);
@@ -305,7 +317,8 @@ impl Copier {
                     }
                     whole => whole?,
                 };
-                let bytes = self.copy(SEGMENTS, &name, whole).await?;
+                let bytes = self.copy(SEGMENTS, &name, whole.clone()).await?;
+                self.hash(segment, whole).await?;
                 let here = (self.name.clone(), bytes);
                 // Shards from a split have segments in common.
                 self.segments.lock().insert(name.clone(), here.clone());
@@ -313,11 +326,35 @@ impl Copier {
             }
         };
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        let hash = self.segment_hashes.lock().get(&name).cloned();
         Ok(Some(Segment {
             name,
             backup,
             bytes,
+            hash: hash.unwrap_or_default(),
         }))
+    }
+
+    /// Gets the hash of a segment that the store has, but no backup lists. It reads the original,
+    /// because the copy may be damaged already. The hash stays unknown if that fails.
+    async fn hash_unlisted(&self, segment: SegmentId, bytes: u64) -> anyhow::Result<()> {
+        let is_listed = self
+            .segment_hashes
+            .lock()
+            .contains_key(&segment.to_string());
+        if !is_listed && let SegmentSource::ColdTier(Some(cold)) = &self.source {
+            self.pace(bytes).await;
+            if let Ok(whole) = cold.whole(segment).await {
+                self.hash(segment, whole).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn hash(&self, segment: SegmentId, whole: Bytes) -> anyhow::Result<()> {
+        let hash = tokio::task::spawn_blocking(move || hash_of(&whole)).await?;
+        self.segment_hashes.lock().insert(segment.to_string(), hash);
+        Ok(())
     }
 
     /// Waits until the rate limit allows a transfer of this many bytes.

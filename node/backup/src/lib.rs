@@ -8,8 +8,9 @@
 //! segments back from one ([`repair`](mod@repair)).
 //!
 //! The log archive continuously gets all changes: one node runs it ([`log_archiver`]), and each
-//! node copies the log entries of its shards ([`archive`]). Both together give a backup of any
-//! point in time ([`point_in_time`], [`replay`]).
+//! node copies the log entries of its shards ([`archive`]). Its checkpoints form a [`chain`]. With a
+//! base backup they give a backup of any point in time ([`target_time`], [`point_in_time`],
+//! [`replay`]).
 //!
 //! A standby replays the archive of another cluster until it is promoted ([`standby`],
 //! [`source_files`]). For a switchover that cluster is demoted first ([`demotion`]). The leader of
@@ -22,9 +23,11 @@
 
 mod archive;
 mod catalog;
+mod chain;
 mod claims;
 mod copier;
 mod demotion;
+mod json;
 mod log_archiver;
 mod maker;
 mod origin;
@@ -38,6 +41,7 @@ mod role_steps;
 mod roles;
 mod source_files;
 mod standby;
+mod target_time;
 mod verifier;
 
 use std::sync::Arc;
@@ -45,7 +49,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use carillon_backup_format::{FORMAT, Manifest, Part};
+use carillon_backup_format::{FORMAT, Manifest, Part, hash_of};
 use carillon_cold::ColdTier;
 use carillon_objects as objects;
 use carillon_routing::calls::PeerCalls;
@@ -61,8 +65,9 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::archive::Archive;
 pub use crate::catalog::{BackupInfo, DeletionResult};
+pub use crate::chain::RecoveryWindow;
 pub use crate::claims::{confirm_role, delete_claims};
-pub use crate::log_archiver::{RecoveryWindow, run_log_archiver};
+pub use crate::log_archiver::run_log_archiver;
 pub use crate::maker::{BackupCreation, BackupRequest, make};
 pub use crate::origin::other_origin;
 pub use crate::participant::take_part;
@@ -134,6 +139,14 @@ fn part_directory<'a>(cluster: &'a str, name: &'a str, at_ms: &'a str) -> [&'a s
     [cluster, name, SLOTS, at_ms]
 }
 
+/// A time in milliseconds since 1970, as `restore.target_time` takes it.
+fn time_of(at_ms: i64) -> String {
+    let at = std::time::UNIX_EPOCH + Duration::from_millis(at_ms.max(0) as u64);
+    humantime::format_rfc3339_millis(at)
+        .to_string()
+        .replace(".000Z", "Z")
+}
+
 /// An object store with backups.
 #[derive(Clone)]
 pub struct BackupStore {
@@ -178,20 +191,33 @@ impl BackupStore {
             .with_context(|| format!("{path} is damaged"))
     }
 
-    /// Like [`Self::read_json`], but a file that is no JSON counts as missing: one damaged backup must
-    /// not stop the work on all others. JSON of another shape may be from a later release.
+    /// Like [`Self::read_json`], but a damaged file counts as missing: one damaged backup must not stop
+    /// the work on all others. JSON of another shape may be from a later release.
     async fn read_intact_json<T: DeserializeOwned>(
         &self,
         path: &Path,
     ) -> anyhow::Result<Option<T>> {
-        let is_damage = |error: &serde_json::Error| !error.is_data();
-        match self.read_json(path).await {
-            Err(error) if error.downcast_ref().is_some_and(is_damage) => {
-                tracing::warn!(%path, "a file of a backup is damaged; delete that backup");
-                Ok(None)
-            }
-            read => read,
+        self.read_listed_json(path, None).await
+    }
+
+    /// The same for a file whose hash another one may list.
+    async fn read_listed_json<T: DeserializeOwned>(
+        &self,
+        path: &Path,
+        hash: Option<&String>,
+    ) -> anyhow::Result<Option<T>> {
+        let Some(bytes) = self.read(path).await? else {
+            return Ok(None);
+        };
+        let value = if hash.is_some_and(|hash| *hash != hash_of(&bytes)) {
+            None
+        } else {
+            json::parse_checked(&bytes).with_context(|| format!("{path} is damaged"))?
+        };
+        if value.is_none() {
+            tracing::warn!(%path, "a file of a backup is damaged; delete that backup");
         }
+        Ok(value)
     }
 
     async fn write(&self, path: &Path, bytes: Bytes) -> anyhow::Result<()> {
@@ -237,7 +263,21 @@ impl BackupStore {
         self.path(&[a, b, c, d, &file])
     }
 
-    /// One part of a completed backup.
+    /// One part of a completed backup; `None` if it is missing or damaged.
+    async fn intact_part(
+        &self,
+        manifest: &Manifest,
+        name: &str,
+        slots: (u16, u16),
+    ) -> anyhow::Result<Option<Part>> {
+        let path = self.part_path(&manifest.cluster_id, name, manifest.at_ms, slots);
+        let index = manifest.parts.binary_search(&slots).ok();
+        let hash = index.and_then(|index| manifest.part_hashes.get(index));
+        let part: Option<Part> = self.read_listed_json(&path, hash).await?;
+        Ok(part.filter(|part| (part.first_slot, part.last_slot) == slots))
+    }
+
+    /// Like [`Self::intact_part`], but fails without the part.
     async fn part(
         &self,
         manifest: &Manifest,
@@ -245,7 +285,7 @@ impl BackupStore {
         slots: (u16, u16),
     ) -> anyhow::Result<Part> {
         let path = self.part_path(&manifest.cluster_id, name, manifest.at_ms, slots);
-        let part = self.read_intact_json(&path).await?;
+        let part = self.intact_part(manifest, name, slots).await?;
         part.with_context(|| format!("{path} is missing or damaged"))
     }
 
@@ -256,8 +296,7 @@ impl BackupStore {
             let manifest = self.manifest(cluster, &name).await?;
             done.extend(manifest.map(|manifest| (name, manifest)));
         }
-        // The names do not have to contain the time.
-        done.sort_by_key(|(_, manifest)| manifest.at_ms);
+        done.sort_by_key(|(_, manifest)| manifest.order());
         Ok(done)
     }
 
@@ -278,14 +317,10 @@ impl BackupStore {
         Ok(undamaged)
     }
 
-    /// The newest undamaged backup after a time from which the log archive can continue.
-    async fn base_after(
-        &self,
-        cluster: &str,
-        after_ms: i64,
-    ) -> anyhow::Result<Option<(String, Manifest)>> {
+    /// The newest undamaged backup from which the log archive can continue.
+    async fn newest_base(&self, cluster: &str) -> anyhow::Result<Option<(String, Manifest)>> {
         let mut backups = self.undamaged(cluster).await?;
-        backups.retain(|(_, backup)| backup.is_archive_base && backup.at_ms > after_ms);
+        backups.retain(|(_, backup)| backup.is_archive_base);
         Ok(backups.pop())
     }
 

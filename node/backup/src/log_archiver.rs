@@ -3,17 +3,23 @@
 //!
 //! The meta group's leader runs it. Owner of the state: the last checkpoint, which a new leader
 //! reads from the archive. Invariant: a checkpoint is written only when all log entries before it
-//! are in the archive. After a failure, the next checkpoint includes the missing ones.
+//! are in the archive, and only if its number is free. After a failure, the next checkpoint includes
+//! the missing entries.
 //!
 //! Merges and demotions request checkpoints in between.
 
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::ensure;
-use carillon_backup_format::{Checkpoint, FORMAT, Manifest, ShardCheckpoint, cover_all_slots};
+use carillon_backup_format::{
+    Checkpoint, FORMAT, Manifest, Segment, ShardCheckpoint, cover_all_slots,
+};
 use carillon_clock::{ago, now, until_trusted};
 use carillon_config::LogArchiveConfig;
-use carillon_control::map::{Demotion, META_SHARD};
+use carillon_control::map::{ClusterVersion, Demotion, META_SHARD};
 use carillon_log::failpoint;
 use carillon_objects::UPLOAD_BYTES_PER_S;
 use carillon_proto::internal::backup_command::Command;
@@ -22,41 +28,26 @@ use carillon_proto::internal::{
     BackupArchived, BackupCopy, CheckpointShard, ShardLogIndex, TakeCheckpoint,
 };
 use futures_util::future::try_join_all;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
+use crate::chain::{Cause, CheckpointId};
 use crate::maker::{REPORT_TIMEOUT, STEP_MAX, pause_all, send_all};
 use crate::{BackupRequest, BackupStore, LOG, NodeContext, Verification, make};
 
-/// The file that completes a checkpoint's directory.
-const CHECKPOINT: &str = "checkpoint.json";
-/// Checkpoints are grouped by day, so that the last one is found quickly.
-const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 /// Minimum interval between checkpoints while no shard changes.
 const IDLE_MS: i64 = 60 * 1000;
+/// The archive has stalled if no attempt succeeds for this many intervals,
+const STALL_INTERVALS: u32 = 3;
+/// and for at least this time, which allows for an election.
+const STALL_MIN: Duration = Duration::from_secs(15);
 /// Interval between checks of the base backups.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10 * 60);
+/// Interval between those checks that also read all checkpoints since the newest base backup.
+const CHAIN_CHECK_INTERVAL: Duration = Duration::from_secs(60 * 60);
 /// Delay before a failed base backup is repeated.
 const BACKUP_AGAIN_AFTER: Duration = Duration::from_secs(30);
-/// Maximum number of checkpoints that are read at the same time.
-const READS_CONCURRENT_MAX: usize = 16;
-
-/// The directory of a checkpoint and its files.
-pub(super) fn checkpoint_directory(cluster: &str, at_ms: i64) -> [String; 4] {
-    let day = (at_ms / DAY_MS).to_string();
-    [cluster.to_owned(), LOG.to_owned(), day, at_ms.to_string()]
-}
-
-/// The period to which a cluster can be restored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RecoveryWindow {
-    /// The time of the first base backup, in milliseconds since 1970.
-    pub from_ms: i64,
-    /// The time of the last checkpoint, in milliseconds since 1970.
-    pub through_ms: i64,
-}
 
 /// Runs the log archive whenever this node leads the meta group, until the node stops.
 pub async fn run_log_archiver(context: NodeContext, config: LogArchiveConfig) {
@@ -101,11 +92,7 @@ pub async fn run_log_archiver(context: NodeContext, config: LogArchiveConfig) {
         }
         let lag = context.archive.lag().unwrap_or_default();
         context.archive.metrics.lag_s.set(lag.as_secs() as i64);
-        if let Err(error) = archiver.check_backups().await {
-            context.archive.base_backups.failed(&error);
-            let error = format!("{error:#}");
-            tracing::warn!(error, "cannot check the backups of the archive; will retry");
-        }
+        archiver.check_backups_if_due();
     }
 }
 
@@ -115,8 +102,13 @@ struct LogArchiver {
     cluster: String,
     /// The last checkpoint; `None` until it was read.
     last: Option<Checkpoint>,
-    /// When the base backups are checked next; `None` for now.
-    next_check: Option<Instant>,
+    /// When the last attempt has found that checkpoint current, in milliseconds since 1970.
+    current_ms: Option<i64>,
+    /// When the last check of the base backups began, and the last one of the chain. `None` if due.
+    checked_at: Option<Instant>,
+    chain_checked_at: Option<Instant>,
+    /// The number of the last checkpoint that such a check has found missing or damaged, or 0.
+    lost_number: Arc<AtomicU64>,
     backup_task: Option<JoinHandle<()>>,
 }
 
@@ -135,7 +127,10 @@ impl LogArchiver {
             context,
             config,
             last: None,
-            next_check: None,
+            current_ms: None,
+            checked_at: None,
+            chain_checked_at: None,
+            lost_number: Arc::default(),
             backup_task: None,
         }
     }
@@ -154,15 +149,18 @@ impl LogArchiver {
                 self.last.insert(last.unwrap_or_default())
             }
         };
-        // A checkpoint with a wrong time would drag all later ones along.
         until_trusted().await;
+        let number = next_number(last, self.context.cluster.meta().cluster_version);
         // Read before the pause: the checkpoint is final only if no shard accepted writes by then.
         let demotion = self.context.cluster.meta().demotion.clone();
         let demotion = demotion.filter(Demotion::is_final);
         let began = Instant::now();
         let mut parts = pause_all(&self.context).await?;
-        // All shards are paused now. The clock of a previous leader may have been ahead.
-        let at_ms = now().0.max(last.at_ms + 1);
+        // All shards are paused now. Only their times order dated checkpoints, so these must rise.
+        let at_ms = match number {
+            0 => now().0.max(last.at_ms + 1),
+            _ => now().0,
+        };
         let archived = last.shards.iter().map(|shard| ShardLogIndex {
             shard_id: shard.shard,
             index: shard.index,
@@ -171,6 +169,7 @@ impl LogArchiver {
             store: self.config.store.clone(),
             taken_at_ms: at_ms,
             archived: archived.collect(),
+            number,
         });
         send_all(&parts, &command).await?;
         let reported = parts.iter_mut().map(|part| {
@@ -195,65 +194,85 @@ impl LogArchiver {
         });
         let archived = try_join_all(archived).await?;
         let meta = self.context.cluster.meta();
-        let checkpoint = Checkpoint {
+        let current_ms = self.current_ms.unwrap_or(last.at_ms);
+        let stall = STALL_MIN.max(self.config.interval * STALL_INTERVALS);
+        let has_stalled = at_ms - current_ms > stall.as_millis() as i64;
+        let mut checkpoint = Checkpoint {
             cluster_version: meta.cluster_version.0,
             demotion: demotion.map(|demotion| demotion.id.0),
-            ..next_checkpoint(last, at_ms, meta.history_generation(), shards, archived)
+            stalled_since_ms: has_stalled.then_some(current_ms),
+            ..next_checkpoint(
+                last,
+                (number, at_ms),
+                meta.history_generation(),
+                shards,
+                archived,
+            )
         };
-        let is_same = checkpoint.shards == last.shards
-            && checkpoint.demotion == last.demotion
-            && checkpoint.history_generation == last.history_generation;
-        if is_same && at_ms - last.at_ms < IDLE_MS {
-            return Ok(at_ms);
+        let lost_number = self.lost_number.load(Ordering::Relaxed).min(last.number);
+        checkpoint.complete_since_number = checkpoint.complete_since_number.max(lost_number);
+        let complete_since = |of: &Checkpoint| (of.complete_since_number, of.complete_since_ms);
+        let has_gap = complete_since(&checkpoint) != complete_since(last);
+        if !is_same(&checkpoint, last) || !(0..IDLE_MS).contains(&(at_ms - last.at_ms)) {
+            self.append(&backup_store, checkpoint).await?;
+            tracing::debug!(number, at_ms, paused = ?pause, "archive checkpoint written");
+            if has_gap {
+                tracing::info!("archive has a gap; starting a new base backup");
+                (self.checked_at, self.chain_checked_at) = (None, None);
+            }
         }
-        failpoint::hit("archive.checkpoint");
-        let directory = checkpoint_directory(&self.cluster, at_ms);
-        let path = backup_store.path(&directory.each_ref().map(String::as_str));
-        backup_store
-            .write_json(&path.join(CHECKPOINT), &checkpoint)
-            .await?;
-        tracing::debug!(at_ms, bytes = checkpoint.bytes, paused = ?pause, "archive checkpoint written");
-        if checkpoint.complete_since_ms != last.complete_since_ms {
-            tracing::info!("archive has a gap; starting a new base backup");
-            self.next_check = None;
-        }
-        self.last = Some(checkpoint);
+        self.current_ms = Some(at_ms);
         Ok(at_ms)
     }
 
-    /// Starts a base backup if none leads to the last checkpoint, or the newest one is too old or
-    /// has lost files.
-    async fn check_backups(&mut self) -> anyhow::Result<()> {
-        let Some(last) = self.last.as_ref().filter(|last| last.at_ms > 0) else {
-            return Ok(());
+    async fn append(&mut self, store: &BackupStore, mut next: Checkpoint) -> anyhow::Result<()> {
+        failpoint::hit("archive.checkpoint");
+        let is_first = store.append(&self.cluster, &mut next).await?;
+        let number = next.number;
+        // Otherwise the next attempt reads what the other writer has left.
+        self.last = is_first.then_some(next);
+        ensure!(is_first, "another node has written checkpoint {number}");
+        Ok(())
+    }
+
+    /// Starts a check of the base backups, unless one runs or the last one is recent.
+    fn check_backups_if_due(&mut self) {
+        let Some(last) = self.last.as_ref().filter(|last| !last.shards.is_empty()) else {
+            return;
         };
-        let backup_task = self.backup_task.as_ref();
-        if backup_task.is_some_and(|backup_task| !backup_task.is_finished())
-            || self.next_check.is_some_and(|at| Instant::now() < at)
-        {
-            return Ok(());
+        let has_failed = self.context.archive.base_backups.has_begun();
+        let is_due = |last: Option<Instant>, interval: Duration| {
+            last.is_none_or(|at| at.elapsed() >= interval.min(self.config.backup_interval))
+        };
+        let interval = if has_failed {
+            BACKUP_AGAIN_AFTER
+        } else {
+            CHECK_INTERVAL
+        };
+        let is_running = self
+            .backup_task
+            .as_ref()
+            .is_some_and(|task| !task.is_finished());
+        if is_running || !is_due(self.checked_at, interval) {
+            return;
         }
-        let backup_store = self.backup_store()?;
-        let young_ms = ago(self.config.backup_interval).0;
-        let done = backup_store.done(&self.cluster).await?;
-        let from_ms = last.complete_since_ms.max(young_ms);
-        let mut bases = done.iter().filter(|(_, backup)| backup.is_archive_base);
-        if let Some((name, base)) = bases.rfind(|(_, backup)| backup.at_ms >= from_ms)
-            && backup_store.check_files(base, name).await.is_ok()
-        {
-            self.context.archive.base_backups.end();
-            self.next_check =
-                Some(Instant::now() + CHECK_INTERVAL.min(self.config.backup_interval));
-            return Ok(());
+
+        let check = BaseCheck {
+            context: self.context.clone(),
+            config: self.config.clone(),
+            cluster: self.cluster.clone(),
+            last: last.clone(),
+            reads_chain: has_failed || is_due(self.chain_checked_at, CHAIN_CHECK_INTERVAL),
+            lost_number: self.lost_number.clone(),
+        };
+        self.checked_at = Some(Instant::now());
+        if check.reads_chain {
+            self.chain_checked_at = self.checked_at;
         }
-        self.next_check =
-            Some(Instant::now() + BACKUP_AGAIN_AFTER.min(self.config.backup_interval));
-        let (context, config) = (self.context.clone(), self.config.clone());
-        let cluster = self.cluster.clone();
         self.backup_task = Some(tokio::spawn(async move {
-            let created = create_base_backup(&context, &config, &backup_store, &cluster).await;
-            context.archive.base_backups.record(&created);
-            if let Err(error) = created {
+            let checked = check.run().await;
+            check.context.archive.base_backups.record(&checked);
+            if let Err(error) = checked {
                 let error = format!("{error:#}");
                 tracing::warn!(
                     error,
@@ -261,8 +280,79 @@ impl LogArchiver {
                 );
             }
         }));
-        Ok(())
     }
+}
+
+/// Makes sure that a recent and complete base backup leads to the last checkpoint.
+struct BaseCheck {
+    context: NodeContext,
+    config: LogArchiveConfig,
+    cluster: String,
+    last: Checkpoint,
+    reads_chain: bool,
+    lost_number: Arc<AtomicU64>,
+}
+
+impl BaseCheck {
+    async fn run(&self) -> anyhow::Result<()> {
+        let store = self.context.archive.backup_store(&self.config.store)?;
+        if self.has_base(&store).await? {
+            return Ok(());
+        }
+        create_base_backup(&self.context, &self.config, &store, &self.cluster).await
+    }
+
+    async fn has_base(&self, store: &BackupStore) -> anyhow::Result<bool> {
+        let mut done = store.done(&self.cluster).await?;
+        let recent = ago(self.config.backup_interval).0..=now().0 + IDLE_MS;
+        done.retain(|(_, backup)| recent.contains(&backup.at_ms) && self.last.continues(backup));
+        let Some((name, base)) = done.pop() else {
+            return Ok(false);
+        };
+        if store.check_files(&base, &name).await.is_err() {
+            return Ok(false);
+        }
+        if !self.reads_chain {
+            return Ok(true);
+        }
+
+        let position = store.position_of(&base, &name).await?;
+        let visit = &mut |_: Checkpoint| ControlFlow::Continue(());
+        let Some(broken) = store
+            .follow(&self.cluster, position, usize::MAX, visit)
+            .await?
+        else {
+            return Ok(true);
+        };
+        tracing::warn!(%broken, "the store has lost a checkpoint; starting a new base backup");
+        // Later checkpoints carry the number, so the recovery window begins after it.
+        if let CheckpointId::Numbered(number) = broken.id
+            && broken.cause != Cause::Truncated
+        {
+            self.lost_number.fetch_max(number, Ordering::Relaxed);
+        }
+        Ok(false)
+    }
+}
+
+/// The number of the checkpoint after `last`, or 0 if it is dated. The first checkpoint after an
+/// upgrade is still dated: its cluster version stops the readers of release 0.4 with an error.
+fn next_number(last: &Checkpoint, version: ClusterVersion) -> u64 {
+    let is_first = last.at_ms == 0 && version >= ClusterVersion::V2;
+    if last.number > 0 || is_first || last.cluster_version >= ClusterVersion::V2.0 {
+        last.number + 1
+    } else {
+        0
+    }
+}
+
+/// Whether a checkpoint tells nothing new but its time.
+fn is_same(next: &Checkpoint, last: &Checkpoint) -> bool {
+    next.shards == last.shards
+        && next.demotion == last.demotion
+        && next.history_generation == last.history_generation
+        && next.cluster_version == last.cluster_version
+        && next.complete_since_number == last.complete_since_number
 }
 
 /// The reported shards, ordered by slot.
@@ -286,7 +376,7 @@ fn in_order(reported: impl Iterator<Item = CheckpointShard>) -> Vec<ShardCheckpo
 /// The checkpoint after `last`, with the files that the nodes have copied.
 fn next_checkpoint(
     last: &Checkpoint,
-    at_ms: i64,
+    (number, at_ms): (u64, i64),
     history_generation: String,
     shards: Vec<ShardCheckpoint>,
     archived: Vec<BackupArchived>,
@@ -300,14 +390,33 @@ fn next_checkpoint(
     let has_gap =
         archived.iter().any(|part| part.has_gap) || history_generation != last.history_generation;
     let is_continuous = !last.shards.is_empty() && no_shard_missing && !has_gap;
+    let (complete_since_number, complete_since_ms) = if is_continuous {
+        (last.complete_since_number, last.complete_since_ms)
+    } else {
+        (number, at_ms)
+    };
+    let segments = archived.iter().flat_map(|part| &part.segments);
+    let segments = segments.map(|segment| Segment {
+        name: segment.name.clone(),
+        backup: LOG.to_owned(),
+        bytes: segment.size_bytes,
+        hash: segment.hash.clone(),
+    });
+    // After a damaged checkpoint, nothing is known of the earlier times.
+    let rises = at_ms > last.at_ms && !last.shards.is_empty();
     Checkpoint {
         format: FORMAT,
+        number,
         at_ms,
-        complete_since_ms: if is_continuous {
-            last.complete_since_ms
+        complete_since_number,
+        complete_since_ms,
+        rising_since_number: if rises {
+            last.rising_since_number
         } else {
-            at_ms
+            number
         },
+        previous_hash: last.hash.clone(),
+        segments: segments.collect(),
         previous_ms: last.at_ms,
         history_generation,
         shards,
@@ -371,140 +480,13 @@ pub(super) fn name_of(at_ms: i64) -> String {
 /// The automatic backups that no point in time from `from_ms` on needs. `done` is ordered by age,
 /// oldest first.
 fn old(done: Vec<(String, Manifest)>, from_ms: i64) -> Vec<String> {
-    let before = done.iter().filter(|(_, backup)| backup.at_ms <= from_ms);
+    let before = done
+        .iter()
+        .take_while(|(_, backup)| backup.at_ms <= from_ms);
     let expired = before.count().saturating_sub(1);
     let old = done.into_iter().take(expired);
     let old = old.filter(|(_, backup)| backup.is_automatic);
     old.map(|(name, _)| name).collect()
-}
-
-impl BackupStore {
-    /// The times of the checkpoint directories after `after_ms`, through `through_ms`, in order.
-    async fn checkpoint_times(
-        &self,
-        cluster: &str,
-        after_ms: i64,
-        through_ms: i64,
-    ) -> anyhow::Result<Vec<i64>> {
-        let (first, last) = (after_ms / DAY_MS, through_ms / DAY_MS);
-        let mut times = Vec::new();
-        for name in self.directories(&[cluster, LOG]).await? {
-            let is_meant = |day: i64| (first..=last).contains(&day);
-            if name.parse().is_ok_and(is_meant) {
-                let checkpoints = self.directories(&[cluster, LOG, &name]).await?;
-                times.extend(checkpoints.iter().filter_map(|at| at.parse::<i64>().ok()));
-            }
-        }
-        times.retain(|at| *at > after_ms && *at <= through_ms);
-        times.sort_unstable();
-        Ok(times)
-    }
-
-    /// The first `limit` checkpoints after a time, in order. Lists only new files, so frequent calls
-    /// are cheap.
-    pub(super) async fn checkpoints_since(
-        &self,
-        cluster: &str,
-        at_ms: i64,
-        limit: usize,
-    ) -> anyhow::Result<Vec<Checkpoint>> {
-        let mut times = Vec::new();
-        // The clock of the source may be ahead.
-        for day in at_ms / DAY_MS..=(now().0 + IDLE_MS) / DAY_MS {
-            if times.len() > limit {
-                break;
-            }
-            let directory = self.path(&[cluster, LOG, &day.to_string()]);
-            // After all files of that checkpoint, and before the next one.
-            let offset = directory.clone().join(format!("{at_ms}0"));
-            let mut files = self.store.list_with_offset(Some(&directory), &offset);
-            while let Some(file) = files.try_next().await? {
-                let mut below = file.location.prefix_match(&directory).into_iter().flatten();
-                let (at, name) = (below.next(), below.next());
-                if name.is_some_and(|name| name.as_ref() == CHECKPOINT) {
-                    times.extend(at.and_then(|at| at.as_ref().parse::<i64>().ok()));
-                }
-            }
-        }
-        times.retain(|time| *time > at_ms);
-        times.sort_unstable();
-        times.truncate(limit);
-        self.checkpoints_at(cluster, times).await
-    }
-
-    async fn checkpoints_at(
-        &self,
-        cluster: &str,
-        times: Vec<i64>,
-    ) -> anyhow::Result<Vec<Checkpoint>> {
-        let checkpoints = stream::iter(times)
-            .map(|at| self.checkpoint_at(cluster, at))
-            .buffered(READS_CONCURRENT_MAX)
-            .try_filter_map(async |checkpoint| Ok(checkpoint));
-        checkpoints.try_collect().await
-    }
-
-    async fn checkpoint_at(&self, cluster: &str, at_ms: i64) -> anyhow::Result<Option<Checkpoint>> {
-        let directory = checkpoint_directory(cluster, at_ms);
-        let path = self.path(&directory.each_ref().map(String::as_str));
-        let path = path.join(CHECKPOINT);
-        let checkpoint: Option<Checkpoint> = self.read_json(&path).await?;
-        if let Some(checkpoint) = &checkpoint {
-            ensure!(
-                checkpoint.format == FORMAT,
-                "{path} has format {}, but this release reads format {FORMAT}; use the release that wrote it",
-                checkpoint.format
-            );
-        }
-        Ok(checkpoint)
-    }
-
-    /// The newest checkpoint of a cluster.
-    async fn last_checkpoint(&self, cluster: &str) -> anyhow::Result<Option<Checkpoint>> {
-        let days = self.directories(&[cluster, LOG]).await?;
-        let mut days: Vec<i64> = days.iter().filter_map(|day| day.parse().ok()).collect();
-        days.sort_unstable();
-        for day in days.into_iter().rev() {
-            let (first, last) = (day * DAY_MS, (day + 1) * DAY_MS - 1);
-            let times = self.checkpoint_times(cluster, first - 1, last).await?;
-            // An interrupted checkpoint has a directory, but no file.
-            for at in times.into_iter().rev() {
-                if let Some(checkpoint) = self.checkpoint_at(cluster, at).await? {
-                    return Ok(Some(checkpoint));
-                }
-            }
-        }
-        Ok(None)
-    }
-
-    /// The checkpoints after `after_ms`, through `through_ms`.
-    pub(super) async fn checkpoints(
-        &self,
-        cluster: &str,
-        after_ms: i64,
-        through_ms: i64,
-    ) -> anyhow::Result<Vec<Checkpoint>> {
-        let times = self.checkpoint_times(cluster, after_ms, through_ms).await?;
-        self.checkpoints_at(cluster, times).await
-    }
-
-    /// The period to which a cluster can be restored; `None` without a log archive.
-    ///
-    /// # Errors
-    /// When the store does not answer, or a file in it is damaged.
-    pub async fn window(&self, cluster: &str) -> anyhow::Result<Option<RecoveryWindow>> {
-        let Some(last) = self.last_checkpoint(cluster).await? else {
-            return Ok(None);
-        };
-        let done = self.undamaged(cluster).await?;
-        let first = done
-            .iter()
-            .find(|(_, backup)| backup.is_archive_base && backup.at_ms >= last.complete_since_ms);
-        Ok(first.map(|(_, backup)| RecoveryWindow {
-            from_ms: backup.at_ms,
-            through_ms: last.at_ms.max(backup.at_ms),
-        }))
-    }
 }
 
 #[cfg(test)]
@@ -535,7 +517,13 @@ mod tests {
         let next = |last: &Checkpoint, at_ms, shards: Vec<CheckpointShard>, has_gap| {
             let shards = in_order(shards.into_iter());
             assert!(cover_all_slots(&shards), "{shards:?}");
-            next_checkpoint(last, at_ms, String::new(), shards, gap(has_gap))
+            next_checkpoint(
+                last,
+                (last.number + 1, at_ms),
+                String::new(),
+                shards,
+                gap(has_gap),
+            )
         };
         let first = next(&Checkpoint::default(), 10, all(1), false);
         assert_eq!(first.complete_since_ms, 10);
@@ -558,9 +546,34 @@ mod tests {
             ..second.clone()
         };
         assert_eq!(next(&rewound, 30, all(6), false).complete_since_ms, 30);
-        assert_eq!(next(&second, 30, all(6), true).complete_since_ms, 30);
+        assert_eq!(next(&second, 30, all(6), true).complete_since_number, 3);
+        let set_back = next(&second, 15, all(6), false);
+        assert_eq!(
+            (set_back.complete_since_number, set_back.rising_since_number),
+            (1, 3)
+        );
         let some = vec![shard(1, (0, 1_999), 6)];
         assert!(!cover_all_slots(&in_order(some.into_iter())));
+    }
+
+    #[test]
+    fn numbers_begin_after_a_dated_checkpoint_of_version_2() {
+        let (v1, v2) = (ClusterVersion::V1, ClusterVersion::V2);
+        for (last_number, last_ms, last_version, version, expected) in [
+            (0, 0, 0, v1, 0),
+            (0, 0, 0, v2, 1),
+            (0, 10, 1, v2, 0),
+            (0, 20, 2, v2, 1),
+            (7, 0, 0, v2, 8),
+        ] {
+            let last = Checkpoint {
+                number: last_number,
+                at_ms: last_ms,
+                cluster_version: last_version,
+                ..Checkpoint::default()
+            };
+            assert_eq!(next_number(&last, version), expected, "{last:?}");
+        }
     }
 
     #[test]

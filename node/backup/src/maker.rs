@@ -11,9 +11,9 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
-use carillon_backup_format::{FORMAT, Manifest, Part};
+use carillon_backup_format::{FORMAT, Manifest, Part, hash_of};
 use carillon_clock::now;
-use carillon_control::map::NodeState;
+use carillon_control::map::{ClusterVersion, NodeState};
 use carillon_core::TimestampMs;
 use carillon_core::ids::NodeId;
 use carillon_log::failpoint;
@@ -30,7 +30,7 @@ use tokio::time::{Instant, interval, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use crate::{BackupStore, HEARTBEAT_INTERVAL, IN_PROGRESS, MANIFEST, NodeContext};
+use crate::{BackupStore, HEARTBEAT_INTERVAL, IN_PROGRESS, MANIFEST, NodeContext, json};
 
 /// Timeout for reaching a node. Other nodes lead the shards of an unreachable one, or will soon.
 const REACH_MAX: Duration = Duration::from_secs(2);
@@ -132,6 +132,14 @@ pub async fn make(
     // Do this before reading the existing files: from now on none of them is deleted.
     refresh().await?;
     let (base, previous) = backup_store.done(cluster).await?.pop().unzip();
+    // Release 0.4 would number the next backup 0 again.
+    let (mut number, mut checkpoint) = (0, None);
+    if meta.cluster_version >= ClusterVersion::V2 {
+        number = previous.as_ref().map_or(0, |previous| previous.number) + 1;
+        // Read before the snapshot, so that the backup has all changes of this checkpoint.
+        let last = backup_store.last_checkpoint(cluster).await?;
+        checkpoint = last.and_then(|last| last.link());
+    }
     let ClusterSnapshot {
         mut parts,
         slots,
@@ -197,6 +205,8 @@ pub async fn make(
         omits_uploads: context.has_uploads,
         turn: previous.map_or(0, |previous| previous.turn_at(at.0)),
         erased_ms,
+        number,
+        checkpoint,
         ..Manifest::default()
     };
     let manifest = backup_store.complete(manifest, name, &slots).await?;
@@ -314,7 +324,7 @@ async fn try_snapshot_all(context: &NodeContext) -> anyhow::Result<ClusterSnapsh
 }
 
 impl BackupStore {
-    /// Checks that all files of these slots exist, and writes the manifest.
+    /// Checks that all files of these slots exist, which must be in order, and writes the manifest.
     pub(super) async fn complete(
         &self,
         mut manifest: Manifest,
@@ -323,10 +333,17 @@ impl BackupStore {
     ) -> anyhow::Result<Manifest> {
         let cluster = manifest.cluster_id.clone();
         let mut parts = Vec::new();
+        manifest.part_hashes.clear();
         for slots in slots {
-            parts.push(self.part(&manifest, name, *slots).await?);
+            let path = self.part_path(&cluster, name, manifest.at_ms, *slots);
+            let bytes = self.read(&path).await?;
+            let bytes = bytes.with_context(|| format!("{path} is missing"))?;
+            let part = serde_json::from_slice::<Part>(&bytes);
+            parts.push(part.with_context(|| format!("{path} is damaged"))?);
+            manifest.part_hashes.push(hash_of(&bytes));
         }
         manifest.summarize(name, &parts);
+        manifest.hash = json::hash_of_fields(&manifest)?;
         ensure!(manifest.is_complete(), "some slots were not copied");
         self.check_files(&manifest, name).await?;
         let path = self.path(&[&cluster, name, MANIFEST]);

@@ -20,11 +20,13 @@ use futures_util::{StreamExt as _, stream};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use crate::BackupStore;
+use crate::chain::CheckpointId;
 use crate::copier::{Copier, SegmentSource, Source, last_erasure};
-use crate::log_archiver::{checkpoint_directory, name_of};
+use crate::log_archiver::name_of;
 use crate::replay::Replay;
 use crate::restorer::fetch_state;
+use crate::target_time::Search;
+use crate::{BackupStore, time_of};
 
 /// Maximum number of files that are fetched at the same time.
 const FETCHES_CONCURRENT_MAX: usize = 8;
@@ -48,40 +50,47 @@ pub(super) async fn find_base(
     base: Option<&str>,
     through_ms: i64,
 ) -> anyhow::Result<(String, Manifest, Vec<Checkpoint>)> {
-    let target = name_of(through_ms);
+    let target = time_of(through_ms);
     let mut done = backup_store.done(cluster).await?;
-    let first = done.first().map(|(_, backup)| name_of(backup.at_ms));
+    let first = done
+        .iter()
+        .map(|(_, backup)| backup.at_ms)
+        .min()
+        .map(time_of);
     done.retain(|(name, backup)| {
         let is_meant = base.is_none_or(|base| base == name);
         is_meant && backup.is_archive_base && backup.at_ms <= through_ms
     });
     // A damaged one is the last resort: its files may have returned.
     let undamaged = backup_store.undamaged(cluster).await?;
-    done.sort_by_key(|(name, _)| undamaged.iter().any(|(other, _)| other == name));
+    let is_undamaged = |name: &String| undamaged.iter().any(|(other, _)| other == name);
+    done.sort_by_key(|(name, backup)| (is_undamaged(name), backup.at_ms));
     let Some((base_name, base)) = done.pop() else {
         bail!(
             "there is no base backup before {target}; oldest backup: {}",
             first.as_deref().unwrap_or("none")
         );
     };
-    let checkpoints = backup_store
-        .checkpoints(cluster, base.at_ms, through_ms)
+    backup_store.check_files(&base, &base_name).await?;
+
+    let last = backup_store.last_checkpoint(cluster).await?;
+    // Without an intact last checkpoint, only the whole chain tells where the clock was set back.
+    let intact = last.filter(|last| !last.shards.is_empty());
+    let rising_since_number = intact.map_or(u64::MAX, |last| last.rising_since_number);
+    let mut search = Search::new(through_ms, base.at_ms, rising_since_number);
+    let position = backup_store.position_of(&base, &base_name).await?;
+    let visit = &mut |next: Checkpoint| search.visit(next);
+    let broken = backup_store
+        .follow(cluster, position, usize::MAX, visit)
         .await?;
-    if let Some(gap) = checkpoints
-        .iter()
-        .find(|checkpoint| checkpoint.complete_since_ms > base.at_ms)
-    {
-        bail!(
-            "the log archive has a gap between backup {base_name} and {target}: it is complete only since {}",
-            name_of(gap.complete_since_ms)
-        );
-    }
+    let checkpoints = search.finish(broken)?;
+
     let newest = carillon_config::newest_version().0;
     if let Some(upgraded) = checkpoints.iter().find(|one| one.cluster_version > newest) {
         bail!(
             "the log archive has cluster version {} from {} on, and this release supports versions up to {newest}: choose an earlier time, or a later release",
             upgraded.cluster_version,
-            name_of(upgraded.at_ms)
+            time_of(upgraded.at_ms)
         );
     }
     Ok((base_name, base, checkpoints))
@@ -101,7 +110,6 @@ pub async fn create_backup_at(
     scratch: &Path,
 ) -> anyhow::Result<String> {
     let (base_name, base, checkpoints) = find_base(backup_store, cluster, base, through_ms).await?;
-    backup_store.check_files(&base, &base_name).await?;
     let Some(last) = checkpoints.last() else {
         return Ok(base_name);
     };
@@ -109,6 +117,10 @@ pub async fn create_backup_at(
     if backup_store.manifest(cluster, &name).await?.is_some() {
         return Ok(name);
     }
+    // The replay finds damaged entries, but would take a missing segment for one that the source lost.
+    backup_store
+        .verify_segments(&base, &base_name, &checkpoints)
+        .await?;
     let began = Instant::now();
     let checkpoint_count = checkpoints.len();
     tracing::info!(
@@ -218,14 +230,12 @@ impl LogReplay {
     pub async fn replay_through(&self, checkpoints: &[Checkpoint]) -> anyhow::Result<()> {
         let mut files = Vec::new();
         for checkpoint in checkpoints {
-            let directory = checkpoint_directory(&self.cluster, checkpoint.at_ms);
-            let directory = self
-                .backup_store
-                .path(&directory.each_ref().map(String::as_str));
+            let id = CheckpointId::of(checkpoint);
             for name in &checkpoint.files {
                 let chunk =
                     ChunkName::parse(name).context("invalid file name in the log archive")?;
-                files.push((directory.clone().join(name.as_str()), chunk));
+                let path = self.backup_store.checkpoint_path(&self.cluster, id, name);
+                files.push((path, chunk));
             }
         }
         let fetched = stream::iter(files)
@@ -296,6 +306,7 @@ async fn write_backup(
         is_automatic: true,
         turn: base.turn_at(last.at_ms),
         erased_ms,
+        checkpoint: last.link(),
         ..base.clone()
     };
     let manifest = backup_store.complete(manifest, name, &slots).await?;

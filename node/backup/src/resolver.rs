@@ -12,13 +12,10 @@ use carillon_core::ids::TimestampMs;
 use carillon_core::tenants::Tenancy;
 
 use crate::claims::in_time;
-use crate::log_archiver::name_of;
 use crate::point_in_time::{create_backup_at, find_base};
 use crate::role_steps::Subject;
 use crate::{BackupInfo, BackupStore};
 
-/// How long before the configured point in time the log archive may end, for [`check_restore`].
-const TARGET_DISTANCE_MS_MAX: i64 = 60_000;
 /// Two random cluster IDs do not begin or end with this many equal characters.
 const SIMILAR_CHARS_MIN: usize = 12;
 
@@ -133,12 +130,6 @@ pub async fn check_restore(
     if let Some(at_ms) = target_ms(config)? {
         let base = configured_backup(config).map(|(_, name)| name);
         (name, manifest, checkpoints) = find_base(&backup_store, &cluster, base, at_ms).await?;
-        let reached_ms = checkpoints.last().map_or(manifest.at_ms, |last| last.at_ms);
-        ensure!(
-            at_ms - reached_ms <= TARGET_DISTANCE_MS_MAX,
-            "the log archive has nothing between {} and target_time; to accept that loss, set target_time to a second after that",
-            name_of(reached_ms)
-        );
     }
     if let Some(disk_bytes) = disk_bytes {
         ensure!(
@@ -233,8 +224,7 @@ impl BackupStore {
              }| { Some((cluster, name, manifest?)) },
         );
         let mut done: Vec<_> = done.collect();
-        // The names do not have to contain the time.
-        done.sort_by_key(|(_, _, manifest)| manifest.at_ms);
+        done.sort_by_key(|(_, _, manifest)| manifest.order());
         let newest = done.pop();
         let newest = newest.with_context(|| format!("{store} has no backup"))?;
         let one = done.iter().all(|(cluster, ..)| *cluster == newest.0);

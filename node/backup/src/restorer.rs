@@ -8,7 +8,10 @@
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use carillon_backup_format::{ChunkError, ChunkLocation, ChunkName, Content, Manifest, Segment};
+use bytes::Bytes;
+use carillon_backup_format::{
+    ChunkError, ChunkLocation, ChunkName, Content, Manifest, Segment, hash_of,
+};
 use carillon_cold::ColdTier;
 use carillon_control::map::RestoredFrom;
 use carillon_core::SlotRange;
@@ -161,7 +164,7 @@ impl BackupStore {
         let content = self.read_chunk(paths.clone()).await?;
         if content.is_err() {
             for path in &paths {
-                self.record_if_damaged(path, STATE).await;
+                self.record_if_damaged(path, STATE, "").await;
             }
         }
         Ok(content)
@@ -203,14 +206,15 @@ impl BackupStore {
                 bytes: file.size,
                 backup: LOG.to_owned(),
                 name,
+                hash: String::new(),
             })),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(error).with_context(|| format!("cannot read {path}")),
         }
     }
 
-    /// Copies a segment into the cold tier, unless it is there. Returns false if the backup store
-    /// does not have it.
+    /// Copies a segment into the cold tier, unless it is there. Returns false if it is missing or
+    /// damaged in the backup store, and records that there.
     pub(super) async fn restore_segment(
         &self,
         cluster: &str,
@@ -222,7 +226,13 @@ impl BackupStore {
             return Ok(true);
         }
         let path = self.path(&[cluster, &segment.backup, SEGMENTS, &segment.name]);
-        let Some(bytes) = self.read(&path).await? else {
+        let (stored, hash) = (self.read(&path).await?, segment.hash.clone());
+        let is_intact = move |bytes: &Bytes| match hash.as_str() {
+            "" => carillon_cold_format::check(bytes).is_ok(),
+            hash => hash == hash_of(bytes),
+        };
+        let Some(bytes) = tokio::task::spawn_blocking(|| stored.filter(is_intact)).await? else {
+            self.record_if_damaged(&path, SEGMENTS, &segment.hash).await;
             return Ok(false);
         };
         cold.put(id, bytes).await?;
@@ -241,12 +251,8 @@ impl BackupStore {
         let first = segments.len() * which / of.max(1);
         segments.rotate_left(first);
         let copies = stream::iter(segments).map(async |segment| {
-            let copied = self.restore_segment(cluster, &segment, cold).await;
-            if !matches!(copied, Ok(true)) {
-                let path = self.path(&[cluster, &segment.backup, SEGMENTS, &segment.name]);
-                self.record_if_damaged(&path, SEGMENTS).await;
-            }
-            ensure!(copied?, "segment {} is missing", segment.name);
+            let is_copied = self.restore_segment(cluster, &segment, cold).await?;
+            ensure!(is_copied, "segment {} is missing or damaged", segment.name);
             Ok(())
         });
         copies

@@ -54,7 +54,7 @@ async fn find_source(
         Some((source, _)) => source.to_owned(),
         None => backup_store.newest_of_all(&config.store).await?.0,
     };
-    let base = backup_store.base_after(&source, 0).await?;
+    let base = backup_store.newest_base(&source).await?;
     let (name, manifest) =
         base.with_context(|| format!("the log archive of {source} has no base backup yet"))?;
     check_tenancy(&name, &manifest, tenancy)?;

@@ -22,7 +22,7 @@ use tokio::time::sleep;
 
 use crate::NodeContext;
 use crate::STATE;
-use crate::log_archiver::checkpoint_directory;
+use crate::chain::CheckpointId;
 use crate::role_steps::{NeedsBackup, run_in_shard};
 
 /// The size at which a command gets no further keys, in bytes.
@@ -101,9 +101,8 @@ pub async fn copy_source_file(
     };
     let path = match kind {
         SourceFileKind::Entries => {
-            let directory = checkpoint_directory(source, request.checkpoint_ms);
-            let directory = backup_store.path(&directory.each_ref().map(String::as_str));
-            directory.join(request.name.as_str())
+            let id = CheckpointId::new(request.checkpoint_number, request.checkpoint_ms);
+            backup_store.checkpoint_path(source, id, &request.name)
         }
         SourceFileKind::State => {
             backup_store.path(&[source, &request.backup, STATE, &request.name])
@@ -115,11 +114,15 @@ pub async fn copy_source_file(
                 name: request.name,
                 backup: request.backup,
                 bytes: request.size_bytes,
+                hash: request.hash,
             };
             if backup_store.restore_segment(source, &segment, cold).await? {
                 return Ok(CopySourceFileResponse::default());
             }
-            return Ok(lost(format!("segment {} is missing", segment.name)));
+            return Ok(lost(format!(
+                "segment {} is missing or damaged",
+                segment.name
+            )));
         }
         SourceFileKind::Unspecified => bail!("the request names no kind of file"),
     };

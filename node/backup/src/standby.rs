@@ -8,16 +8,18 @@
 //! Has no state except the [`FailoverTimer`]. Invariant: the cold tier has all segments of the
 //! position that the archive had.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
-use carillon_backup_format::{Checkpoint, Delta, Manifest, Part, Segment};
+use carillon_backup_format::{Checkpoint, CheckpointLink, Delta, Manifest, Part, Segment};
 use carillon_clock::now;
 use carillon_control::map::{
-    MetaState, PromotionMode, PublishFilters, SourceCheckpoint, Standby, StandbyStep, UpdateStandby,
+    MetaState, PromotionMode, PublishFilters, SourceCheckpoint, SourceLink, Standby, StandbyStep,
+    UpdateStandby,
 };
 use carillon_core::command::RoleStep;
 use carillon_core::keys::SlotKeys;
@@ -31,11 +33,11 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::log_archiver::name_of;
+use crate::chain::{Cause, ChainBreak, CheckpointId, Position};
 use crate::resolver::check;
 use crate::role_steps::{COMMAND_TIMEOUT, NeedsBackup, Subject, propose, run_in_all, run_in_shard};
 use crate::source_files::copy_on_next_node;
-use crate::{BackupStore, NodeContext, claims};
+use crate::{BackupStore, NodeContext, claims, time_of};
 
 /// Maximum number of checkpoints in a round.
 const ROUND_CHECKPOINTS_MAX: usize = 64;
@@ -51,20 +53,28 @@ const FAILOVER_MERGE_MS_MAX: i64 = 60_000;
 /// Interval between checks of the failover's progress.
 const FAILOVER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// When this node first saw the request for a failover, and the last progress since.
+/// What this node knows of a requested failover.
 #[derive(Default)]
-pub(super) struct FailoverTimer(Mutex<Option<(TimestampMs, Instant)>>);
+pub(super) struct FailoverTimer {
+    /// When it first saw the request, and the last progress since.
+    times: Mutex<Option<(TimestampMs, Instant)>>,
+    /// The last checkpoint of the archive after the request.
+    target: Mutex<Option<CheckpointId>>,
+}
 
 impl FailoverTimer {
     /// Starts the timer unless it runs, or stops it. Returns its values.
     fn update(&self, is_requested: bool) -> Option<(TimestampMs, Instant)> {
-        let mut timer = self.0.lock();
-        *timer = is_requested.then(|| timer.unwrap_or_else(|| (now(), Instant::now())));
-        *timer
+        if !is_requested {
+            *self.target.lock() = None;
+        }
+        let mut times = self.times.lock();
+        *times = is_requested.then(|| times.unwrap_or_else(|| (now(), Instant::now())));
+        *times
     }
 
     fn record_progress(&self) {
-        if let Some((_, progress_at)) = &mut *self.0.lock() {
+        if let Some((_, progress_at)) = &mut *self.times.lock() {
             *progress_at = Instant::now();
         }
     }
@@ -194,7 +204,9 @@ impl<'a> Follower<'a> {
             StandbyStep::Promoting { .. } => return self.promote().await,
             StandbyStep::Restored => return Ok(Next::Wait),
             StandbyStep::AwaitingBackup { after } => {
-                return self.next_base(*after, "the standby cannot replay").await;
+                return self
+                    .next_base(*after, "the standby cannot replay", None)
+                    .await;
             }
             // Recovered shards may have lost entries.
             _ if standby.rewound_at != meta.rewound_at => return Ok(awaiting(TimestampMs(0))),
@@ -203,7 +215,10 @@ impl<'a> Follower<'a> {
                     // The position stays valid, and a missing file may return.
                     Err(error) if error.is::<NeedsBackup>() => {
                         let why = error.to_string();
-                        self.next_base(standby.position.at, &why).await
+                        let cause = error
+                            .downcast_ref::<ChainBreak>()
+                            .map(|broken| broken.cause);
+                        self.next_base(standby.position.at, &why, cause).await
                     }
                     next => next,
                 };
@@ -231,14 +246,32 @@ impl<'a> Follower<'a> {
         self.context.archive.backup_store(&self.standby.store)
     }
 
+    /// Whether a base backup is after the standby's position, whose time is `after`. Any one is after
+    /// the time 0. `cause` has stopped the standby, if that was a break of the chain.
+    fn is_after(&self, base: &Manifest, after: TimestampMs, cause: Option<Cause>) -> bool {
+        // The source has then used the numbers again.
+        if after.0 == 0 || matches!(cause, Some(Cause::Truncated | Cause::Foreign)) {
+            return base.at_ms > after.0;
+        }
+        let position = chain_position(&self.standby.position).id();
+        (CheckpointId::before(base), base.at_ms) > (position, after.0)
+    }
+
     /// Selects the newest base backup after a time. `why` says why the standby needs one.
-    async fn next_base(&self, after: TimestampMs, why: &str) -> anyhow::Result<Next> {
+    async fn next_base(
+        &self,
+        after: TimestampMs,
+        why: &str,
+        cause: Option<Cause>,
+    ) -> anyhow::Result<Next> {
         let (backup_store, source) = (self.backup_store()?, self.source);
-        let Some((name, manifest)) = backup_store.base_after(source, after.0).await? else {
+        let newest = backup_store.newest_base(source).await?;
+        let Some((name, manifest)) = newest.filter(|(_, base)| self.is_after(base, after, cause))
+        else {
             let meanwhile = match self.standby.replayed_through {
                 Some(at) => format!(
                     "Until then a failover has the data through {}",
-                    name_of(at.0)
+                    time_of(at.0)
                 ),
                 None => "Until then it cannot be promoted".to_owned(),
             };
@@ -264,6 +297,7 @@ impl<'a> Follower<'a> {
         let position = SourceCheckpoint {
             at: TimestampMs(manifest.at_ms),
             shards,
+            link: manifest.checkpoint.clone().map(source_link),
             ..SourceCheckpoint::default()
         };
         Ok(Next::StepTo(
@@ -321,9 +355,15 @@ impl<'a> Follower<'a> {
     /// Stages the next round, or begins the requested promotion.
     async fn stage(&self, merged: &[Slot]) -> anyhow::Result<Next> {
         let (backup_store, position) = (self.backup_store()?, &self.standby.position);
-        let listed =
-            backup_store.checkpoints_since(self.source, position.at.0, ROUND_CHECKPOINTS_MAX);
-        let checkpoints = listed.await?;
+        let mut checkpoints = Vec::new();
+        let visit = &mut |next: Checkpoint| {
+            checkpoints.push(next);
+            ControlFlow::Continue(())
+        };
+        let from = chain_position(position);
+        let broken = backup_store
+            .follow(self.source, from, ROUND_CHECKPOINTS_MAX, visit)
+            .await?;
         let is_final = position.demotion.is_some_and(|demotion| {
             let mut later = checkpoints.iter();
             later.all(|checkpoint| checkpoint.demotion == Some(demotion.0))
@@ -331,11 +371,15 @@ impl<'a> Follower<'a> {
         if is_final && self.standby.promotion.is_some() {
             return Ok(Next::Step(StandbyStep::Claiming));
         }
-        // The source may still run, so a failover does not wait for later checkpoints.
-        if let Some((requested_at, _)) = self.timer.update(is_failover(self.meta))
-            && (checkpoints.is_empty() || position.at >= requested_at)
+        let is_at_end = checkpoints.is_empty() && broken.is_none();
+        if self.timer.update(is_failover(self.meta)).is_some()
+            && (is_at_end || self.has_reached_failover_target(&backup_store).await?)
         {
             return Ok(FAILOVER);
+        }
+        if let Some(broken) = broken.filter(|_| checkpoints.is_empty()) {
+            let needs_backup = NeedsBackup(broken.to_string());
+            return Err(anyhow::Error::new(broken).context(needs_backup));
         }
         let round = next_round(position, checkpoints, self.meta.cluster_version.0)?;
         let Some(target) = round.last().map(source_checkpoint) else {
@@ -348,26 +392,56 @@ impl<'a> Follower<'a> {
             }
             return Ok(Next::Step(StandbyStep::Staging { merged: absorbed }));
         }
-        let mut files = Vec::new();
+        self.copy_round(&backup_store, round).await?;
+        Ok(Next::StepTo(StandbyStep::Replaying, target))
+    }
+
+    /// Whether the standby has all that the archive had at the request for a failover. The source may
+    /// still run, so it does not wait for later checkpoints.
+    async fn has_reached_failover_target(&self, store: &BackupStore) -> anyhow::Result<bool> {
+        let known = *self.timer.target.lock();
+        let target = match known {
+            Some(target) => Some(target),
+            None => store.last_id(self.source).await?,
+        };
+        *self.timer.target.lock() = target;
+        Ok(Some(chain_position(&self.standby.position).id()) >= target)
+    }
+
+    /// Stages the entries of some checkpoints in the shards, and copies their segments.
+    async fn copy_round(&self, store: &BackupStore, round: Vec<Checkpoint>) -> anyhow::Result<()> {
+        let (mut files, mut segments) = (Vec::new(), BTreeMap::new());
         for checkpoint in round {
             for name in checkpoint.files {
                 files.push(CopySourceFileRequest {
+                    checkpoint_number: checkpoint.number,
                     checkpoint_ms: checkpoint.at_ms,
                     ..self.request(SourceFileKind::Entries, name)
                 });
             }
-        }
-        let concurrent = COPIES_PER_NODE_MAX * self.context.cluster.nodes_up();
-        let mut segments = Vec::new();
-        for name in self.copy_chunks(files, concurrent).await? {
-            let id = SegmentId::parse(&name).context("invalid segment name")?;
-            match backup_store.archived(self.source, id).await? {
-                Some(segment) => segments.push(segment),
-                None => log_lost(&name),
+            for segment in checkpoint.segments {
+                segments.insert(segment.name.clone(), segment);
             }
         }
-        self.copy_segments(segments, concurrent).await?;
-        Ok(Next::StepTo(StandbyStep::Replaying, target))
+
+        // A checkpoint lists no segment that the source has lost, and those of release 0.4 list none.
+        let concurrent = COPIES_PER_NODE_MAX * self.context.cluster.nodes_up();
+        for name in self.copy_chunks(files, concurrent).await? {
+            if segments.contains_key(&name) {
+                continue;
+            }
+            let id = SegmentId::parse(&name).context("invalid segment name")?;
+            match store.archived(self.source, id).await? {
+                Some(segment) => _ = segments.insert(name, segment),
+                // That stops no standby, as it stops no backup. The scrub of the cold tier reports it.
+                None => tracing::error!(
+                    segment = name,
+                    "cold tier segment is missing in the archive"
+                ),
+            }
+        }
+        self.copy_segments(segments.into_values().collect(), concurrent)
+            .await
     }
 
     fn request(&self, kind: SourceFileKind, name: String) -> CopySourceFileRequest {
@@ -405,14 +479,10 @@ impl<'a> Follower<'a> {
         let request = CopySourceFileRequest {
             backup: segment.backup,
             size_bytes: segment.bytes,
-            ..self.request(SourceFileKind::Segment, segment.name.clone())
+            hash: segment.hash,
+            ..self.request(SourceFileKind::Segment, segment.name)
         };
-        match self.copy(request).await {
-            Err(error) if !error.is::<NeedsBackup>() => return Err(error),
-            Err(_) => log_lost(&segment.name),
-            Ok(_) => {}
-        }
-        Ok(())
+        self.copy(request).await.map(drop)
     }
 
     async fn replay(&self) -> anyhow::Result<Next> {
@@ -470,9 +540,15 @@ fn is_failover(meta: &MetaState) -> bool {
     standby.is_some_and(|standby| standby.promotion == Some(PromotionMode::Failover))
 }
 
-/// A lost segment stops no standby, as it stops no backup. The scrub of the cold tier reports it.
-fn log_lost(segment: &str) {
-    tracing::error!(segment, "cold tier segment is missing in the archive");
+fn source_link(CheckpointLink { number, hash }: CheckpointLink) -> SourceLink {
+    SourceLink { number, hash }
+}
+
+fn chain_position(position: &SourceCheckpoint) -> Position {
+    let link = position.link.clone();
+    let link = link.map(|SourceLink { number, hash }| CheckpointLink { number, hash });
+    let indexes = position.shards.iter().map(|of| (of.shard.0, of.index));
+    Position::new(position.at.0, link, indexes)
 }
 
 fn source_shard(part: &Part) -> anyhow::Result<SourceShard> {
@@ -506,6 +582,7 @@ fn source_checkpoint(checkpoint: &Checkpoint) -> SourceCheckpoint {
         shards: shards.collect(),
         history_generation: checkpoint.history_generation.clone(),
         demotion: checkpoint.demotion.map(RoleEpoch),
+        link: checkpoint.link().map(source_link),
     }
 }
 
@@ -513,7 +590,7 @@ fn source_checkpoint(checkpoint: &Checkpoint) -> SourceCheckpoint {
 /// the absorbed shard must be complete before.
 ///
 /// # Errors
-/// When the first one does not continue from the position, or needs a later cluster version.
+/// When the first one needs a later cluster version.
 fn next_round(
     position: &SourceCheckpoint,
     checkpoints: Vec<Checkpoint>,
@@ -522,17 +599,10 @@ fn next_round(
     let (mut round, mut reached, mut bytes) = (Vec::new(), position.clone(), 0);
     for checkpoint in checkpoints {
         let next = source_checkpoint(&checkpoint);
-        let has_gap = checkpoint.previous_ms.max(checkpoint.complete_since_ms) > reached.at.0;
         let needs = checkpoint.cluster_version;
         let has_merge = !reached.merged_at(&next).is_empty();
-        if !round.is_empty()
-            && (has_gap || needs > version || has_merge || bytes >= ROUND_BYTES_MAX)
-        {
+        if !round.is_empty() && (needs > version || has_merge || bytes >= ROUND_BYTES_MAX) {
             break;
-        }
-        if has_gap {
-            let why = format!("the log archive has a gap after {}", name_of(reached.at.0));
-            return Err(NeedsBackup(why).into());
         }
         ensure!(
             needs <= version,
@@ -552,7 +622,7 @@ mod tests {
 
     use super::*;
 
-    /// A checkpoint 10 ms after the previous one, with these shards.
+    /// A checkpoint with these shards.
     fn checkpoint(at_ms: i64, shards: &[u32]) -> Checkpoint {
         let shard = |&shard: &u32| ShardCheckpoint {
             shard,
@@ -560,7 +630,6 @@ mod tests {
         };
         Checkpoint {
             at_ms,
-            previous_ms: at_ms - 10,
             cluster_version: 1,
             shards: shards.iter().map(shard).collect(),
             ..Checkpoint::default()
@@ -574,23 +643,14 @@ mod tests {
     }
 
     #[test]
-    fn round_ends_before_a_merge_and_a_gap() -> anyhow::Result<()> {
-        let split = || vec![checkpoint(20, &[1]), checkpoint(30, &[1, 3])];
-        for last in [checkpoint(40, &[1]), checkpoint(50, &[1, 3])] {
-            assert_eq!(round([split(), vec![last]].concat())?, [20, 30]);
-        }
+    fn round_ends_before_a_merge() -> anyhow::Result<()> {
+        let (split, merged) = (checkpoint(30, &[1, 3]), checkpoint(40, &[1]));
+        assert_eq!(round(vec![checkpoint(20, &[1]), split, merged])?, [20, 30]);
         Ok(())
     }
 
     #[test]
-    fn round_fails_at_a_gap_and_a_later_version() {
-        let restarted = Checkpoint {
-            complete_since_ms: 20,
-            ..checkpoint(20, &[1, 2])
-        };
-        for first in [restarted, checkpoint(30, &[1, 2])] {
-            assert!(round(vec![first]).is_err_and(|error| error.is::<NeedsBackup>()));
-        }
+    fn round_fails_at_a_later_version() {
         let upgraded = Checkpoint {
             cluster_version: 2,
             ..checkpoint(20, &[1, 2])

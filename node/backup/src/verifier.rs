@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashMap};
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use carillon_backup_format::{
-    Checkpoint, ChunkError, ChunkLocation, ChunkName, Content, Manifest, Part,
+    Checkpoint, ChunkError, ChunkLocation, ChunkName, Content, Manifest, Part, Segment, hash_of,
 };
 use carillon_clock::now;
 use carillon_core::SlotRange;
@@ -17,7 +17,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
 
-use crate::log_archiver::checkpoint_directory;
+use crate::chain::CheckpointId;
 use crate::{BackupStore, DAMAGED, SEGMENTS, STATE, VERIFIED, Verification};
 
 /// Maximum number of chunks or segments that are read at the same time.
@@ -34,6 +34,20 @@ pub(super) struct BackupFile {
     pub kind: &'static str,
     pub name: String,
     pub bytes: u64,
+    /// See [`Segment::hash`]. Empty for the state, whose names are hashes.
+    pub hash: String,
+}
+
+impl From<&Segment> for BackupFile {
+    fn from(segment: &Segment) -> Self {
+        Self {
+            owner: segment.backup.clone(),
+            kind: SEGMENTS,
+            name: segment.name.clone(),
+            bytes: segment.bytes,
+            hash: segment.hash.clone(),
+        }
+    }
 }
 
 /// The results of [`BackupStore::usable_files`], by owner and kind.
@@ -46,6 +60,7 @@ fn files_of_chunk(chunk: &ChunkLocation) -> Vec<BackupFile> {
         kind: STATE,
         name: name.to_owned(),
         bytes,
+        hash: String::new(),
     });
     files.collect()
 }
@@ -55,13 +70,7 @@ pub(super) fn files_of(parts: &[Part]) -> BTreeSet<BackupFile> {
     let chunks = parts.iter().flat_map(|part| &part.chunks);
     let chunks = chunks.flat_map(files_of_chunk);
     let segments = parts.iter().flat_map(|part| &part.segments);
-    let segments = segments.map(|segment| BackupFile {
-        owner: segment.backup.clone(),
-        kind: SEGMENTS,
-        name: segment.name.clone(),
-        bytes: segment.bytes,
-    });
-    chunks.chain(segments).collect()
+    chunks.chain(segments.map(BackupFile::from)).collect()
 }
 
 /// Fails if there are problems. The Kubernetes operator recognizes the beginning of this text.
@@ -176,7 +185,7 @@ impl BackupStore {
         let (mut parts, mut problems) = (Vec::new(), Vec::new());
         for &slots in &manifest.parts {
             let path = self.part_path(&manifest.cluster_id, name, manifest.at_ms, slots);
-            match self.read_intact_json(&path).await? {
+            match self.intact_part(manifest, name, slots).await? {
                 Some(part) => parts.push(part),
                 None => problems.push(format!("{path}: the file is missing or damaged")),
             }
@@ -209,7 +218,7 @@ impl BackupStore {
 
     /// Verifies a file of a backup that a restore or a standby could not use. If it is damaged,
     /// records that for the file, and for the backups that need it.
-    pub(super) async fn record_if_damaged(&self, path: &Path, kind: &'static str) {
+    pub(super) async fn record_if_damaged(&self, path: &Path, kind: &'static str, hash: &str) {
         let parts: Vec<String> = path.parts().map(|part| part.as_ref().to_owned()).collect();
         // The layout of `file_path`.
         let [.., cluster, owner, _, name] = parts.as_slice() else {
@@ -217,7 +226,7 @@ impl BackupStore {
         };
         let marker = self.path(&[cluster.as_str(), owner, DAMAGED, name]);
         let recorded = async {
-            if self.verify_file(path, kind).await?.is_some() {
+            if self.verify_file(path, kind, hash).await?.is_some() {
                 self.write(&marker, Bytes::new()).await?;
                 self.record_damaged_backups(cluster).await;
             }
@@ -313,19 +322,62 @@ impl BackupStore {
         let mut problems = Vec::new();
         let report = &mut |_, _, problem: Option<String>| problems.extend(problem);
         self.verify(manifest, name, report).await?;
-        let mut paths = Vec::new();
+        ensure_restorable(name, &problems)?;
+        // A restore also compares the sizes. That finds an exchanged segment without a hash.
+        self.check_files(manifest, name).await?;
+
+        let mut files = Vec::new();
         for checkpoint in checkpoints {
-            let directory = checkpoint_directory(&manifest.cluster_id, checkpoint.at_ms);
-            let directory = self.path(&directory.each_ref().map(String::as_str));
-            let files = checkpoint.files.iter();
-            paths.extend(files.map(|file| directory.clone().join(file.as_str())));
+            let id = CheckpointId::of(checkpoint);
+            for file in &checkpoint.files {
+                let path = self.checkpoint_path(&manifest.cluster_id, id, file);
+                files.push((path, STATE, String::new()));
+            }
         }
-        let read = stream::iter(paths)
-            .map(async |path| self.verify_file(&path, STATE).await)
-            .buffer_unordered(READS_CONCURRENT_MAX);
-        let read: Vec<Option<String>> = read.try_collect().await?;
-        problems.extend(read.into_iter().flatten());
-        ensure_restorable(name, &problems)
+        self.verify_all(name, files).await?;
+        self.verify_segments(manifest, name, checkpoints).await
+    }
+
+    /// Reads the segments that these checkpoints add to a backup.
+    ///
+    /// # Errors
+    /// When one is missing or damaged, or the store does not answer.
+    pub(super) async fn verify_segments(
+        &self,
+        manifest: &Manifest,
+        name: &str,
+        checkpoints: &[Checkpoint],
+    ) -> anyhow::Result<()> {
+        let (parts, _) = self.intact_parts(manifest, name).await?;
+        let of_backup = parts.into_iter().flat_map(|part| part.segments);
+        let mut known = BTreeSet::from_iter(of_backup.map(|segment| segment.name));
+        let segments = checkpoints.iter().flat_map(|one| &one.segments);
+        let added = segments.filter(|segment| known.insert(segment.name.clone()));
+        let added = BTreeSet::from_iter(added.map(BackupFile::from));
+
+        let (cluster, mut files) = (manifest.cluster_id.as_str(), Vec::new());
+        for file in &added {
+            files.push((self.file_path(cluster, file), SEGMENTS, file.hash.clone()));
+        }
+        self.verify_all(name, files).await?;
+        self.note(self.unmark(cluster, &added).await);
+        Ok(())
+    }
+
+    /// Reads files of the log archive after the backup `name`. Each has the arguments of
+    /// [`Self::verify_file`].
+    async fn verify_all(
+        &self,
+        name: &str,
+        files: Vec<(Path, &'static str, String)>,
+    ) -> anyhow::Result<()> {
+        let mut reads = Vec::new();
+        for (path, kind, hash) in &files {
+            reads.push(self.verify_file(path, kind, hash));
+        }
+        let reads = stream::iter(reads).buffer_unordered(READS_CONCURRENT_MAX);
+        let problems: Vec<Option<String>> = reads.try_collect().await?;
+        ensure_restorable(name, &Vec::from_iter(problems.into_iter().flatten()))
     }
 
     /// Returns each file with its problem, if any. The files are a segment, or those of `chunk`.
@@ -343,7 +395,9 @@ impl BackupStore {
         };
         if chunk.is_none() || of_chunk.is_some() {
             for (index, path) in paths.iter().enumerate() {
-                problems[index] = self.verify_file(path, files[index].kind).await?;
+                problems[index] = self
+                    .verify_file(path, files[index].kind, &files[index].hash)
+                    .await?;
             }
         }
         // If intact files do not fit together, a mark on the last keeps later backups from them.
@@ -378,14 +432,23 @@ impl BackupStore {
     }
 
     /// What is wrong with a file, if anything.
-    async fn verify_file(&self, path: &Path, kind: &'static str) -> anyhow::Result<Option<String>> {
+    async fn verify_file(
+        &self,
+        path: &Path,
+        kind: &'static str,
+        hash: &str,
+    ) -> anyhow::Result<Option<String>> {
         let Some(bytes) = self.read(path).await? else {
             return Ok(Some(format!("{path}: the file is missing")));
         };
         let name = path.filename().and_then(ChunkName::parse);
+        let hash = hash.to_owned();
         let check = move || {
             if kind == SEGMENTS {
-                return Ok(carillon_cold_format::check(&bytes).map(drop)?);
+                carillon_cold_format::check(&bytes)?;
+                let is_listed = hash.is_empty() || hash == hash_of(&bytes);
+                ensure!(is_listed, "the segment does not match its listed hash");
+                return Ok(());
             }
             let name = name.context("the file name is not that of a chunk")?;
             let content = Content::read(&name, &bytes)?;

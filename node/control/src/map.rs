@@ -72,8 +72,8 @@ pub use self::registry::{
 };
 pub use self::reply::{ClusterCreated, MetaReply, MetaStateUpdated, MoveStarted, NodeJoined};
 pub use self::roles::{
-    Claims, Demotion, DemotionStep, Promotion, PromotionMode, RoleError, SourceCheckpoint, Standby,
-    StandbyStep,
+    Claims, Demotion, DemotionStep, Promotion, PromotionMode, RoleError, SourceCheckpoint,
+    SourceLink, Standby, StandbyStep,
 };
 pub use self::rules::{
     PlacementRule, PlacementRules, RULE_NAME_BYTES_MAX, RULE_NODES_MAX, RULES_MAX, RuleSubject,

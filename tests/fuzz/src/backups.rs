@@ -129,6 +129,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
             name: "segment".to_owned(),
             backup: "monday".to_owned(),
             bytes: 50,
+            hash: "3f0a".to_owned(),
         }],
         ..Part::default()
     };

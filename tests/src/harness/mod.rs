@@ -383,6 +383,18 @@ impl Cluster {
         Ok(output.with_context(|| format!("{args:?} did not finish in time"))??)
     }
 
+    /// Runs `carillon-node --check-restore` in development mode, and returns its error, if any. Unlike
+    /// [`Self::beside`], it lets simulated time pass while the program works.
+    pub async fn check_restore(&self, id: u64) -> Result<Option<String>> {
+        let (program, output) = (config::node_binary()?, tempfile::NamedTempFile::new()?);
+        let [check, dev, option] = ["--check-restore", "--dev", "--config"].map(Path::new);
+        let args = [check, dev, option, &self.node(id).config];
+        let mut process = Process::start(&program, &args, &[], output.path(), None, None)?;
+        let status = process.wait(BESIDE_LIMIT).await?;
+        let printed = std::fs::read_to_string(output)?;
+        Ok((!status.success()).then_some(printed))
+    }
+
     /// Starts a new node that joins the cluster, and waits until it is ready. Returns its id, which
     /// is the next free one.
     pub async fn join(&mut self) -> Result<u64> {

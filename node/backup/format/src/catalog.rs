@@ -66,6 +66,28 @@ pub struct Manifest {
     /// When the last erasure of users ended, in milliseconds since 1970; 0: never.
     #[serde(default)]
     pub erased_ms: i64,
+    /// One more than the number of the previous backup in the store, so that a wrong clock does not
+    /// change their order. 0 before cluster version 2.
+    #[serde(default)]
+    pub number: u64,
+    /// The last numbered checkpoint that the store had when the backup began.
+    #[serde(default)]
+    pub checkpoint: Option<CheckpointLink>,
+    /// The SHA-256 of the file of each of `parts`, in hexadecimal. Empty from release 0.4.
+    #[serde(default)]
+    pub part_hashes: Vec<String>,
+    /// The SHA-256 of all other fields, in hexadecimal. Empty from release 0.4.
+    #[serde(default)]
+    pub hash: String,
+}
+
+/// Identifies a numbered checkpoint, and with it all checkpoints before it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckpointLink {
+    /// See [`Checkpoint::number`].
+    pub number: u64,
+    /// See [`Checkpoint::hash`].
+    pub hash: String,
 }
 
 /// The content of a slot range.
@@ -151,6 +173,9 @@ pub struct Segment {
     pub backup: String,
     /// The size in bytes.
     pub bytes: u64,
+    /// The SHA-256 of the file, in hexadecimal; empty if unknown.
+    #[serde(default)]
+    pub hash: String,
 }
 
 /// The position of a shard in its log.
@@ -197,6 +222,9 @@ impl From<Merges> for MergeState {
 
 /// A checkpoint of the log archive: a time to which a cluster can be restored, and the changes of
 /// its shards since the previous checkpoint.
+///
+/// From cluster version 2 on, checkpoints are *numbered*, and form a chain of hashes. Earlier ones are
+/// *dated*: their times name and order them, and they may lack the fields after `bytes`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkpoint {
     /// [`FORMAT`].
@@ -225,6 +253,49 @@ pub struct Checkpoint {
     pub files: Vec<String>,
     /// Total size of the chunks, in bytes.
     pub bytes: u64,
+    /// The cold tier segments to which the entries refer, except those that were lost.
+    #[serde(default)]
+    pub segments: Vec<Segment>,
+    /// Counts from 1 without a gap. 0 for a dated checkpoint.
+    #[serde(default)]
+    pub number: u64,
+    /// The oldest checkpoint from which the archive has no known gap up to this one. Its own number
+    /// if its files do not continue the previous one. 0 if `complete_since_ms` tells that.
+    #[serde(default)]
+    pub complete_since_number: u64,
+    /// The last checkpoint that was not later than its previous one, because the clock was set back.
+    #[serde(default)]
+    pub rising_since_number: u64,
+    /// Set if attempts were missed, or the clock has jumped ahead: the last time at which the previous
+    /// checkpoint was current, in milliseconds since 1970.
+    #[serde(default)]
+    pub stalled_since_ms: Option<i64>,
+    /// The `hash` of the previous checkpoint.
+    #[serde(default)]
+    pub previous_hash: String,
+    /// The SHA-256 of all other fields, in hexadecimal. It covers the files, because their names are
+    /// their hashes.
+    #[serde(default)]
+    pub hash: String,
+}
+
+impl Checkpoint {
+    /// The link to this checkpoint, if it is numbered.
+    pub fn link(&self) -> Option<CheckpointLink> {
+        (self.number > 0).then(|| CheckpointLink {
+            number: self.number,
+            hash: self.hash.clone(),
+        })
+    }
+
+    /// Whether the archive has no known gap between a backup and this checkpoint.
+    pub fn continues(&self, backup: &Manifest) -> bool {
+        backup.is_archive_base
+            && match &backup.checkpoint {
+                Some(link) => (self.complete_since_number..=self.number).contains(&link.number),
+                None => self.complete_since_number == 0 && backup.at_ms >= self.complete_since_ms,
+            }
+    }
 }
 
 /// The position of a shard at a checkpoint.
@@ -299,6 +370,11 @@ impl Manifest {
         let new_segments = segments.values().filter(|segment| segment.backup == name);
         self.new_bytes = new_chunks.map(|(.., bytes)| bytes).sum::<u64>()
             + new_segments.map(|segment| segment.bytes).sum::<u64>();
+    }
+
+    /// The key that orders the backups of a cluster, oldest first.
+    pub fn order(&self) -> (u64, i64) {
+        (self.number, self.at_ms)
     }
 
     /// Whether the backup has every slot exactly once.

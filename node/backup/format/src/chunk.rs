@@ -44,6 +44,11 @@ impl ChunkName {
     }
 }
 
+/// The SHA-256 of any bytes, in hexadecimal.
+pub fn hash_of(bytes: &[u8]) -> String {
+    ChunkName::of(bytes).to_string()
+}
+
 pub(crate) fn parse_hex(text: &str) -> Option<Vec<u8>> {
     let byte = |at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
     (0..text.len()).step_by(2).map(byte).collect()

@@ -11,13 +11,16 @@
 //! Between backups, the log archive stores the changes of the shards:
 //!
 //! ```text
-//! CLUSTER/_log/DAY/AT/checkpoint.json   a Checkpoint: the shards' positions, and the log files
-//! CLUSTER/_log/DAY/AT/77b2…             a chunk: log entries since the previous checkpoint
-//! CLUSTER/_log/segments/0191…           a cold tier segment that was created since
-//! CLUSTER/_claims/ID.json               the cluster that continues after a final checkpoint
-//! CLUSTER/_claims/primary.json          the promoted standby that has replaced the cluster
-//! CLUSTER/_claims/standby.json          the first standby of the cluster
+//! CLUSTER/_log/chain/G/N/checkpoint.json  a Checkpoint: the shards' positions, and the log files
+//! CLUSTER/_log/chain/G/N/77b2…            a chunk: log entries since the previous checkpoint
+//! CLUSTER/_log/DAY/AT/…                   the same before cluster version 2
+//! CLUSTER/_log/segments/0191…             a cold tier segment that was created since
+//! CLUSTER/_claims/ID.json                 the cluster that continues after a final checkpoint
+//! CLUSTER/_claims/primary.json            the promoted standby that has replaced the cluster
+//! CLUSTER/_claims/standby.json            the first standby of the cluster
 //! ```
+//!
+//! `N` is the number of a checkpoint, and `G` groups a thousand of them.
 //!
 //! A later backup refers to unchanged chunks and segments of earlier backups. For a changed chunk
 //! it adds a delta. Each backup stores some stripes of slots without deltas, in turn, so a chunk
@@ -32,9 +35,9 @@ mod entry;
 mod stripes;
 
 pub use self::catalog::{
-    Checkpoint, Chunk as ChunkLocation, Clock, Delta, FORMAT, Manifest, Part, Segment,
-    ShardCheckpoint, ShardLogPosition, cover_all_slots,
+    Checkpoint, CheckpointLink, Chunk as ChunkLocation, Clock, Delta, FORMAT, Manifest, Part,
+    Segment, ShardCheckpoint, ShardLogPosition, cover_all_slots,
 };
-pub use self::chunk::{Chunk, ChunkError, ChunkName, Content, Cutter, ScanCallback};
+pub use self::chunk::{Chunk, ChunkError, ChunkName, Content, Cutter, ScanCallback, hash_of};
 pub use self::entry::{entry_key, entry_of};
 pub use self::stripes::{STRIPES, StateCutter};

@@ -94,6 +94,17 @@ pub struct SourceCheckpoint {
     pub history_generation: String,
     /// For a final checkpoint: the demotion that has stopped all writes.
     pub demotion: Option<RoleEpoch>,
+    /// The numbered checkpoint that this is, or that a base backup follows. Since cluster version 2.
+    pub link: Option<SourceLink>,
+}
+
+/// A numbered checkpoint of the source's log archive.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct SourceLink {
+    /// Its number.
+    pub number: u64,
+    /// Its hash, which the next checkpoint must name.
+    pub hash: String,
 }
 
 impl SourceCheckpoint {

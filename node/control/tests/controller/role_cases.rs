@@ -36,6 +36,7 @@ fn checkpoint(shards: &[(u32, u16)]) -> SourceCheckpoint {
         shards: shards.collect(),
         history_generation: "source-0".to_owned(),
         demotion: Some(RoleEpoch(1)),
+        link: None,
     }
 }
 

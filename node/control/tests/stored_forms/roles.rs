@@ -2,7 +2,7 @@
 
 use carillon_control::map::{
     Demotion, DemotionStep, FoundClaim, Promotion, PromotionMode, RoleError, SourceCheckpoint,
-    Standby, StandbyStep,
+    SourceLink, Standby, StandbyStep,
 };
 use carillon_core::ids::{ShardId, Slot, SlotRange, TimestampMs};
 use carillon_core::records::{RoleEpoch, SourcePosition};
@@ -20,6 +20,7 @@ pub fn source_checkpoint() -> SourceCheckpoint {
         shards: vec![shard],
         history_generation: "c2-0".to_owned(),
         demotion: Some(RoleEpoch(302)),
+        link: None,
     }
 }
 
@@ -103,4 +104,12 @@ pub fn add(forms: &mut Forms) {
         RoleError::ShardsFixed,
         RoleError::OtherStep,
     ]);
+    let link = SourceLink {
+        number: 304,
+        hash: "77b2".to_owned(),
+    };
+    forms.add(&SourceCheckpoint {
+        link: Some(link),
+        ..source_checkpoint()
+    });
 }
