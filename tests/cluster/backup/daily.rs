@@ -1,7 +1,7 @@
 //! A daily backup uploads little, although the day's messages are spread over the whole state.
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_backup_format::ChunkLocation;
+use carillon_backup_format::{ChunkLocation, Manifest};
 use carillon_client::proto as v1;
 use carillon_client::{BackendClient, Credentials, text};
 use carillon_tests::harness::{Cluster, ClusterOptions};
@@ -92,7 +92,15 @@ async fn daily_backup_uploads_less_than_a_tenth_and_restores_alone() -> Result<(
         delete(&admin, &store, &last).await?;
         last = backup;
     }
-    // Each file is intact, but the list does not give the state.
+    // Each file is intact, but the list does not give the state. A manifest of release 0.4 has no
+    // hashes, which would show that first.
+    let directory = store.path().join(&last.cluster_id).join(&last.name);
+    let manifest_path = directory.join("manifest.json");
+    let mut manifest: Manifest = serde_json::from_slice(&std::fs::read(&manifest_path)?)?;
+    manifest.part_hashes.clear();
+    let mut fields = serde_json::to_value(manifest)?;
+    fields.as_object_mut().context("no fields")?.remove("hash");
+    std::fs::write(manifest_path, fields.to_string())?;
     let (path, intact) = part_with_deltas(&store, &last)?;
     let damages: [fn(&mut ChunkLocation); 4] = [
         |chunk| chunk.keys += 1,
