@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::archive::{archived, archived_since, now_ms, restored, target_time};
-use super::backup::{address, files_in, try_backup};
+use super::backup::{address, files_in, timeline, try_backup};
 use super::standby::{has, promote_standby};
 use super::tiers::{admin, api, cold_messages};
 
@@ -348,6 +348,45 @@ async fn cluster_starts_from_an_old_backup_and_its_log_archive() -> Result<()> {
         let (stored, cold) = (Stored::unpack(&release)?, tempfile::tempdir()?);
         let options = stored.restored(&cold, &target_time(stored.archived_ms()?));
         stored.check(&Cluster::start(options).await?).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_and_standby_continue_from_dated_to_numbered_checkpoints() -> Result<()> {
+    if releases().await?.is_empty() {
+        return Ok(());
+    }
+    let stored = Stored::unpack(Path::new("baseline/0.4.0"))?;
+    let source = stored.start().await?;
+    let (ann, source_admin) = (api(&source, "ann")?, admin(&source)?);
+    let is_numbered = |file: &PathBuf| file.iter().any(|part| part == "chain");
+    let mut archived_ms = 0;
+    for step in ["dated", "last dated", "numbered", "numbered again"] {
+        if step == "last dated" {
+            ensure!(source.finalize_upgrade(1).await?, "nothing was finalized");
+        }
+        ann.send("team", text(step)).await?;
+        archived_ms = archived_since(&source_admin, &stored.backups, now_ms()).await?;
+        let has_chain = files_in(stored.backups.path())?.iter().any(is_numbered);
+        ensure!(
+            step == "last dated" || has_chain == (step != "dated"),
+            "{step}"
+        );
+    }
+    let complete = timeline(&ann, "team").await?;
+    drop(source);
+
+    for settings in ["standby = true".to_owned(), target_time(archived_ms)] {
+        let cold = tempfile::tempdir()?;
+        let mut cluster = Cluster::unstarted(stored.restored(&cold, &settings))?;
+        cluster.spawn_all()?;
+        if settings.contains("standby") {
+            has(&admin(&cluster)?, archived_ms).await?;
+        }
+        cluster.wait_all_ready(RESTART_LIMIT).await?;
+        let read = timeline(&api(&cluster, "ann")?, "team").await?;
+        ensure!(read == complete, "with {settings}: {read:#?}");
     }
     Ok(())
 }
