@@ -170,7 +170,7 @@ pub async fn drain(
     })
 }
 
-/// Warns if the other nodes cannot hold the devices of a drained one. It is no reason to refuse,
+/// Warns if the other nodes cannot hold the devices of a drained one. It does not reject the drain,
 /// because a restart is also the way to raise the limits.
 pub(super) async fn warn_of_client_capacity(admin: &AdminClient) -> std::io::Result<()> {
     // If the cluster does not answer, the drain itself says so.
