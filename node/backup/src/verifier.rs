@@ -226,7 +226,9 @@ impl BackupStore {
         };
         let marker = self.path(&[cluster.as_str(), owner, DAMAGED, name]);
         let recorded = async {
-            if self.verify_file(path, kind, hash).await?.is_some() {
+            // A standby meets the file again at each retry, and the record lists all backups.
+            let is_recorded = self.store.head(&marker).await.is_ok();
+            if !is_recorded && self.verify_file(path, kind, hash).await?.is_some() {
                 self.write(&marker, Bytes::new()).await?;
                 self.record_damaged_backups(cluster).await;
             }
