@@ -248,6 +248,13 @@ async fn reserve_is_for_what_frees_space_or_stops_an_attacker() -> Result<()> {
         admin.call(OffloadConversationRequest { conversation_id })
     };
     ensure!(offload("old").await?.messages > 0, "nothing is offloaded");
+    al.delete_message("spam", 2).await?;
+    let removal = v1::RemoveMembersRequest {
+        conversation_id: "spam".to_owned(),
+        member_ids: vec!["bo".to_owned()],
+        ..Default::default()
+    };
+    al.call(removal).await?;
     let conversation_id = "spam".to_owned();
     al.call(v1::DeleteConversationRequest { conversation_id })
         .await?;

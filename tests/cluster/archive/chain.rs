@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use carillon_backup_format::Checkpoint;
 use carillon_client::admin_proto::{ListBackupsRequest, OffloadConversationRequest};
 use carillon_client::proto::Message;
 use carillon_client::text;
@@ -359,7 +360,16 @@ async fn lost_checkpoint_is_an_error_that_names_the_last_good_time() -> Result<(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clock_that_jumps_ahead_and_returns_loses_nothing() -> Result<()> {
-    const AHEAD_FOR: Duration = Duration::from_secs(10);
+    jump_and_return(2 * DAY_MS).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clock_that_jumps_back_and_returns_loses_nothing() -> Result<()> {
+    jump_and_return(-2 * DAY_MS).await
+}
+
+async fn jump_and_return(shift_ms: i64) -> Result<()> {
+    const WRONG_FOR: Duration = Duration::from_secs(10);
     const LATER_MESSAGES: usize = 16;
     if !require_simulation() {
         return Ok(());
@@ -372,13 +382,20 @@ async fn clock_that_jumps_ahead_and_returns_loses_nothing() -> Result<()> {
     standby.spawn_all()?;
     has(&admin(&standby)?, 1).await?;
 
-    source
-        .cluster
-        .set_clock(1, ClockFault::shifted(2 * DAY_MS))?;
-    al.send(TEAM, text("ahead")).await?;
-    archived_since(&source_admin, &source.store, now_ms() + DAY_MS).await?;
-    try_backup(&source_admin, &address(&source.store), "ahead").await?;
-    sleep(AHEAD_FOR).await;
+    source.cluster.set_clock(1, ClockFault::shifted(shift_ms))?;
+    al.send(TEAM, text("wrong")).await?;
+    eventually(ARCHIVE_LIMIT, async || {
+        let is_wrong = |file: &PathBuf| {
+            let read = serde_json::from_slice::<Checkpoint>(&fs::read(file).unwrap_or_default());
+            read.is_ok_and(|read| (read.at_ms - now_ms()).abs() > DAY_MS)
+        };
+        let files = files_in(source.store.path())?;
+        ensure!(files.iter().any(is_wrong), "no checkpoint has a wrong time");
+        Ok(())
+    })
+    .await?;
+    try_backup(&source_admin, &address(&source.store), "wrong").await?;
+    sleep(WRONG_FOR).await;
     // The standby must replay more than its position's time suggests.
     standby.kill_all().await?;
     source.cluster.set_clock(1, ClockFault::default())?;
