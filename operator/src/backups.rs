@@ -247,11 +247,7 @@ impl Backups {
         let (stored, may_copy) = destination(backup, &cluster_id).ok_or(BackupError::Foreign)?;
         // Record the name first. So a purge finds the files of any attempt, and a backup that waits
         // never copies a cluster that has replaced its own.
-        let named = ImBackupStatus {
-            backup: Some(stored.clone()),
-            ..backup.status.clone().unwrap_or_default()
-        };
-        self.update(backup, named).await?;
+        self.record_name(backup, &stored).await?;
         let Some(_turn) = Turn::take(&self.busy, key(&cluster)) else {
             let status = status::waiting(backup, Timestamp::now());
             return self.update(backup, status).await;
@@ -286,6 +282,14 @@ impl Backups {
         self.update(backup, status).await
     }
 
+    async fn record_name(&self, backup: &mut ImBackup, stored: &str) -> Result<(), BackupError> {
+        let named = ImBackupStatus {
+            backup: Some(stored.to_owned()),
+            ..backup.status.clone().unwrap_or_default()
+        };
+        self.update(backup, named).await
+    }
+
     /// Copies the data, or finds the earlier copy, and records that it is complete.
     async fn copy(
         &self,
@@ -304,12 +308,15 @@ impl Backups {
             let call = admin.create_backup(&store, name, rate, &report);
             done = self.while_wanted(backup, call, Some(&progress)).await?;
         }
-        let done = match done.filter(|done| done.cluster_id == cluster_id) {
+        // A cluster that has met a copy of its disks may use a directory with a longer name.
+        let done = match done.filter(|done| done.cluster_id.starts_with(cluster_id)) {
             Some(done) => Some(done),
             None => admin.complete_backups(&store).await?.remove(stored),
         };
         let done = done.ok_or_else(|| BackupError::Missing(stored.to_owned()))?;
         self.must_lead()?;
+        let stored = format!("{}/{}", done.cluster_id, done.name);
+        self.record_name(backup, &stored).await?;
         let ((namespace, name), uid) = (key(backup), Uid(backup.uid().unwrap_or_default()));
         let copied = format!("{name}/{stored}");
         let change = json!({"metadata": {"annotations": {COPIED_ANNOTATION: copied}}});

@@ -137,6 +137,7 @@ nav:
           - operate/backups.md
           - operate/point-in-time-recovery.md
           - operate/standby.md
+          - operate/staging-copy.md
           - operate/erase-user.md
       - Failures:
           - operate/node-failure.md

@@ -11,6 +11,7 @@ mod combined_failures;
 mod consent;
 mod console;
 mod containers;
+mod copies;
 mod counts;
 mod crash_points;
 mod crowd;

@@ -167,7 +167,8 @@ pub(super) async fn reactions(
 
 /// Returns the segments of the only cluster in the store.
 fn segments(store: &Path) -> Result<Vec<PathBuf>> {
-    let clusters = list(&store.join("segments"))?;
+    let mut clusters = list(&store.join("segments"))?;
+    clusters.retain(|directory| !directory.ends_with("_markers"));
     let [cluster] = clusters.as_slice() else {
         anyhow::bail!("one directory for the cluster is expected: {clusters:?}");
     };

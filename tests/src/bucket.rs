@@ -53,6 +53,7 @@ struct Inner {
     objects: Objects,
     /// The source of random faults; `None` if the store does not fail.
     faults: Mutex<Option<StdRng>>,
+    ignores_conditions: Mutex<bool>,
     /// Delay of every answer.
     delay: Duration,
     traffic: Mutex<Traffic>,
@@ -106,6 +107,7 @@ impl Bucket {
         let state = Arc::new(Inner {
             objects,
             faults: Mutex::default(),
+            ignores_conditions: Mutex::default(),
             delay,
             traffic: Mutex::default(),
         });
@@ -165,6 +167,11 @@ impl Bucket {
         self.state.put(name, bytes.into());
     }
 
+    /// Says whether a write with `If-None-Match` replaces an object, as in older stores.
+    pub fn ignore_conditions(&self, ignores: bool) {
+        *lock(&self.state.ignores_conditions) = ignores;
+    }
+
     /// Stops the faults.
     pub fn recover(&self) {
         *lock(&self.state.faults) = None;
@@ -212,6 +219,21 @@ impl Inner {
         };
         lock(&self.objects).insert(key.to_owned(), object);
         respond(StatusCode::OK, Bytes::new())
+    }
+
+    fn create(&self, key: &str, bytes: Bytes) -> Response {
+        // The lock makes the check and the write one step.
+        let ignores_conditions = lock(&self.ignores_conditions);
+        let objects = lock(&self.objects);
+        if !*ignores_conditions
+            && objects
+                .get(key)
+                .is_some_and(|object| object.until.is_none())
+        {
+            return respond(StatusCode::PRECONDITION_FAILED, Bytes::new());
+        }
+        drop(objects);
+        self.put(key, bytes)
     }
 
     /// `source` begins with the name of the bucket.
@@ -375,6 +397,7 @@ async fn answer(State(state): State<Arc<Inner>>, request: Request) -> Response {
     let response = match head.method {
         Method::PUT => match head.headers.get("x-amz-copy-source") {
             Some(source) => state.copy(source.to_str().unwrap_or_default(), key),
+            None if head.headers.contains_key(header::IF_NONE_MATCH) => state.create(key, body),
             None => state.put(key, body),
         },
         Method::GET if key.is_empty() => state.list(&query),

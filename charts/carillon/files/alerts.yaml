@@ -48,6 +48,8 @@ groups:
       - {alert: CarillonReplicasDiffer, expr: 'carillon:problems{kind="ReplicasDiffer"}', annotations: *problem}
       - {alert: CarillonSegmentLost, expr: 'carillon:problems{kind="SegmentLost"}', annotations: *problem}
       - {alert: CarillonColdTierFailing, expr: 'carillon:problems{kind="ColdTierFailing"}', for: 5m, annotations: *problem}
+      - {alert: CarillonStoreContested, expr: 'carillon:problems{kind="StoreContested"}', for: 1m, annotations: *problem}
+      - {alert: CarillonStoreUnsafe, expr: 'carillon:problems{kind="StoreUnsafe"}', for: 5m, annotations: *problem}
       - {alert: CarillonStoreMismatch, expr: 'carillon:problems{kind="StoreMismatch"}', for: 5m, annotations: *problem}
       - {alert: CarillonOriginMismatch, expr: 'carillon:problems{kind="OriginMismatch"}', for: 1m, annotations: *problem}
       - {alert: CarillonArchiveLagging, expr: 'carillon:problems{kind="ArchiveLagging"}', for: 2m, annotations: *problem}

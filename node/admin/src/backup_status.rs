@@ -48,7 +48,9 @@ impl AdminService {
             .into_values()
             .filter_map(|status| status?.last_backup)
             .max_by_key(|location| location.taken_at_ms);
-        let mut status = self.read_stores(&meta.cluster_id, last_created).await;
+        let mut status = self
+            .read_stores(&meta.backup_directory(), last_created)
+            .await;
         status.errors.extend(gaps);
         Ok(status)
     }

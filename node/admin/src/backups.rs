@@ -11,14 +11,16 @@ use carillon_backup::{
 use carillon_clock as clock;
 use carillon_cold::worker::referred_to;
 use carillon_config::address;
+use carillon_control::map::{OwnershipChange, UpdateOwnership};
 use carillon_core::offloading::SegmentId;
-use carillon_objects::UPLOAD_BYTES_PER_S;
+use carillon_objects::{DeletionError, UPLOAD_BYTES_PER_S};
 use carillon_peer::NodeControl;
 use carillon_process::task;
 use carillon_proto::admin::{
     Backup, CreateBackupRequest, CreateBackupResponse, DeleteBackupsRequest, DeleteBackupsResponse,
     ListBackupsRequest, ListBackupsResponse, LogArchive, RepairSegmentsRequest,
-    RepairSegmentsResponse, VerifyBackupRequest, VerifyBackupResponse,
+    RepairSegmentsResponse, TakeStoresRequest, TakeStoresResponse, VerifyBackupRequest,
+    VerifyBackupResponse,
 };
 use carillon_proto::internal::BackupLocation;
 use tokio::sync::mpsc;
@@ -98,7 +100,7 @@ impl AdminService {
     /// The cluster that a request names, or else this cluster.
     fn cluster_of(&self, cluster_id: String) -> Result<String, Status> {
         if cluster_id.is_empty() {
-            return Ok(self.context.cluster.meta().cluster_id.clone());
+            return Ok(self.context.cluster.meta().backup_directory());
         }
         check_name(&cluster_id)?;
         Ok(cluster_id)
@@ -121,7 +123,8 @@ impl AdminService {
         if self.context.cluster.meta().is_standby() {
             check_primary(&self.context.cluster.meta())?;
         }
-        let cluster = self.cluster_of(String::new())?;
+        let cluster = backup_store.begin_use(&self.context, &request.store).await;
+        let cluster = cluster.map_err(|error| interrupted(&error))?;
         let known = backup_store.is_name_used(&cluster, &name).await;
         if known.map_err(|error| interrupted(&error))? {
             let text = format!("backup {name} exists or has existed; choose another name");
@@ -130,6 +133,7 @@ impl AdminService {
         }
         let request = BackupRequest {
             store: request.store,
+            directory: cluster.clone(),
             name,
             bytes_per_s: match request.bytes_per_s_max {
                 0 => UPLOAD_BYTES_PER_S,
@@ -260,6 +264,22 @@ impl AdminService {
         Ok(ReceiverStream::new(receiver))
     }
 
+    pub(super) async fn take_stores(
+        &self,
+        _: TakeStoresRequest,
+    ) -> Result<TakeStoresResponse, Status> {
+        let deletes_from = clock::after(self.context.orphan_ttl);
+        let command = UpdateOwnership {
+            change: OwnershipChange::TakeStores { deletes_from },
+            token: 0,
+            at: clock::now(),
+        };
+        Ok(TakeStoresResponse {
+            changed: self.meta_as_caller(command).await?,
+            deletes_from_ms: self.current().await.ownership.deletes_from.0,
+        })
+    }
+
     pub(super) async fn delete_backups(
         &self,
         request: DeleteBackupsRequest,
@@ -267,6 +287,15 @@ impl AdminService {
         let backup_store = self.backup_store(&request.store)?;
         let cluster = self.cluster_of(request.cluster_id)?;
         request.names.iter().try_for_each(|name| check_name(name))?;
+        let used = backup_store.begin_use(&self.context, &request.store).await;
+        let checked = backup_store.check_deletion(&self.context).await;
+        checked.map_err(|error| match error {
+            DeletionError::Blocked(why) => {
+                Failure::new(Reason::StoreContested, why.to_string()).into_status()
+            }
+            DeletionError::Store(_) => interrupted(&error.into()),
+        })?;
+        used.map_err(|error| interrupted(&error))?;
         let deleted = backup_store.delete(&cluster, &request.names).await;
         let DeletionResult {
             files,

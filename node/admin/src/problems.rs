@@ -94,6 +94,35 @@ fn diagnose(meta: &MetaState, statuses: &Statuses, now: TimestampMs) -> ListProb
     }
 }
 
+/// The problem of a cluster whose stores a copy of it uses, too.
+fn contest(meta: &MetaState) -> Option<Problem> {
+    let contest = meta.ownership.contest.as_ref()?;
+    let (state, action) = match contest.lost_to {
+        None => (
+            "so neither deletes in the object stores",
+            "stop the copy, or give it stores of its own; then run on the original: carillon admin take-stores --confirm",
+        ),
+        Some(_) => (
+            "and an admin has chosen that one; it may delete old messages and files of this cluster",
+            "delete this cluster, or give it stores of its own; only then, or if it is the original, run here: carillon admin take-stores --confirm",
+        ),
+    };
+    let mut message = format!(
+        "another cluster with a copy of the same disks uses {}, {state}",
+        contest.store
+    );
+    if meta.ownership.fork.is_some() {
+        let directory = meta.backup_directory();
+        message += &format!("; backups and the log archive of this one go to {directory}");
+    }
+    Some(Problem::new(
+        Kind::StoreContested,
+        Critical,
+        message,
+        action,
+    ))
+}
+
 struct Diagnosis<'a> {
     meta: &'a MetaState,
     statuses: &'a Statuses,
@@ -238,6 +267,7 @@ impl<'a> Diagnosis<'a> {
         self.problems.extend(clock_jump(&nodes));
         self.problems.extend(releases(&nodes));
         self.problems.extend(self.client_capacity());
+        self.problems.extend(contest(self.meta));
         if !self.meta.settings.rebalance {
             let message = "rebalancing is off".to_owned();
             let action = "carillon admin settings --rebalance true";

@@ -29,6 +29,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::chain::CheckpointId;
+use crate::ownership::requested_directory;
 use crate::{BackupStore, LOG, NodeContext, SEGMENTS};
 
 /// Maximum number of files that wait to be copied, each of a few megabytes.
@@ -211,7 +212,7 @@ pub async fn archive_logs(
     context.archive.set_archived(&request.archived);
     let copier = LogCopier {
         backup_store: context.archive.backup_store(&request.store)?,
-        cluster: context.cluster.meta().cluster_id.clone(),
+        cluster: requested_directory(context, &request.directory),
         checkpoint: CheckpointId::new(request.number, request.taken_at_ms),
     };
     // Keys are ordered by slot.

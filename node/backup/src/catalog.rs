@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use carillon_backup_format::Manifest;
 use carillon_clock::now;
+use carillon_objects::MARKERS;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStoreExt as _};
@@ -46,7 +47,8 @@ impl BackupStore {
     /// When the store does not answer, or a file in it is damaged.
     pub async fn list(&self) -> anyhow::Result<Vec<BackupInfo>> {
         let mut backups = Vec::new();
-        for cluster in self.directories(&[]).await? {
+        let clusters = self.directories(&[]).await?;
+        for cluster in clusters.into_iter().filter(|name| name != MARKERS) {
             for name in self.directories(&[&cluster]).await? {
                 let manifest = self.manifest(&cluster, &name).await?;
                 // A backup with a damaged manifest is listed as unfinished.
@@ -131,7 +133,8 @@ impl BackupStore {
                 .is_some())
     }
 
-    /// Deletes backups of a cluster, and the files that no remaining backup refers to.
+    /// Deletes backups of a cluster, and the files that no remaining backup refers to. Call
+    /// [`Self::check_deletion`] first.
     ///
     /// # Errors
     /// When the store does not answer. Some files may already be deleted. The call may be repeated.

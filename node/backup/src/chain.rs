@@ -153,6 +153,16 @@ impl Position {
     }
 }
 
+/// A checkpoint without shards that continues no backup, so the archive starts again after it.
+pub(super) fn unusable(number: u64, at_ms: i64) -> Checkpoint {
+    Checkpoint {
+        number,
+        at_ms,
+        complete_since_number: u64::MAX,
+        ..Checkpoint::default()
+    }
+}
+
 /// The period to which a cluster can be restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecoveryWindow {
@@ -268,13 +278,12 @@ impl BackupStore {
         Ok(is_intact.then_some(checkpoint).ok_or(Cause::Damaged))
     }
 
-    /// Adds its hash to a checkpoint, and writes it. Returns false if another one has its number.
+    /// Writes a checkpoint. Returns false if another one has its number.
     pub(super) async fn append(
         &self,
         cluster: &str,
-        checkpoint: &mut Checkpoint,
+        checkpoint: &Checkpoint,
     ) -> anyhow::Result<bool> {
-        checkpoint.hash = json::hash_of_fields(checkpoint)?;
         let id = CheckpointId::of(checkpoint);
         let path = self.checkpoint_path(cluster, id, CHECKPOINT);
         let (bytes, once) = (serde_json::to_vec_pretty(checkpoint)?, PutMode::Create);
@@ -371,8 +380,7 @@ impl BackupStore {
         Ok(None)
     }
 
-    /// The last checkpoint of a cluster. In place of a damaged one it returns a checkpoint without
-    /// shards that continues no backup, so the archive starts again after it.
+    /// The last checkpoint of a cluster, or an [`unusable`] one if that is damaged.
     pub(super) async fn last_checkpoint(
         &self,
         cluster: &str,
@@ -384,15 +392,8 @@ impl BackupStore {
             CheckpointId::Dated(at_ms) => (0, at_ms),
             CheckpointId::Numbered(number) => (number, 0),
         };
-        let unusable = Checkpoint {
-            number,
-            at_ms,
-            complete_since_number: u64::MAX,
-            ..Checkpoint::default()
-        };
-        Ok(Some(
-            self.checkpoint(cluster, id).await?.unwrap_or(unusable),
-        ))
+        let last = self.checkpoint(cluster, id).await?;
+        Ok(Some(last.unwrap_or_else(|_| unusable(number, at_ms))))
     }
 
     /// The period to which a cluster can be restored; `None` without a log archive.

@@ -143,6 +143,7 @@ async fn read_own(context: &NodeContext, meta: &MetaState) -> anyhow::Result<()>
 /// When this node has no log archive, or its store does not answer.
 pub async fn delete_claims(context: &NodeContext) -> anyhow::Result<()> {
     let (store, meta) = (archive_store(context)?, context.cluster.meta());
+    in_time(async { Ok(store.check_deletion(context).await?) }).await?;
     for subject in [Subject::Primary, Subject::Standby] {
         let path = store.claim_path(&meta.cluster_id, subject);
         in_time(store.remove(&path)).await?;

@@ -21,6 +21,8 @@ pub(super) async fn advance(
     demotion: &Demotion,
 ) -> anyhow::Result<()> {
     let (router, me) = (&context.router, meta.cluster_id.as_str());
+    // The claims of a copy's demotion must not stop the next one of the original.
+    let directory = meta.backup_directory();
     let subject = Subject::Demotion(demotion.id);
     let step = match &demotion.step {
         DemotionStep::Stopping => {
@@ -32,7 +34,10 @@ pub(super) async fn advance(
             context.archive.checkpoint_now().await?;
             Some(DemotionStep::Demoted)
         }
-        DemotionStep::Demoted => match archive_store(context)?.claimant(me, subject).await? {
+        DemotionStep::Demoted => match archive_store(context)?
+            .claimant(&directory, subject)
+            .await?
+        {
             Some(cluster_id) => Some(DemotionStep::Replaced { cluster_id }),
             None => return Ok(()),
         },
@@ -43,7 +48,9 @@ pub(super) async fn advance(
         }
         DemotionStep::Replaced { .. } => return Ok(()),
         DemotionStep::Cancelling => {
-            let cluster_id = archive_store(context)?.claim(me, subject, me).await?;
+            let cluster_id = archive_store(context)?
+                .claim(&directory, subject, me)
+                .await?;
             Some(if cluster_id == me {
                 DemotionStep::Resuming
             } else {

@@ -17,6 +17,9 @@
 //! the meta group runs both ([`roles`]) through commands to the shards ([`role_steps`]). Each
 //! promotion stops the former primary by a file in the archive's store ([`claims`]).
 //!
+//! A running copy of the cluster's disks writes its backups and its archive to a directory of its own
+//! ([`ownership`]).
+//!
 //! Has no state. Invariants: a backup gets a manifest only when all files that it refers to exist;
 //! files that a manifest refers to are not deleted, nor is any file during a backup; the name of a
 //! completed backup is never used again.
@@ -31,6 +34,7 @@ mod json;
 mod log_archiver;
 mod maker;
 mod origin;
+mod ownership;
 mod participant;
 mod point_in_time;
 mod repair;
@@ -70,6 +74,7 @@ pub use crate::claims::{confirm_role, delete_claims};
 pub use crate::log_archiver::run_log_archiver;
 pub use crate::maker::{BackupCreation, BackupRequest, make};
 pub use crate::origin::other_origin;
+pub use crate::ownership::update_ownership;
 pub use crate::participant::take_part;
 pub use crate::repair::{Outcome, repair};
 pub use crate::resolver::{check_restore, resolve_backup};
@@ -114,6 +119,8 @@ pub struct NodeContext {
     pub cold: Option<Arc<ColdTier>>,
     /// Whether clients can upload files.
     pub has_uploads: bool,
+    /// The longest `orphan_ttl` of the node's stores.
+    pub orphan_ttl: Duration,
     /// The log archive's progress for the shards of this node.
     pub archive: Arc<Archive>,
 }

@@ -3,8 +3,8 @@
 //!
 //! The meta group's leader runs it. Owner of the state: the last checkpoint, which a new leader
 //! reads from the archive. Invariant: a checkpoint is written only when all log entries before it
-//! are in the archive, and only if its number is free. After a failure, the next checkpoint includes
-//! the missing entries.
+//! are in the archive, when the meta group has its hash, and only if its number is free. After a
+//! failure, the next checkpoint includes the missing entries.
 //!
 //! Merges and demotions request checkpoints in between.
 
@@ -19,7 +19,7 @@ use carillon_backup_format::{
 };
 use carillon_clock::{ago, now, until_trusted};
 use carillon_config::LogArchiveConfig;
-use carillon_control::map::{ClusterVersion, Demotion, META_SHARD};
+use carillon_control::map::{ClusterVersion, Demotion, META_SHARD, OwnershipChange};
 use carillon_log::failpoint;
 use carillon_objects::UPLOAD_BYTES_PER_S;
 use carillon_proto::internal::backup_command::Command;
@@ -34,7 +34,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::chain::{Cause, CheckpointId};
 use crate::maker::{REPORT_TIMEOUT, STEP_MAX, pause_all, send_all};
-use crate::{BackupRequest, BackupStore, LOG, NodeContext, Verification, make};
+use crate::{
+    BackupRequest, BackupStore, LOG, NodeContext, Verification, json, make, update_ownership,
+};
 
 /// Minimum interval between checkpoints while no shard changes.
 const IDLE_MS: i64 = 60 * 1000;
@@ -72,6 +74,8 @@ pub async fn run_log_archiver(context: NodeContext, config: LogArchiveConfig) {
             context.archive.base_backups.end();
             continue;
         }
+        let fork = context.cluster.meta().ownership.fork;
+        archiver.take_if(|archiver: &mut LogArchiver| archiver.fork != fork);
         let archiver =
             archiver.get_or_insert_with(|| LogArchiver::new(context.clone(), config.clone()));
         context.archive.complete_at_ms.lock().get_or_insert(now().0);
@@ -99,9 +103,13 @@ pub async fn run_log_archiver(context: NodeContext, config: LogArchiveConfig) {
 struct LogArchiver {
     context: NodeContext,
     config: LogArchiveConfig,
+    /// The cluster's directory in the store, and the fork that it belongs to.
     cluster: String,
+    fork: Option<u64>,
     /// The last checkpoint; `None` until it was read.
     last: Option<Checkpoint>,
+    /// The number of the checkpoint that the meta group had reserved when `last` was current.
+    reserved_number: u64,
     /// When the last attempt has found that checkpoint current, in milliseconds since 1970.
     current_ms: Option<i64>,
     /// When the last check of the base backups began, and the last one of the chain. `None` if due.
@@ -122,11 +130,14 @@ impl Drop for LogArchiver {
 
 impl LogArchiver {
     fn new(context: NodeContext, config: LogArchiveConfig) -> Self {
+        let meta = context.cluster.meta();
         Self {
-            cluster: context.cluster.meta().cluster_id.clone(),
+            cluster: meta.backup_directory(),
+            fork: meta.ownership.fork,
             context,
             config,
             last: None,
+            reserved_number: 0,
             current_ms: None,
             checked_at: None,
             chain_checked_at: None,
@@ -145,8 +156,14 @@ impl LogArchiver {
         let last = match &self.last {
             Some(last) => last,
             None => {
-                let last = backup_store.last_checkpoint(&self.cluster).await?;
-                self.last.insert(last.unwrap_or_default())
+                let (router, meta) = (&self.context.router, self.context.cluster.meta());
+                ensure!(
+                    meta.ownership.fork == self.fork,
+                    "the directory has changed"
+                );
+                self.reserved_number = meta.ownership.reserved.number;
+                let last = backup_store.own_last_checkpoint(router, &meta).await?;
+                self.last.insert(last)
             }
         };
         until_trusted().await;
@@ -170,6 +187,7 @@ impl LogArchiver {
             taken_at_ms: at_ms,
             archived: archived.collect(),
             number,
+            directory: self.cluster.clone(),
         });
         send_all(&parts, &command).await?;
         let reported = parts.iter_mut().map(|part| {
@@ -200,6 +218,7 @@ impl LogArchiver {
         let mut checkpoint = Checkpoint {
             cluster_version: meta.cluster_version.0,
             demotion: demotion.map(|demotion| demotion.id.0),
+            ownership_generation: meta.ownership.generation,
             stalled_since_ms: has_stalled.then_some(current_ms),
             ..next_checkpoint(
                 last,
@@ -227,11 +246,25 @@ impl LogArchiver {
 
     async fn append(&mut self, store: &BackupStore, mut next: Checkpoint) -> anyhow::Result<()> {
         failpoint::hit("archive.checkpoint");
-        let is_first = store.append(&self.cluster, &mut next).await?;
+        next.hash = json::hash_of_fields(&next)?;
         let number = next.number;
-        // Otherwise the next attempt reads what the other writer has left.
-        self.last = is_first.then_some(next);
+        // After a failure, the next attempt reads what the store has.
+        self.last = None;
+        if number > 0 {
+            let reserve = OwnershipChange::ReserveCheckpoint {
+                fork: self.fork,
+                replaces: self.reserved_number,
+                number,
+                previous_hash: next.previous_hash.clone(),
+                hash: next.hash.clone(),
+            };
+            let is_reserved = update_ownership(&self.context.router, reserve).await?;
+            ensure!(is_reserved, "another node has reserved checkpoint {number}");
+            self.reserved_number = number;
+        }
+        let is_first = store.append(&self.cluster, &next).await?;
         ensure!(is_first, "another node has written checkpoint {number}");
+        self.last = Some(next);
         Ok(())
     }
 
@@ -435,6 +468,7 @@ async fn create_base_backup(
 ) -> anyhow::Result<()> {
     let request = BackupRequest {
         store: config.store.clone(),
+        directory: cluster.to_owned(),
         name: name_of(now().0),
         bytes_per_s: UPLOAD_BYTES_PER_S,
         is_automatic: true,
@@ -448,6 +482,10 @@ async fn create_base_backup(
             return Err(error);
         }
     };
+    if let Err(error) = backup_store.check_deletion(context).await {
+        tracing::warn!(%error, "expired backups stay in the archive until the next base backup");
+        return Ok(());
+    }
     let done = backup_store.done(cluster).await?;
     let old = old(done.clone(), ago(config.retention).0);
     // A verified backup must remain. That costs one complete read for each `retention`.

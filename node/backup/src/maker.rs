@@ -50,6 +50,8 @@ pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct BackupRequest {
     /// The object store, as a URL.
     pub store: String,
+    /// The cluster's directory in that store.
+    pub directory: String,
     /// The name of the backup.
     pub name: String,
     /// Maximum average transfer rate of each node, in bytes per second.
@@ -125,7 +127,7 @@ pub async fn make(
     reporter: &mpsc::Sender<BackupCreation>,
 ) -> anyhow::Result<Manifest> {
     let (backup_store, meta) = (BackupStore::open(&request.store)?, context.cluster.meta());
-    let (cluster, name) = (meta.cluster_id.as_str(), request.name.as_str());
+    let (cluster, name) = (request.directory.as_str(), request.name.as_str());
     let in_progress = backup_store.path(&[cluster, name, IN_PROGRESS]);
     let record = serde_json::json!({"since_ms": now().0});
     let refresh = || backup_store.write_json(&in_progress, &record);
@@ -155,6 +157,7 @@ pub async fn make(
         bytes_per_s: request.bytes_per_s,
         taken_at_ms: at.0,
         erased_ms,
+        directory: request.directory.clone(),
     };
     send_all(&parts, &Command::Copy(copy)).await?;
     let progress = Mutex::new(vec![BackupProgress::default(); parts.len()]);
@@ -193,7 +196,7 @@ pub async fn make(
     failpoint::hit("backup.copied");
     let manifest = Manifest {
         format: FORMAT,
-        cluster_id: meta.cluster_id.clone(),
+        cluster_id: request.directory.clone(),
         cluster_name: meta.cluster_name.clone(),
         tenant_separator: meta.tenancy.separator(),
         cluster_version: meta.cluster_version.0,

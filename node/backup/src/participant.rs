@@ -28,6 +28,7 @@ use crate::BackupStore;
 use crate::NodeContext;
 use crate::archive::archive_logs;
 use crate::copier::{Copier, SegmentSource, Source, last_erasure};
+use crate::ownership::requested_directory;
 
 /// Maximum pause of the shards in each of two steps. Clients that send wait meanwhile.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
@@ -89,7 +90,7 @@ pub async fn take_part(
     };
     let from = Source {
         backup_store: BackupStore::open(&command.store)?,
-        cluster: context.cluster.meta().cluster_id.clone(),
+        cluster: requested_directory(&context, &command.directory),
         segments: SegmentSource::ColdTier(context.cold.clone()),
     };
     let copier = Copier::new(from, command, &snapshots).await?;

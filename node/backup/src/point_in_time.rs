@@ -278,6 +278,7 @@ async fn write_backup(
     let (erased_ms, snapshots) = last_erasure(snapshots).await?;
     let order = BackupCopy {
         store: String::new(),
+        directory: String::new(),
         name: name.to_owned(),
         base: base_name.to_owned(),
         bytes_per_s: u64::MAX,

@@ -160,6 +160,7 @@ pub struct ColdTier {
     reads: FailureStreak,
     uploads: FailureStreak,
     is_foreign: AtomicBool,
+    markers: Arc<objects::Markers>,
 }
 
 impl ColdTier {
@@ -178,6 +179,7 @@ impl ColdTier {
         let (store, prefix) = objects::open(&config.store, &[objects::COLD_VARIABLES])?;
         Ok(Arc::new(Self {
             offload_after_min: ColdConfig::offload_after_min(inbox_ttl),
+            markers: objects::Markers::new(store.clone(), &prefix.clone().join(SEGMENTS)),
             store,
             prefix,
             identity,

@@ -119,7 +119,7 @@ impl ColdTier {
     }
 
     /// The directory for the segments of a `file://` store, if it does not exist.
-    async fn missing_directory(&self) -> Option<PathBuf> {
+    pub(super) async fn missing_directory(&self) -> Option<PathBuf> {
         let directory = address::directory(&self.config.store)?.join(SEGMENTS);
         let exists = tokio::fs::try_exists(&directory).await.unwrap_or(false);
         (!exists).then_some(directory)

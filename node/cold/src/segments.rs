@@ -1,10 +1,12 @@
 //! What the background jobs need to select, compact and delete segments. Has no state.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_cold_format::{Index, SegmentError, Trailer};
 use carillon_config::ColdConfig;
 use carillon_core::offloading::SegmentId;
+use carillon_objects::{Markers, MetaWatch};
 use futures_util::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
 use tokio::sync::MutexGuard;
@@ -82,11 +84,19 @@ impl ColdTier {
         Ok(old.try_collect().await?)
     }
 
+    /// The markers in the store, if the node may write them. They must not create the directory of a
+    /// disk that is not mounted.
+    pub async fn writable_markers(&self) -> Option<Arc<Markers>> {
+        let is_writable = !self.is_foreign() && self.missing_directory().await.is_none();
+        is_writable.then(|| self.markers.clone())
+    }
+
     /// Deletes a segment. No shard may refer to it.
     ///
     /// # Errors
-    /// When the store does not answer.
-    pub async fn delete(&self, segment: SegmentId) -> anyhow::Result<()> {
+    /// When a copy of the cluster may need it, or the store does not answer.
+    pub async fn delete(&self, segment: SegmentId, meta: MetaWatch) -> anyhow::Result<()> {
+        self.markers.check_deletion(meta).await?;
         self.store.delete(&self.writable_path(segment)?).await?;
         self.metrics.deleted.inc();
         Ok(())

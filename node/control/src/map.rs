@@ -34,6 +34,7 @@ mod filters;
 mod initial;
 mod merges;
 mod moves;
+mod ownership;
 mod recovery;
 mod registry;
 mod reply;
@@ -66,6 +67,10 @@ pub use self::filters::PublishFilters;
 pub use self::initial::{MapError, initial_map};
 pub use self::merges::{MERGES_MAX, Merge, MergeError, MergeReason, MergeStep};
 pub use self::moves::{Move, MoveId, MoveReason, MoveStep};
+pub use self::ownership::{
+    Contest, DeletionBlocked, FoundCheckpoint, Marker, Ownership, OwnershipChange,
+    ReservedCheckpoint, UpdateOwnership, Verdict,
+};
 pub use self::recovery::{AdvanceReferenceRebuild, Recovery};
 pub use self::registry::{
     DrainPurpose, DrainStart, JOIN_TOKEN_BYTES_MAX, JoinToken, NODE_TEXT_BYTES_MAX, NodeState,

@@ -4,6 +4,7 @@ mod baseline;
 mod codecs;
 mod controller;
 mod events;
+mod ownership;
 mod placement;
 mod stored_forms;
 mod streams;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use carillon_clock as clock;
 use carillon_core::files::MediaId;
+use carillon_objects::MetaWatch;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::Error;
 
@@ -18,8 +19,8 @@ const LISTINGS_PER_RETENTION: u64 = 100;
 impl Media {
     /// Deletes expired files. `run` is 0 at first, and then the result of the previous call. The
     /// next call retries what has failed.
-    pub async fn collect(&self, run: u64) -> u64 {
-        if self.check_writable().is_err() {
+    pub async fn collect(&self, run: u64, meta: MetaWatch) -> u64 {
+        if self.check_deletion(meta).await.is_err() {
             return run;
         }
         self.delete_older(FileState::New, self.config.orphan_ttl)

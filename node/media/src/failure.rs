@@ -14,6 +14,7 @@ impl From<MediaError> for Failure {
             }
             MediaError::SizeDiffers { .. } => Self::new(Reason::InvalidContent, message),
             MediaError::Type(_) => Self::new(Reason::MediaTypeNotAllowed, message),
+            MediaError::Blocked(_) => Self::new(Reason::StoreContested, message),
             MediaError::Store => Self::new(Reason::MediaUnavailable, message),
         }
     }

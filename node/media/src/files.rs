@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use carillon_api::error::{Failure, Reason};
 use carillon_api::limits::QUERIES_CONCURRENT_MAX;
+use carillon_clock::now;
 use carillon_control::map::{AdvanceReferenceRebuild, MetaState, RecordRewind};
 use carillon_core::command::{ChangeFile, RunTimer};
 use carillon_core::files::{FileChange, FileInfo, FileName, FileTimer, Holder, MediaId};
@@ -245,6 +246,10 @@ impl Files {
                 let delay_ms = match self.purge(file).await {
                     Ok(Purge::Done) => return Ok(()),
                     Ok(Purge::Foreign) => millis(FOREIGN_RETRY_INTERVAL),
+                    // A contest may last for days, and each deleted file has a timer.
+                    Err(_) if self.cluster.meta().ownership.pauses_deletions(now()) => {
+                        millis(FOREIGN_RETRY_INTERVAL.min(self.deletion_delay))
+                    }
                     Err(_) => millis(STORE_RETRY_INTERVAL),
                 };
                 let change = FileChange::Postpone { delay_ms };
@@ -329,7 +334,7 @@ impl Files {
         let Some(media) = self.media.as_ref().filter(|_| is_own) else {
             return Ok(Purge::Foreign);
         };
-        media.delete(file).await?;
+        media.delete(file, self.cluster.watch_meta()).await?;
         self.change(file, change, shard_deadline()).await?;
         Ok(Purge::Done)
     }

@@ -24,9 +24,10 @@ use std::time::Duration;
 use axum::Router;
 use carillon_clock as clock;
 use carillon_config::MediaConfig;
+use carillon_control::map::DeletionBlocked;
 use carillon_core::files::{FileInfo, MediaId};
 use carillon_metrics::{Counter, Registry, metrics};
-use carillon_objects as objects;
+use carillon_objects::{self as objects, DeletionError, Markers, MetaWatch};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method};
@@ -117,6 +118,9 @@ pub enum MediaError {
     /// The configuration does not allow this type.
     #[error("{0:?} is not one valid MIME type, or files of this type are not allowed")]
     Type(String),
+    /// A copy of the cluster may need the file's object.
+    #[error("files stay in the object store: {0}")]
+    Blocked(DeletionBlocked),
     /// The store failed, or did not answer in time.
     #[error("the media store is unavailable; try again later")]
     Store,
@@ -141,6 +145,7 @@ pub struct Media {
     /// The directory that the nodes serve, if there is one.
     local: Option<Arc<LocalFiles>>,
     is_foreign: AtomicBool,
+    markers: Arc<Markers>,
     metrics: Metrics,
 }
 
@@ -161,6 +166,7 @@ impl Media {
             let local = LocalFiles::open(directory, http)?;
             return Ok(Arc::new(Self {
                 files: local.files(),
+                markers: Markers::new(local.files(), &Path::ROOT),
                 signer: local.clone(),
                 prefix: Path::ROOT,
                 encryption: HeaderMap::new(),
@@ -174,6 +180,7 @@ impl Media {
         let s3 = Arc::new(s3);
         Ok(Arc::new(Self {
             files: s3.clone(),
+            markers: Markers::new(s3.clone(), &prefix),
             signer: Arc::new(S3Signer(s3)),
             prefix,
             encryption: objects::encryption_headers(&[objects::MEDIA_VARIABLES])?,
@@ -199,6 +206,21 @@ impl Media {
             return Err(self.failed(&"the cluster does not keep its files in this media.store"));
         }
         Ok(())
+    }
+
+    /// The markers in the store, if the node may write them.
+    pub fn writable_markers(&self) -> Option<Arc<Markers>> {
+        let is_foreign = self.is_foreign.load(Ordering::Relaxed);
+        (!is_foreign).then(|| self.markers.clone())
+    }
+
+    async fn check_deletion(&self, meta: MetaWatch) -> Result<(), MediaError> {
+        self.check_writable()?;
+        let checked = self.markers.check_deletion(meta).await;
+        checked.map_err(|error| match error {
+            DeletionError::Blocked(blocked) => MediaError::Blocked(blocked),
+            DeletionError::Store(error) => self.failed(&error),
+        })
     }
 
     /// Some of the sent files in the store.
@@ -290,9 +312,9 @@ impl Media {
     }
 
     /// Deletes the objects of a file, sent or not.
-    async fn delete(&self, id: MediaId) -> Result<(), MediaError> {
-        self.check_writable()?;
+    async fn delete(&self, id: MediaId, meta: MetaWatch) -> Result<(), MediaError> {
         let deleted = async {
+            self.check_deletion(meta).await?;
             for state in [FileState::New, FileState::Referenced] {
                 if self.size(state, id).await?.is_some() {
                     self.found(self.files.delete(&self.path(state, id)).await)?;

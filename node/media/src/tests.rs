@@ -16,6 +16,10 @@ use crate::*;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
+fn meta() -> MetaWatch {
+    tokio::sync::watch::channel(Arc::default()).1
+}
+
 struct Store {
     media: Arc<Media>,
     directory: TempDir,
@@ -258,7 +262,7 @@ async fn rejects_uploads_of_wrong_size_or_type() {
 async fn collector_deletes_expired_and_unreferenced_files() {
     let store = Store::new("retention = \"1d\"");
     // The store is empty, and its folders do not exist yet.
-    store.media.collect(0).await;
+    store.media.collect(0, meta()).await;
     let [sent, old_sent, waits, forgotten] = [
         store.upload("sent").await,
         store.upload("old").await,
@@ -270,7 +274,7 @@ async fn collector_deletes_expired_and_unreferenced_files() {
     store.age(FileState::Referenced, old_sent);
     store.age(FileState::Claimed, old_sent);
     store.age(FileState::New, forgotten);
-    assert_eq!(store.media.collect(1).await, 2);
+    assert_eq!(store.media.collect(1, meta()).await, 2);
     let claims = std::fs::read_dir(store.directory.path().join("claims"));
     assert_eq!(claims.expect("the folder exists").count(), 1);
     assert_eq!(store.media.metrics.deleted.get(), 2);
@@ -291,9 +295,9 @@ async fn collector_repeats_a_run_whose_listing_has_failed() {
     // A listing fails at a loop of links.
     let link = folder.join("loop");
     std::os::unix::fs::symlink(&folder, &link).expect("linked");
-    assert_eq!(store.media.collect(0).await, 0);
+    assert_eq!(store.media.collect(0, meta()).await, 0);
     std::fs::remove_file(link).expect("removed");
-    assert_eq!(store.media.collect(0).await, 1);
+    assert_eq!(store.media.collect(0, meta()).await, 1);
 }
 
 #[tokio::test]

@@ -5,10 +5,11 @@
 //! and the encryption from the configuration ([`set_encryption`]). A variable with the prefix of a
 //! purpose applies only to the store of that purpose.
 //! An open store follows changes of the files ([`Reloading`]). [`check_stores`] tries the stores of
-//! a configuration.
+//! a configuration. [`Markers`] show whether a copy of the cluster uses a store, too.
 
 mod check;
 mod encryption;
+mod markers;
 mod reloading;
 mod settings;
 
@@ -26,6 +27,7 @@ use object_store::{ObjectStore, ObjectStoreScheme, RetryConfig};
 
 pub use crate::check::check_stores;
 pub use crate::encryption::{encryption_headers, set_encryption};
+pub use crate::markers::{DeletionError, MARKERS, Markers, MetaWatch};
 pub use crate::reloading::Reloading;
 use crate::settings::{Settings, Sources};
 

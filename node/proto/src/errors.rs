@@ -335,6 +335,8 @@ reasons! {
             "the shard cannot be recovered now; the text has the reason";
         UpgradeBlocked = "UPGRADE_BLOCKED": FailedPrecondition, No,
             "the nodes that the text names do not respond, or do not support the next version";
+        StoreContested = "STORE_CONTESTED": FailedPrecondition, No,
+            "a copy of the cluster may use the object store, so nothing is deleted there; the text says until when";
         RejectedByNode = "REJECTED_BY_NODE": FailedPrecondition, No,
             "another node rejected the request (`node_id`)";
         NodeLost = "NODE_UNREACHABLE": FailedPrecondition, No,

@@ -79,9 +79,14 @@ pub enum Procedure {
     MistakenRecovery,
     /// A node joins, and another one is decommissioned.
     ReplaceNode,
+    /// A snapshot of all disks starts as another cluster with the same stores.
+    CopiedCluster,
+    /// The clocks of all nodes jump ahead, and return.
+    ClockJump,
 }
 
-const PROCEDURES: [Procedure; 8] = [
+/// The last ones can only come first, because they need the first ids and addresses.
+const PROCEDURES: [Procedure; 10] = [
     Procedure::EmptyDisk,
     Procedure::MistakenInit,
     Procedure::BadBlock,
@@ -89,6 +94,8 @@ const PROCEDURES: [Procedure; 8] = [
     Procedure::MistakenMarkLost,
     Procedure::MistakenAcceptDataLoss,
     Procedure::ReplaceNode,
+    Procedure::ClockJump,
+    Procedure::CopiedCluster,
     Procedure::MistakenRecovery,
 ];
 
@@ -194,8 +201,7 @@ impl Plan {
             .chain(points.map(|crash| crash.point.to_owned()))
             .collect();
         if !has_last_fault && rng.random_bool(PROCEDURES_PROBABILITY) {
-            // Links are cut by the first ids, so the recovery can only come first.
-            let choices = [&PROCEDURES[..], &PROCEDURES[..PROCEDURES.len() - 1]];
+            let choices = [&PROCEDURES[..], &PROCEDURES[..PROCEDURES.len() - 2]];
             plan.repairs = choices.map(|all| repair(&mut rng, all)).into();
         }
         plan.has_mistaken_failover = rng.random_bool(0.5);

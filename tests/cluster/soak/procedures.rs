@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use carillon_proto::admin::{NodeState, Problem, ProblemKind};
-use carillon_tests::harness::{Cluster, RESTART_LIMIT};
+use carillon_tests::harness::{ClockFault, Cluster, RESTART_LIMIT};
 use carillon_tests::load::Load;
 use carillon_tests::{eventually, rpc};
 use tokio::time::sleep;
 
 use super::plan::{Procedure, Repair};
 use super::{SETTLE_LIMIT, count, name_of};
+use crate::copies::{take_stores, wait_contested};
 use crate::crash_points::activate;
 use crate::damage::{empty_data, wait_rebuilt};
 use crate::faults::Fault;
@@ -20,6 +21,10 @@ use crate::repairs::{BUG, flip_bit, skip_failed_entry, spawn_accepting_data_loss
 
 /// Time from the read of a bad block until the cluster shows it.
 const FIND_LIMIT: Duration = Duration::from_secs(10);
+/// The interval between the markers in the stores.
+const MARKER_INTERVAL: Duration = Duration::from_secs(30);
+/// How far the clocks jump ahead.
+const JUMP_MS: i64 = 2 * 24 * 3_600_000;
 
 /// Runs a procedure with its fault, and waits until the cluster is healthy.
 pub async fn run(cluster: &mut Cluster, load: &Load, repair: &Repair) -> Result<()> {
@@ -78,6 +83,24 @@ pub async fn run(cluster: &mut Cluster, load: &Load, repair: &Repair) -> Result<
             sleep(repair.duration).await;
             Fault::Isolation.heal(cluster, survivor).await?;
             undo_recovery(cluster, survivor).await?;
+            // Two meta groups have written markers.
+            sleep(MARKER_INTERVAL).await;
+            eventually(SETTLE_LIMIT, async || take_stores(cluster).await).await?;
+        }
+        Procedure::CopiedCluster => {
+            let mut copy = cluster.snapshot()?;
+            sleep(repair.delay).await;
+            copy.spawn_all()?;
+            interrupt(cluster).await?;
+            wait_contested(&copy, "neither deletes").await?;
+            wait_contested(cluster, "neither deletes").await?;
+            eventually(SETTLE_LIMIT, async || take_stores(cluster).await).await?;
+            wait_contested(&copy, "an admin has chosen").await?;
+        }
+        Procedure::ClockJump => {
+            shift_clocks(cluster, JUMP_MS)?;
+            interrupt(cluster).await?;
+            shift_clocks(cluster, 0)?;
         }
         Procedure::ReplaceNode => {
             cluster.join().await?;
@@ -111,6 +134,11 @@ async fn interrupt(cluster: &mut Cluster, node: u64, repair: &Repair) -> Result<
     repair.fault.inject(cluster, node).await?;
     sleep(repair.duration).await;
     repair.fault.heal(cluster, node).await
+}
+
+fn shift_clocks(cluster: &Cluster, shift_ms: i64) -> Result<()> {
+    let mut nodes = cluster.node_ids().into_iter();
+    nodes.try_for_each(|node| cluster.set_clock(node, ClockFault::shifted(shift_ms)))
 }
 
 async fn empty_disk(cluster: &mut Cluster, node: u64) -> Result<()> {

@@ -159,6 +159,8 @@ pub struct Cluster {
     volumes: BTreeMap<u64, Volume>,
     /// A node has had data of the cluster, so no later start may create one.
     exists: bool,
+    /// It began with a snapshot of another cluster's disks.
+    is_copy: bool,
     // Dropped after the processes have exited.
     dir: tempfile::TempDir,
 }
@@ -199,6 +201,7 @@ impl Cluster {
             mounts: Vec::new(),
             volumes: BTreeMap::new(),
             exists: false,
+            is_copy: false,
             dir,
         };
         cluster.assign_addresses()?;

@@ -78,8 +78,10 @@ impl Cluster {
         others.try_for_each(|to| inject(format!("delay {from} {} {delay_ns} 0", self.host(to))))
     }
 
-    /// The simulated machine of a node. The nodes of a second cluster have machines of their own.
+    /// The simulated machine of a node. The nodes of a second cluster, and those of a copy, have
+    /// machines of their own.
     pub(super) fn host(&self, id: u64) -> u64 {
-        id + (u64::from(self.options.is_second) << u32::BITS)
+        let site = u64::from(self.options.is_second) + 2 * u64::from(self.is_copy);
+        id + (site << u32::BITS)
     }
 }

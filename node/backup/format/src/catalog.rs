@@ -270,6 +270,9 @@ pub struct Checkpoint {
     /// checkpoint was current, in milliseconds since 1970.
     #[serde(default)]
     pub stalled_since_ms: Option<i64>,
+    /// How often an operator had chosen the writer over a copy of it.
+    #[serde(default)]
+    pub ownership_generation: u64,
     /// The `hash` of the previous checkpoint.
     #[serde(default)]
     pub previous_hash: String,

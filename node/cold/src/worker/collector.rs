@@ -13,6 +13,7 @@ use carillon_clock as clock;
 use carillon_core::offloading::SegmentId;
 use carillon_core::{Slot, SlotRange, TimestampMs};
 use carillon_log::failpoint;
+use carillon_objects::MetaWatch;
 use carillon_routing::query::{self, ColdTierAnswer};
 use carillon_routing::router::Router;
 use parking_lot::Mutex;
@@ -33,16 +34,18 @@ pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct SegmentCollector {
     cold: Arc<ColdTier>,
     router: Arc<Router>,
+    meta: MetaWatch,
     /// Since when segments have been unreferenced, as far as this node knows.
     unneeded: Mutex<BTreeMap<SegmentId, Instant>>,
 }
 
 impl SegmentCollector {
     /// Creates the collector of a node. [`SegmentCollector::collect`] must be called regularly.
-    pub fn new(cold: Arc<ColdTier>, router: Arc<Router>) -> Self {
+    pub fn new(cold: Arc<ColdTier>, router: Arc<Router>, meta: MetaWatch) -> Self {
         Self {
             cold,
             router,
+            meta,
             unneeded: Mutex::default(),
         }
     }
@@ -84,7 +87,7 @@ impl SegmentCollector {
         let mut deleted = 0;
         for segment in self.due(unneeded) {
             failpoint::hit("cold.collect");
-            self.cold.delete(segment).await?;
+            self.cold.delete(segment, self.meta.clone()).await?;
             deleted += 1;
         }
         Ok(deleted)

@@ -28,6 +28,7 @@ use super::events::{self, ACTOR_BYTES_MAX, ClusterEvent, ClusterEventKind};
 use super::filters::PublishFilters;
 use super::initial::checked_map;
 use super::moves::MoveId;
+use super::ownership::{Ownership, OwnershipChange, UpdateOwnership};
 use super::registry::{JOIN_TOKEN_BYTES_MAX, NODE_TEXT_BYTES_MAX, NodeState};
 use super::reply::{ClusterCreated, MetaReply, MetaStateUpdated};
 use super::rules::PlacementRules;
@@ -93,6 +94,7 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
         MetaCommand::SetCanary(command) => execute(state, command, set_canary),
         MetaCommand::PublishFilters(command) => execute(state, command, publish_filters),
         MetaCommand::RecordStore(command) => execute(state, command, record_store),
+        MetaCommand::UpdateOwnership(command) => execute(state, command, update_ownership),
         MetaCommand::SetNodeState(command) => execute(state, command, registry::set_node_state),
         MetaCommand::RecordReachability(command) => {
             execute(state, command, registry::record_reachability)
@@ -246,6 +248,7 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
         standby: command.restored_from.as_ref().and_then(roles::new_standby),
         restored_from: command.restored_from.filter(|from| !from.is_standby),
         stores: BTreeMap::new(),
+        ownership: Ownership::default(),
         promotion: None,
         demotion: None,
         claims: super::Claims::default(),
@@ -279,6 +282,24 @@ fn record_store(
         state.stores.insert(command.kind, command.address);
     }
     Ok(state.updated(is_current))
+}
+
+/// Keeps the epoch, because no plan depends on the ownership.
+fn update_ownership(
+    state: &mut MetaState,
+    command: UpdateOwnership,
+) -> Result<MetaStateUpdated, MetaCommandError> {
+    if let OwnershipChange::AddBackupStore { url } = &command.change {
+        check_text(url, STORE_TEXT_BYTES_MAX)?;
+    }
+    let (before, at) = (state.ownership.clone(), command.at);
+    state.ownership.apply(command);
+    match (&before.contest, &state.ownership.contest) {
+        (None, Some(_)) => state.record(at, ClusterEventKind::StoreContested),
+        (Some(_), None) => state.record(at, ClusterEventKind::StoresTaken),
+        _ => {}
+    }
+    Ok(state.updated(state.ownership != before))
 }
 
 fn rotate(

@@ -23,9 +23,11 @@ pub use self::shards::{
 use super::canary::SetCanary;
 use super::events::Actor;
 use super::filters::PublishFilters;
+use super::ownership::UpdateOwnership;
 use super::recovery::AdvanceReferenceRebuild;
 use super::reply::{ClusterCreated, MetaReply, MetaStateUpdated, MoveStarted, NodeJoined};
 use super::stores::RecordStore;
+use super::versions::ClusterVersion;
 
 /// A command with its own type of reply.
 pub trait TypedMetaCommand: Into<MetaCommand> {
@@ -62,6 +64,9 @@ pub enum MetaCommand {
     /// See [`RecordStore`].
     #[codec(tag = 124)]
     RecordStore(RecordStore),
+    /// See [`UpdateOwnership`].
+    #[codec(tag = 47)]
+    UpdateOwnership(UpdateOwnership),
     /// See [`SetNodeState`].
     #[codec(tag = 6)]
     SetNodeState(SetNodeState),
@@ -213,6 +218,7 @@ replies! {
     SetCanary -> MetaStateUpdated;
     PublishFilters -> MetaStateUpdated;
     RecordStore -> MetaStateUpdated;
+    UpdateOwnership -> MetaStateUpdated;
     SetNodeState -> MetaStateUpdated;
     RemoveNode -> MetaStateUpdated;
     SetPreferredLeaders -> MetaStateUpdated;
@@ -249,6 +255,15 @@ impl Record for MetaCommand {
 }
 
 impl MetaCommand {
+    /// The oldest cluster version that includes the command.
+    pub(super) fn required_version(&self) -> ClusterVersion {
+        match self {
+            MetaCommand::WithActor(with_actor) => with_actor.command.required_version(),
+            MetaCommand::UpdateOwnership(_) => ClusterVersion::V2,
+            _ => ClusterVersion::MIN,
+        }
+    }
+
     fn check(&self) -> Result<(), &'static str> {
         match self {
             MetaCommand::WithActor(with_actor)

@@ -198,6 +198,12 @@ pub enum ClusterEventKind {
     /// The join token was changed. The old one is invalid.
     #[codec(tag = 15)]
     JoinTokenRotated,
+    /// The cluster found that a copy of it uses one of its stores.
+    #[codec(tag = 47)]
+    StoreContested,
+    /// An operator chose this cluster over its copy.
+    #[codec(tag = 48)]
+    StoresTaken,
     /// The canary was set or cleared.
     #[codec(tag = 40)]
     CanaryChanged {
@@ -382,6 +388,10 @@ impl fmt::Display for ClusterEventKind {
             }
             ClusterEventKind::ClusterSettingsChanged => f.write_str("the cluster settings changed"),
             ClusterEventKind::JoinTokenRotated => f.write_str("the join token was changed"),
+            ClusterEventKind::StoreContested => {
+                f.write_str("a copy of this cluster uses one of its object stores")
+            }
+            ClusterEventKind::StoresTaken => f.write_str("this cluster took the object stores"),
             ClusterEventKind::CanaryChanged { node_id } => match node_id {
                 Some(node_id) => write!(f, "node {node_id} is the canary"),
                 None => f.write_str("the canary was cleared"),

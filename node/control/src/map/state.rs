@@ -14,6 +14,7 @@ use super::error::MetaCommandError;
 use super::events::ClusterEvent;
 use super::merges::Merge;
 use super::moves::{Move, MoveId, MoveReason, MoveStep};
+use super::ownership::Ownership;
 use super::recovery::Recovery;
 use super::registry::{DrainStart, JoinToken, NodeState};
 use super::roles::{Claims, Demotion, Promotion, Standby};
@@ -112,6 +113,9 @@ pub struct MetaState {
     pub reference_rebuild: Option<Slot>,
     /// The cluster events, oldest first; at most [`EVENTS_MAX`](super::EVENTS_MAX).
     pub events: VecDeque<ClusterEvent>,
+    /// What tells the cluster from a copy of its disks. It changes from cluster version 2 on.
+    #[codec(default)]
+    pub ownership: Ownership,
 }
 
 impl Record for MetaState {
@@ -151,12 +155,23 @@ impl MetaState {
         self.demotion.as_ref()?.replaced_by()
     }
 
+    /// The name under which stores have the cluster's backups and its log archive. That is its id,
+    /// unless it has left that directory to a copy.
+    pub fn backup_directory(&self) -> String {
+        match self.ownership.fork {
+            None => self.cluster_id.clone(),
+            Some(fork) => format!("{}-{fork:016x}", self.cluster_id),
+        }
+    }
+
     /// The time through which the shards refer to all segments that they will need. A standby
     /// copies segments before it replays their entries. None while no segment may be deleted.
     pub fn segments_referenced_through(&self, now: TimestampMs) -> Option<TimestampMs> {
         match &self.standby {
             // The data that a recovery has left out may refer to other segments.
             _ if !self.left_out.is_empty() => None,
+            // So may a copy of the cluster.
+            _ if self.ownership.pauses_deletions(now) => None,
             Some(standby) => standby.replayed_through.map(|at| at.min(now)),
             None => self.demotion.is_none().then_some(now),
         }

@@ -31,7 +31,7 @@ impl VersionedRequest<'_> {
         match self {
             VersionedRequest::Command(command) => version_with(known, command),
             VersionedRequest::Query(version) => version.max(known),
-            VersionedRequest::Meta(_) => known,
+            VersionedRequest::Meta(command) => command.required_version().max(known),
         }
     }
 }

@@ -11,8 +11,9 @@ use carillon_control::map::{
     UpdateStandby, WithActor,
 };
 use carillon_control::map::{
-    AdvanceReferenceRebuild, CancelDemotion, Demote, DemotionStep, FoundClaim, PromotionMode,
-    RecordClaim, RecordReachability, RecordStore, StandbyStep, StoreKind, UpdateDemotion,
+    AdvanceReferenceRebuild, CancelDemotion, Demote, DemotionStep, FoundClaim, OwnershipChange,
+    PromotionMode, RecordClaim, RecordReachability, RecordStore, StandbyStep, StoreKind,
+    UpdateDemotion, UpdateOwnership,
 };
 use carillon_control::placement::Zone;
 use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, TimestampMs};
@@ -114,6 +115,11 @@ fn commands() -> Vec<MetaCommand> {
             kind: StoreKind::Media,
             address: store_address("s3://new"),
             replaces: Some(store_address("s3://old")),
+        }),
+        MetaCommand::UpdateOwnership(UpdateOwnership {
+            change: OwnershipChange::AddMarker,
+            token: 300,
+            at,
         }),
         MetaCommand::SetCanary(SetCanary {
             canary: Some(canary()),

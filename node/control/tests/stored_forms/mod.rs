@@ -7,6 +7,7 @@ mod commands;
 mod errors;
 #[path = "../../../core/tests/stored_forms/fixture.rs"]
 mod fixture;
+mod ownership;
 mod roles;
 mod state;
 
@@ -19,5 +20,6 @@ fn binary_forms_are_unchanged() {
     errors::add(&mut forms);
     state::add(&mut forms);
     roles::add(&mut forms);
+    ownership::add(&mut forms);
     forms.compare();
 }

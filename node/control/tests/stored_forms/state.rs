@@ -3,9 +3,9 @@
 use carillon_control::map::{
     Actor, Canary, Claims, ClusterEvent, ClusterEventKind, ClusterSetting, ClusterSettings,
     ClusterVersion, DrainStart, JoinToken, Manager, Merge, MergeReason, MergeStep, MetaState, Move,
-    MoveId, MoveReason, MoveStep, NodeInfo, NodeState, PlacementRule, PlacementRules, Recovery,
-    ReplacedCluster, RestoredFrom, RuleSubject, ShardDescriptor, ShardMap, Split, SplitReason,
-    StoreAddress, StoreKind,
+    MoveId, MoveReason, MoveStep, NodeInfo, NodeState, Ownership, PlacementRule, PlacementRules,
+    Recovery, ReplacedCluster, RestoredFrom, RuleSubject, ShardDescriptor, ShardMap, Split,
+    SplitReason, StoreAddress, StoreKind,
 };
 use carillon_control::placement::Zone;
 use carillon_control::streams::{NodeReport, Readiness};
@@ -213,6 +213,7 @@ fn state(map: ShardMap) -> MetaState {
     let mut rules = PlacementRules::default();
     rules.insert(rule());
     MetaState {
+        ownership: Ownership::default(),
         left_out: vec![NodeId(3)],
         rewound_at: TimestampMs(777),
         reference_rebuild: Some(Slot(778)),
@@ -357,6 +358,8 @@ fn events() -> Vec<ClusterEventKind> {
         },
         ClusterEventKind::ClusterSettingsChanged,
         ClusterEventKind::JoinTokenRotated,
+        ClusterEventKind::StoreContested,
+        ClusterEventKind::StoresTaken,
         ClusterEventKind::NodeUnreachable { node_id: NodeId(7) },
         ClusterEventKind::NodeReachable { node_id: NodeId(7) },
         ClusterEventKind::CanaryChanged {

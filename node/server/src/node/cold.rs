@@ -35,7 +35,8 @@ impl Node {
         task::spawn(Offloader::new(cold.clone(), context).run());
         task::spawn(watch_cold_tier(cold.clone(), self.services.router.clone()));
         task::spawn(self.clone().scrub_segments(cold.clone()));
-        let collector = SegmentCollector::new(cold, self.services.router.clone());
+        let (router, meta) = (self.services.router.clone(), self.cluster().watch_meta());
+        let collector = SegmentCollector::new(cold, router, meta);
         task::spawn(self.clone().collect_segments(collector));
     }
 

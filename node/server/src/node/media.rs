@@ -58,7 +58,7 @@ impl Node {
             ticks.tick().await;
             let is_leader = self.meta_group_if_leader().await.is_some();
             if is_leader && self.gateway.files().owns_store() {
-                run = media.collect(run).await;
+                run = media.collect(run, self.cluster().watch_meta()).await;
             }
         }
     }

@@ -25,6 +25,7 @@ mod joint_config;
 mod last_backup;
 mod leader_transfers;
 mod local;
+mod markers;
 mod media;
 mod merge_cleanup;
 mod mismatches;
@@ -376,6 +377,7 @@ async fn run_until(
     task::spawn(node.clone().exit_when_revoked());
     task::spawn(node.clone().watch_failed_entries());
     task::spawn(node.clone().delete_replaced_data());
+    task::spawn(node.clone().mark_stores());
     node.spawn_cold_tier();
     task::spawn(run_roles(node.node_context()));
     if let Some(archive) = node.config.log_archive.clone() {
@@ -648,6 +650,7 @@ impl Node {
             identity: self.identity.clone(),
             cold: self.services.cold.clone(),
             has_uploads: self.media.is_some(),
+            orphan_ttl: self.orphan_ttl(),
             archive: self.archive.clone(),
         }
     }

@@ -68,6 +68,8 @@ pub(super) struct ProblemState {
     pub restore: FailureStreak,
     /// The stores of this node that are not those of the cluster.
     pub stores: Mutex<BTreeMap<StoreKind, Problem>>,
+    /// What the rounds of markers have found, while this node leads the meta group.
+    pub store_tests: Mutex<super::markers::StoreTests>,
     state_writes: FailureStreak,
     admissions: FailureStreak,
     streams: FailureStreak,
@@ -185,6 +187,7 @@ impl Node {
         problems.extend(self.reindexing());
         problems.extend(self.push_problems());
         problems.extend(self.mismatches());
+        problems.extend(self.problems.store_tests.lock().values().flatten().cloned());
         problems.extend(self.key_fetchers.problems());
         problems
             .iter_mut()

@@ -21,6 +21,7 @@ mod rules;
 mod settings;
 mod split;
 mod status;
+mod stores;
 mod tiers;
 mod top;
 
@@ -190,6 +191,12 @@ pub enum AdminCommand {
     /// They become deleted messages. Without --confirm it only lists them. Try `carillon admin backup
     /// repair` first.
     AbandonSegment(tiers::AbandonArguments),
+    /// Choose this cluster over a running copy of its disks
+    ///
+    /// While two such clusters share an object store, neither deletes there. Run this on the original.
+    /// It deletes again after orphan_ttl, also what only the copy needs. Without --confirm it only
+    /// shows the problem.
+    TakeStores(stores::TakeArguments),
     /// Create, verify and delete backups
     Backup(backup::BackupArguments),
     /// Erase a user's messages, files and profile
@@ -312,6 +319,7 @@ pub async fn run(
         AdminCommand::AbandonSegment(arguments) => {
             tiers::abandon(&admin, arguments, output).await?
         }
+        AdminCommand::TakeStores(arguments) => stores::take(&admin, arguments, output).await?,
         AdminCommand::Checksum(arguments) => return checksum(&admin, &arguments, output).await,
         AdminCommand::Flush(arguments) => flush(&admin, &arguments, output).await?,
         AdminCommand::Tiers => tiers::show(&admin, output).await?,

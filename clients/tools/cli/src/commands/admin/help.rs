@@ -22,7 +22,7 @@ const GROUPS: [(&str, &str); 6] = [
     ("Data", "backup tiers offload erase-user"),
     (
         "Disaster recovery",
-        "promote demote recover-shard recover-cluster skip-entry abandon-segment",
+        "promote demote recover-shard recover-cluster skip-entry abandon-segment take-stores",
     ),
 ];
 /// The length of the longest name of a command.

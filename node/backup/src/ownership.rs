@@ -1,0 +1,106 @@
+//! Keeps the backups and the log archive of a cluster apart from those of a running copy of its disks.
+//! [`Ownership`](carillon_control::map::Ownership) decides.
+//!
+//! Has no state. Invariant: the meta group has the hash of a numbered checkpoint before the store.
+
+use std::sync::Arc;
+
+use anyhow::{bail, ensure};
+use carillon_backup_format::Checkpoint;
+use carillon_clock::now;
+use carillon_control::map::{
+    ClusterVersion, FoundCheckpoint, MetaState, OwnershipChange, UpdateOwnership, Verdict,
+};
+use carillon_objects::{DeletionError, Markers};
+use carillon_routing::router::Router;
+use tokio::time::Instant;
+
+use crate::role_steps::COMMAND_TIMEOUT;
+use crate::{BackupStore, NodeContext};
+
+/// Executes a change in the meta group. Returns false if it was outdated.
+///
+/// # Errors
+/// When the meta group does not answer, or the cluster version is below 2.
+pub async fn update_ownership(router: &Router, change: OwnershipChange) -> anyhow::Result<bool> {
+    let (token, at) = (rand::random(), now());
+    let command = UpdateOwnership { change, token, at };
+    let reply = router.meta(command, Instant::now() + COMMAND_TIMEOUT);
+    Ok(reply.await??.changed)
+}
+
+/// The directory of a requested backup or checkpoint. Release 0.4 names none.
+pub(super) fn requested_directory(context: &NodeContext, named: &str) -> String {
+    match named {
+        "" => context.cluster.meta().cluster_id.clone(),
+        named => named.to_owned(),
+    }
+}
+
+impl BackupStore {
+    /// The markers in this store.
+    pub fn markers(&self) -> Arc<Markers> {
+        Markers::new(self.store.clone(), &self.prefix)
+    }
+
+    /// Checks that no copy of the cluster needs the files in this store.
+    ///
+    /// # Errors
+    /// When one may, or the store does not answer.
+    pub async fn check_deletion(&self, context: &NodeContext) -> Result<(), DeletionError> {
+        let meta = context.cluster.watch_meta();
+        self.markers().check_deletion(meta).await
+    }
+
+    /// Lets the cluster write its markers to this store, whose URL is `url`. Returns the directory for
+    /// a new backup.
+    ///
+    /// # Errors
+    /// When the store does not answer, or shows a copy that the meta group has not recorded yet.
+    pub async fn begin_use(&self, context: &NodeContext, url: &str) -> anyhow::Result<String> {
+        let (meta, url) = (context.cluster.meta(), url.trim_end_matches('/').to_owned());
+        if meta.cluster_version >= ClusterVersion::V2
+            && !meta.ownership.backup_stores.contains(&url)
+        {
+            update_ownership(&context.router, OwnershipChange::AddBackupStore { url }).await?;
+        }
+
+        let (markers, meta) = self.markers().read(context.cluster.watch_meta()).await?;
+        let ownership = &meta.ownership;
+        ensure!(
+            ownership.contest.is_some() || ownership.sign_of_copy(&markers).is_none(),
+            "a copy of this cluster uses the same object store; run `carillon admin status`"
+        );
+        Ok(meta.backup_directory())
+    }
+
+    /// The checkpoint that the cluster's next one follows. If that is from a copy which has lost the
+    /// stores, the result has only its number, so the archive begins again.
+    ///
+    /// # Errors
+    /// When the store does not answer, or a copy has continued the archive. The meta group then gives
+    /// the cluster another directory.
+    pub(super) async fn own_last_checkpoint(
+        &self,
+        router: &Router,
+        meta: &MetaState,
+    ) -> anyhow::Result<Checkpoint> {
+        let last = self.last_checkpoint(&meta.backup_directory()).await?;
+        let last = last.unwrap_or_default();
+        let checkpoint = FoundCheckpoint {
+            number: last.number,
+            hash: last.hash.clone(),
+            generation: last.ownership_generation,
+        };
+        match meta.ownership.judge_checkpoint(&checkpoint) {
+            Verdict::Own => Ok(last),
+            Verdict::Old => Ok(crate::chain::unusable(last.number, 0)),
+            Verdict::Contested | Verdict::Foreign | Verdict::Taken => {
+                let fork = meta.ownership.fork;
+                let report = OwnershipChange::ReportCheckpoint { fork, checkpoint };
+                update_ownership(router, report).await?;
+                bail!("another writer has continued the archive");
+            }
+        }
+    }
+}
