@@ -41,8 +41,8 @@ LAYERS = {
         ["replication and storage"],
         [
             ["node/config"],
-            ["node/clock", "node/http", "node/objects", "node/telemetry"],
-            ["node/api", "node/process"],
+            ["node/clock", "node/http", "node/telemetry"],
+            ["node/api", "node/objects", "node/process"],
             ["node/ports", "node/routing"],
             ["node/worker"],
         ],

@@ -51,7 +51,11 @@ async fn cluster_survives_random_combinations_of_faults() -> Result<()> {
     }
     let scenario = Scenario::standard();
     let plan = Plan::new(scenario.load.seed);
-    println!("{} nodes, {} shards", plan.nodes, plan.shards);
+    let procedures = Vec::from_iter(plan.repairs.iter().map(|repair| repair.procedure));
+    println!(
+        "{} nodes, {} shards, {procedures:?}",
+        plan.nodes, plan.shards
+    );
     plan.possible.iter().for_each(|name| count(name, 0));
     run(scenario, &plan).await
 }

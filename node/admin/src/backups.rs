@@ -204,15 +204,23 @@ impl AdminService {
                         files,
                         files_total,
                         problems: std::mem::take(&mut problems),
+                        archive_problem: String::new(),
                     }));
                 }
             };
+            let verifying = async {
+                let files = backup_store.verify(&manifest, &name, report).await?;
+                let report = &mut |done, total| report(files + done, files + total, None);
+                let gap = backup_store.verify_archive(&manifest, &name, report);
+                anyhow::Ok((files, gap.await?))
+            };
             let verified = tokio::select! {
-                verified = backup_store.verify(&manifest, &name, report) => verified,
+                verified = verifying => verified,
                 () = answers.closed() => return,
             };
             let last = match verified {
-                Ok(files) => Ok(VerifyBackupResponse {
+                Ok((files, gap)) => Ok(VerifyBackupResponse {
+                    archive_problem: gap.unwrap_or_default(),
                     files,
                     files_total: files,
                     problems,

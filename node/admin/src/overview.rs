@@ -44,6 +44,10 @@ impl AdminService {
         let of_leader = meta_leader.and_then(|leader| statuses.get(&leader)?.as_ref());
         Ok(GetClusterResponse {
             cluster_id: meta.cluster_id.clone(),
+            fork_cluster_id: match meta.ownership.fork {
+                Some(_) => meta.backup_directory(),
+                None => String::new(),
+            },
             cluster_name: meta.cluster_name.clone(),
             map_epoch: meta.map.epoch.0,
             nodes: meta.map.nodes.len() as u32,

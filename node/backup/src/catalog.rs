@@ -120,6 +120,23 @@ impl BackupStore {
             .is_some())
     }
 
+    /// The name of a backup whose manifest is damaged, if the cluster has one.
+    pub(super) async fn with_damaged_manifest(
+        &self,
+        cluster: &str,
+    ) -> anyhow::Result<Option<String>> {
+        for name in self.directories(&[cluster]).await? {
+            // In this order, a backup that is completed or deleted meanwhile does not count.
+            if self.has_manifest(cluster, &name).await?
+                && self.manifest(cluster, &name).await?.is_none()
+                && self.has_manifest(cluster, &name).await?
+            {
+                return Ok(Some(name));
+            }
+        }
+        Ok(None)
+    }
+
     /// Whether a backup with this name was completed, even if it was deleted since.
     ///
     /// # Errors

@@ -495,9 +495,7 @@ async fn create_base_backup(
         is_safe |= matches!(verification, Verification::Intact { .. });
     }
     if !is_safe {
-        backup_store
-            .ensure_intact(&manifest, &request.name, &[])
-            .await?;
+        backup_store.ensure_intact(&manifest, &request.name).await?;
     }
     let deleted = backup_store.delete(cluster, &old).await?;
     tracing::info!(

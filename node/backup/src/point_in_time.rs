@@ -117,9 +117,8 @@ pub async fn create_backup_at(
     if backup_store.manifest(cluster, &name).await?.is_some() {
         return Ok(name);
     }
-    // The replay finds damaged entries, but would take a missing segment for one that the source lost.
     backup_store
-        .verify_segments(&base, &base_name, &checkpoints)
+        .ensure_replayable(&base, &base_name, &checkpoints)
         .await?;
     let began = Instant::now();
     let checkpoint_count = checkpoints.len();

@@ -140,8 +140,9 @@ pub async fn check_restore(
         );
     }
     check(&name, &manifest, version, tenancy, has_cold_tier)?;
+    backup_store.ensure_intact(&manifest, &name).await?;
     backup_store
-        .ensure_intact(&manifest, &name, &checkpoints)
+        .ensure_replayable(&manifest, &name, &checkpoints)
         .await?;
     Ok(format!("{cluster}/{name}"))
 }
@@ -153,7 +154,17 @@ async fn find(
 ) -> anyhow::Result<(String, String, Manifest)> {
     let store = &config.store;
     let Some((cluster, name)) = configured_backup(config) else {
-        return backup_store.newest_of_all(store).await;
+        let newest = backup_store.newest_of_all(store).await?;
+        // The archive leads from any base backup to a target time.
+        if config.target_time.is_none()
+            && let Some(damaged) = backup_store.with_damaged_manifest(&newest.0).await?
+        {
+            let (cluster, name, _) = newest;
+            bail!(
+                "backup {damaged} has a damaged manifest, and may be the newest one; to restore the newest intact one, set restore.backup = \"{cluster}/{name}\""
+            );
+        }
+        return Ok(newest);
     };
     let manifest = backup_store.manifest(cluster, name).await?;
     let manifest = manifest.with_context(|| format!("{store} has no backup {cluster}/{name}"))?;

@@ -286,7 +286,7 @@ impl<'a> Follower<'a> {
         backup_store.check_files(&manifest, &name).await?;
         // The current state is deleted next, and a failover could still use it.
         if self.standby.replayed_through.is_some() {
-            backup_store.ensure_intact(&manifest, &name, &[]).await?;
+            backup_store.ensure_intact(&manifest, &name).await?;
         }
         let mut shards = Vec::new();
         for &slots in &manifest.parts {

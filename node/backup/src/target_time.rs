@@ -22,6 +22,15 @@ const AFTER_END_MS_MAX: i64 = 60_000;
 /// Dated checkpoints record no stall, so the search assumes one between two that are further apart.
 const DATED_DISTANCE_MS_MAX: i64 = 70_000;
 
+/// Says how to restore the last good checkpoint. The time is in whole seconds, unless that would name
+/// the next checkpoint.
+pub(super) fn advice_to_accept(last_good_ms: i64, next_ms: Option<i64>) -> String {
+    let rounded_ms = last_good_ms + (-last_good_ms).rem_euclid(NAMES_WITHIN_MS);
+    let names_next = next_ms.is_some_and(|next_ms| next_ms <= rounded_ms);
+    let time = time_of(if names_next { last_good_ms } else { rounded_ms });
+    format!("to accept the loss of all later changes, set target_time to {time}")
+}
+
 /// Gets the checkpoints after a base backup, in the order of the chain.
 pub(super) struct Search {
     target_ms: i64,
@@ -115,11 +124,8 @@ impl Search {
                         time_of(last_good_ms)
                     ),
                 };
-                let rounded_ms = last_good_ms + (-last_good_ms).rem_euclid(NAMES_WITHIN_MS);
-                bail!(
-                    "cannot restore {target}: {problem}; to accept the loss of all later changes, set target_time to {}",
-                    time_of(rounded_ms)
-                );
+                let advice = advice_to_accept(last_good_ms, None);
+                bail!("cannot restore {target}: {problem}; {advice}");
             }
         }
         Ok(self.seen)

@@ -5,6 +5,7 @@
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
+use std::ops::ControlFlow;
 
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
@@ -17,8 +18,9 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
 
-use crate::chain::CheckpointId;
-use crate::{BackupStore, DAMAGED, SEGMENTS, STATE, VERIFIED, Verification};
+use crate::chain::{Cause, CheckpointId};
+use crate::target_time::advice_to_accept;
+use crate::{BackupStore, DAMAGED, SEGMENTS, STATE, VERIFIED, Verification, time_of};
 
 /// Maximum number of chunks or segments that are read at the same time.
 const READS_CONCURRENT_MAX: usize = 4;
@@ -311,7 +313,7 @@ impl BackupStore {
         }
     }
 
-    /// Reads every file of a backup, and of these checkpoints after it.
+    /// Reads every file of a backup.
     ///
     /// # Errors
     /// When a file is missing or damaged, or the store does not answer.
@@ -319,67 +321,118 @@ impl BackupStore {
         &self,
         manifest: &Manifest,
         name: &str,
-        checkpoints: &[Checkpoint],
     ) -> anyhow::Result<()> {
         let mut problems = Vec::new();
         let report = &mut |_, _, problem: Option<String>| problems.extend(problem);
         self.verify(manifest, name, report).await?;
         ensure_restorable(name, &problems)?;
         // A restore also compares the sizes. That finds an exchanged segment without a hash.
-        self.check_files(manifest, name).await?;
-
-        let mut files = Vec::new();
-        for checkpoint in checkpoints {
-            let id = CheckpointId::of(checkpoint);
-            for file in &checkpoint.files {
-                let path = self.checkpoint_path(&manifest.cluster_id, id, file);
-                files.push((path, STATE, String::new()));
-            }
-        }
-        self.verify_all(name, files).await?;
-        self.verify_segments(manifest, name, checkpoints).await
+        self.check_files(manifest, name).await
     }
 
-    /// Reads the segments that these checkpoints add to a backup.
+    /// Reads the log archive from a backup to the next one, or to its end. Returns what the store has
+    /// lost there, if anything. Reports the number of files read, and their total.
     ///
     /// # Errors
-    /// When one is missing or damaged, or the store does not answer.
-    pub(super) async fn verify_segments(
+    /// When the store does not answer.
+    pub async fn verify_archive(
+        &self,
+        manifest: &Manifest,
+        name: &str,
+        report: &mut (dyn FnMut(u64, u64) + Send),
+    ) -> anyhow::Result<Option<String>> {
+        let cluster = manifest.cluster_id.as_str();
+        let (_, damaged_parts) = self.intact_parts(manifest, name).await?;
+        if !manifest.is_archive_base || !damaged_parts.is_empty() {
+            return Ok(None);
+        }
+        let mut later = self.undamaged(cluster).await?.into_iter();
+        let next = later.find(|(_, next)| next.is_archive_base && next.order() > manifest.order());
+        let end = next.map(|(_, next)| CheckpointId::before(&next));
+
+        let mut checkpoints = Vec::new();
+        let visit = &mut |next: Checkpoint| {
+            if end.is_some_and(|end| CheckpointId::of(&next) > end) {
+                return ControlFlow::Break(());
+            }
+            checkpoints.push(next);
+            ControlFlow::Continue(())
+        };
+        let position = self.position_of(manifest, name).await?;
+        let broken = self.follow(cluster, position, usize::MAX, visit).await?;
+        // The source has said so itself, or the archive began after this backup.
+        let broken = broken.filter(|broken| broken.cause != Cause::Restarted);
+        let broken = broken.filter(|broken| end.is_none_or(|end| broken.id <= end));
+        let lost = self.first_lost_file(manifest, name, &checkpoints, report);
+        Ok(lost.await?.or(broken.as_ref().map(ToString::to_string)))
+    }
+
+    /// Checks that a restore can replay these checkpoints after a backup. The replay alone would take a
+    /// missing segment for one that the source has lost.
+    ///
+    /// # Errors
+    /// When one of their files is missing or damaged, or the store does not answer.
+    pub(super) async fn ensure_replayable(
         &self,
         manifest: &Manifest,
         name: &str,
         checkpoints: &[Checkpoint],
     ) -> anyhow::Result<()> {
+        let report = &mut |_, _| {};
+        let lost = self.first_lost_file(manifest, name, checkpoints, report);
+        lost.await?.map_or(Ok(()), |lost| bail!(lost))
+    }
+
+    /// Reads the entries of these checkpoints in order, and the segments that they add to a backup.
+    /// Describes the first file that is missing or damaged, with the last good time.
+    async fn first_lost_file(
+        &self,
+        manifest: &Manifest,
+        name: &str,
+        checkpoints: &[Checkpoint],
+        report: &mut (dyn FnMut(u64, u64) + Send),
+    ) -> anyhow::Result<Option<String>> {
+        let cluster = manifest.cluster_id.as_str();
         let (parts, _) = self.intact_parts(manifest, name).await?;
         let of_backup = parts.into_iter().flat_map(|part| part.segments);
         let mut known = BTreeSet::from_iter(of_backup.map(|segment| segment.name));
-        let segments = checkpoints.iter().flat_map(|one| &one.segments);
-        let added = segments.filter(|segment| known.insert(segment.name.clone()));
-        let added = BTreeSet::from_iter(added.map(BackupFile::from));
 
-        let (cluster, mut files) = (manifest.cluster_id.as_str(), Vec::new());
-        for file in &added {
-            files.push((self.file_path(cluster, file), SEGMENTS, file.hash.clone()));
+        // Each file has the time before its checkpoint, and that of the checkpoint.
+        let (mut files, mut added, mut good_ms) = (Vec::new(), BTreeSet::new(), manifest.at_ms);
+        for checkpoint in checkpoints {
+            let (id, times) = (CheckpointId::of(checkpoint), (good_ms, checkpoint.at_ms));
+            for file in &checkpoint.files {
+                let path = self.checkpoint_path(cluster, id, file);
+                files.push((times, path, STATE, String::new()));
+            }
+            for segment in &checkpoint.segments {
+                if known.insert(segment.name.clone()) {
+                    let file = BackupFile::from(segment);
+                    let path = self.file_path(cluster, &file);
+                    files.push((times, path, SEGMENTS, file.hash.clone()));
+                    added.insert(file);
+                }
+            }
+            good_ms = checkpoint.at_ms;
         }
-        self.verify_all(name, files).await?;
-        self.note(self.unmark(cluster, &added).await);
-        Ok(())
-    }
 
-    /// Reads files of the log archive after the backup `name`. Each has the arguments of
-    /// [`Self::verify_file`].
-    async fn verify_all(
-        &self,
-        name: &str,
-        files: Vec<(Path, &'static str, String)>,
-    ) -> anyhow::Result<()> {
         let mut reads = Vec::new();
-        for (path, kind, hash) in &files {
+        for (_, path, kind, hash) in &files {
             reads.push(self.verify_file(path, kind, hash));
         }
-        let reads = stream::iter(reads).buffer_unordered(READS_CONCURRENT_MAX);
-        let problems: Vec<Option<String>> = reads.try_collect().await?;
-        ensure_restorable(name, &Vec::from_iter(problems.into_iter().flatten()))
+        let mut reads = stream::iter(reads).buffered(READS_CONCURRENT_MAX);
+        for (done, &((good_ms, lost_ms), ..)) in (1..).zip(&files) {
+            let problem = reads.try_next().await?.flatten();
+            if let Some(problem) = problem {
+                let (after, advice) = (time_of(good_ms), advice_to_accept(good_ms, Some(lost_ms)));
+                return Ok(Some(format!(
+                    "the log archive has a gap after {after}: {problem}; {advice}"
+                )));
+            }
+            report(done, files.len() as u64);
+        }
+        self.note(self.unmark(cluster, &added).await);
+        Ok(None)
     }
 
     /// Returns each file with its problem, if any. The files are a segment, or those of `chunk`.

@@ -145,7 +145,11 @@ async fn deleted_file_cannot_be_replaced() {
     let upload = upload.expect("an upload URL");
     store.ask("PUT", upload.url.path(), "hello").await;
     store.retain(upload.id, 5).await.expect("kept");
-    store.media.delete(upload.id).await.expect("deleted");
+    store
+        .media
+        .delete(upload.id, meta())
+        .await
+        .expect("deleted");
     store.ask("PUT", upload.url.path(), "other").await;
     let again = store.retain(upload.id, 5).await;
     assert!(matches!(again, Err(MediaError::NotFound(_))));
@@ -313,6 +317,7 @@ async fn s3_upload_url_signs_the_type_and_the_length() {
     let media = Media {
         config,
         files: s3.clone(),
+        markers: Markers::new(s3.clone(), &Path::ROOT),
         signer: Arc::new(S3Signer(s3)),
         prefix: Path::from("media"),
         encryption: HeaderMap::new(),

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_backup_format::Checkpoint;
-use carillon_client::admin_proto::{ListBackupsRequest, OffloadConversationRequest};
+use carillon_client::admin_proto::{
+    ListBackupsRequest, OffloadConversationRequest, VerifyBackupRequest, VerifyBackupResponse,
+};
 use carillon_client::proto::Message;
 use carillon_client::text;
 use carillon_tests::eventually;
@@ -78,6 +80,7 @@ async fn offload(cluster: &Cluster, group: &str) -> Result<()> {
 /// A cluster with one backup, and a log archive after it.
 struct Source {
     cluster: Cluster,
+    cluster_id: String,
     store: TempDir,
     _cold: TempDir,
     /// Each history since the backup, with the time of a checkpoint that has it.
@@ -109,6 +112,7 @@ impl Source {
         let steps = vec![(base.taken_at_ms, history(&cluster).await?)];
         Ok(Self {
             cluster,
+            cluster_id: base.cluster_id,
             store,
             _cold: cold,
             steps,
@@ -288,6 +292,22 @@ async fn check_readers(source: &Source, store: &Path) -> Result<Option<String>> 
     Ok(error)
 }
 
+/// Returns what `backup verify` says of a copy of the source's store.
+async fn verify(verifier: &Cluster, source: &Source, store: &Path) -> Result<VerifyBackupResponse> {
+    let request = VerifyBackupRequest {
+        store: format!("file://{}", store.display()),
+        cluster_id: source.cluster_id.clone(),
+        name: "base".to_owned(),
+    };
+    let mut progress = admin(verifier)?.start(request).await?;
+    let mut all = VerifyBackupResponse::default();
+    while let Some(now) = progress.next().await? {
+        all.problems.extend(now.problems);
+        all.archive_problem = now.archive_problem;
+    }
+    Ok(all)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn each_damaged_object_gives_a_real_history_or_an_error() -> Result<()> {
     if !require_simulation() {
@@ -303,6 +323,8 @@ async fn each_damaged_object_gives_a_real_history_or_an_error() -> Result<()> {
     for file in files_in(original)? {
         objects.push(file.strip_prefix(original)?.to_owned());
     }
+    // No reader needs them.
+    objects.retain(|object| !object.starts_with("_markers"));
     objects.sort();
     let mut cases = Vec::new();
     for (index, object) in objects.iter().enumerate() {
@@ -312,6 +334,7 @@ async fn each_damaged_object_gives_a_real_history_or_an_error() -> Result<()> {
         cases.extend(Fault::ALL.map(|fault| (fault, object, other.unwrap_or(any))));
     }
 
+    let verifier = Cluster::start(one_node(ClusterOptions::default())).await?;
     for (fault, object, other) in cases {
         let store = tempfile::tempdir()?;
         copy_files(original, store.path())?;
@@ -323,6 +346,15 @@ async fn each_damaged_object_gives_a_real_history_or_an_error() -> Result<()> {
         let case = format!("{fault:?} {} ({})", object.display(), other.display());
         let checked = check_readers(&source, store.path()).await;
         let error = checked.with_context(|| case.clone())?;
+        let is_archive = |object: &Path| object.iter().any(|part| part == "_log");
+        if is_archive(object) && is_archive(other) {
+            let found = verify(&verifier, &source, store.path()).await?;
+            // The backup shares a segment with the archive.
+            if let Some(error) = error.as_ref().filter(|_| found.problems.is_empty()) {
+                ensure!(!found.archive_problem.is_empty(), "{case}: not found");
+                ensure!(error.contains("set target_time to"), "{case}: {error}");
+            }
+        }
         println!("{case}: {}", error.as_deref().unwrap_or("restored").trim());
     }
     Ok(())

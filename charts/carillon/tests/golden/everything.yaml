@@ -664,6 +664,26 @@ spec:
             }}'
         expr: carillon:problems{kind="ColdTierFailing"}
         for: 5m
+      - alert: CarillonStoreContested
+        annotations:
+          description: Run carillon admin status. It names the affected nodes and shards,
+            and says what to do.
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
+            $labels.kind }}.md
+          summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
+            }}'
+        expr: carillon:problems{kind="StoreContested"}
+        for: 1m
+      - alert: CarillonStoreUnsafe
+        annotations:
+          description: Run carillon admin status. It names the affected nodes and shards,
+            and says what to do.
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
+            $labels.kind }}.md
+          summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
+            }}'
+        expr: carillon:problems{kind="StoreUnsafe"}
+        for: 5m
       - alert: CarillonStoreMismatch
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,

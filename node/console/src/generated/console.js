@@ -1199,6 +1199,29 @@ var uU=Object.create;var dv=Object.defineProperty;var dU=Object.getOwnPropertyDe
 </ul>
 <h2>Escalate when</h2>
 <p>The source cluster is at risk. A failover loses the changes that the standby cannot get.</p>
+`,CarillonStoreContested:`<h2>Meaning</h2>
+<p>Another cluster with the same ID has written to an object store of this one. Usually someone has started a snapshot of the disks (<code>docs/operate/staging-copy.md</code>) with the same configuration.</p>
+<p>The other writer may also be this cluster&#39;s own past. That happens after you have put old snapshots back on all disks, or have recovered the cluster (<code>docs/operate/lost-quorum.md</code>) from a node that was behind.</p>
+<h2>Impact</h2>
+<p>Neither cluster deletes anything in its stores, so the stores grow. An erasure hides the user&#39;s files, but fails with <code>STORE_CONTESTED</code> and leaves their objects. Clients notice nothing.</p>
+<p>If the message names a directory, this cluster&#39;s backups and log archive go there. A standby then follows the other cluster: <strong>do not promote it</strong>.</p>
+<p>If the message says that an admin has chosen the other cluster, that one deletes the segments and files that only this one needs.</p>
+<h2>Diagnosis</h2>
+<ol>
+<li>Run <code>carillon admin status</code>. It names the store. <code>carillon admin events</code> shows when the contest began.</li>
+<li>Find the other cluster. The store&#39;s access log shows who writes under <code>_markers/</code>. Both clusters have the same name and ID, so tell them apart by their addresses.</li>
+</ol>
+<h2>Mitigation</h2>
+<ol>
+<li>Stop the copy, or give it stores of its own (<code>docs/operate/staging-copy.md</code>).</li>
+<li>Run <code>carillon admin take-stores --confirm</code> on the original. The problem ends there at once. A copy that still runs deletes nothing from then on.</li>
+<li>Wait for the longer <code>orphan_ttl</code> of <code>[cold]</code> and <code>[media]</code>, by default a day. Then the original deletes again. Repeat the erasures that have failed.</li>
+<li>Run <code>carillon admin backup list --store URL</code>, and delete the backups of the directory <code>CLUSTER-SUFFIX</code> that you do not need.</li>
+</ol>
+<p>If the original had left its directory, it returns there with a new base backup, which a standby loads. The times of the contest then restore the copy&#39;s history from <code>CLUSTER</code>, and the original&#39;s from <code>CLUSTER-SUFFIX</code>.</p>
+<p>If you have chosen the wrong cluster, run the command on the right one before <code>orphan_ttl</code> has passed.</p>
+<h2>Escalate when</h2>
+<p>The problem returns after you have taken the stores, and you cannot find the other cluster.</p>
 `,CarillonStoreMismatch:`<h2>Meaning</h2>
 <p>The cluster has recorded where it keeps its old messages (<code>docs/operate/cold-tier.md</code>) and its uploaded files. A node has another <code>cold.store</code> or <code>media.store</code>, another endpoint, or none.</p>
 <p>The problem is critical if the node&#39;s store lacks the data. It is a warning while the node checks that, and until the leader of the meta group has the new store, too.</p>
@@ -1224,6 +1247,29 @@ var uU=Object.create;var dv=Object.defineProperty;var dU=Object.getOwnPropertyDe
 <p>You can add a store at any time, and remove one that holds nothing.</p>
 <h2>Escalate when</h2>
 <p>You cannot find the files, and no backup has them.</p>
+`,CarillonStoreUnsafe:`<h2>Meaning</h2>
+<p>An object store lacks something that protects the cluster&#39;s data. The message names the store, and one of two causes:</p>
+<ul>
+<li>It <strong>ignores conditional writes</strong>: a write with <code>If-None-Match: *</code> replaces an existing object.</li>
+<li>It <strong>denies access to the markers</strong> by which the cluster finds a copy of itself (<code>docs/operate/staging-copy.md#if-the-copy-shares-a-store</code>).</li>
+</ul>
+<h2>Impact</h2>
+<p>Without conditional writes, two writers can both succeed. Two standbys can then take over, a checkpoint or a backup can replace another, and an uploader can change a sent file.</p>
+<p>Without markers, a running copy of the cluster&#39;s disks can delete the segments and files of the original. A cluster that cannot list its markers deletes nothing in that store.</p>
+<h2>Diagnosis</h2>
+<ol>
+<li>Run <code>carillon admin status</code>.</li>
+<li>Look up whether your release of the store supports conditional writes. A proxy in front of it must pass the header on.</li>
+<li>Check the policy of the nodes&#39; credentials.</li>
+</ol>
+<h2>Mitigation</h2>
+<ul>
+<li>Upgrade the store, or move to one with conditional writes.</li>
+<li>Allow the nodes to write, list and delete under <code>PREFIX/_markers/</code>. For the cold tier that is <code>PREFIX/segments/_markers/</code>.</li>
+</ul>
+<p>The problem ends within a minute.</p>
+<h2>Escalate when</h2>
+<p>The store&#39;s documentation promises conditional writes, and the problem stays.</p>
 `,CarillonTokenKeyFetchFailed:`<h2>Meaning</h2>
 <p>A node cannot fetch the keys of an identity provider (<code>docs/backend/identity-providers.md</code>), or cannot store them on its disk.</p>
 <h2>Impact</h2>

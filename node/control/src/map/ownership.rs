@@ -358,8 +358,9 @@ impl Ownership {
                 if verdict > Verdict::Old {
                     self.record_contest(store, marker.generation(), at);
                 }
-                let gives_way =
-                    verdict == Verdict::Taken || (verdict == Verdict::Foreign && !has_archive);
+                let is_behind = verdict == Verdict::Foreign
+                    && matches!(marker, Marker::Numbered { number, .. } if number >= self.marker_number);
+                let gives_way = verdict == Verdict::Taken || (is_behind && !has_archive);
                 if gives_way && self.fork.is_none() {
                     self.set_fork(Some(token));
                 }

@@ -360,6 +360,7 @@ async fn verify(
         all.files = now.files;
         all.files_total = now.files_total;
         all.problems.extend(now.problems);
+        all.archive_problem = now.archive_problem;
     }
     bar.finish_and_clear();
     let (files, problems) = (all.files, &all.problems);
@@ -385,7 +386,11 @@ async fn verify(
             problems.len()
         ))?;
     }
-    Ok(if problems.is_empty() && lost == 0 {
+    let has_gap = !all.archive_problem.is_empty();
+    if has_gap && output != Output::Json {
+        output::line(&format::printable(&all.archive_problem))?;
+    }
+    Ok(if problems.is_empty() && lost == 0 && !has_gap {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
@@ -448,7 +453,11 @@ async fn own(
         Some(cluster) => cluster.to_owned(),
         None => {
             let known = admin.get_cluster().await;
-            known.context("cannot get the cluster's ID")?.cluster_id
+            let known = known.context("cannot get the cluster's ID")?;
+            match known.fork_cluster_id.as_str() {
+                "" => known.cluster_id,
+                _ => known.fork_cluster_id,
+            }
         }
     };
     let request = proto::ListBackupsRequest {
