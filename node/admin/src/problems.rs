@@ -104,7 +104,7 @@ fn contest(meta: &MetaState) -> Option<Problem> {
         ),
         Some(_) => (
             "and an admin has chosen that one; it may delete old messages and files of this cluster",
-            "delete this cluster, or give it stores of its own; only then, or if it is the original, run here: carillon admin take-stores --confirm",
+            "if this is the original, run here: carillon admin take-stores --confirm; otherwise stop it, or give it stores of its own first",
         ),
     };
     let mut message = format!(

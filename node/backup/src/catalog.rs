@@ -14,8 +14,8 @@ use object_store::{ObjectMeta, ObjectStoreExt as _};
 use crate::chain::{CHECKPOINT, CheckpointId};
 use crate::verifier::files_of;
 use crate::{
-    BackupStore, CLAIMS, DELETED, HEARTBEAT_TIMEOUT, IN_PROGRESS, LOG, MANIFEST, VERIFIED,
-    Verification,
+    ARCHIVE_GAP, BackupStore, CLAIMS, DELETED, HEARTBEAT_TIMEOUT, IN_PROGRESS, LOG, MANIFEST,
+    VERIFIED, Verification,
 };
 
 /// A backup, which may be unfinished.
@@ -51,13 +51,17 @@ impl BackupStore {
         for cluster in clusters.into_iter().filter(|name| name != MARKERS) {
             for name in self.directories(&[&cluster]).await? {
                 let manifest = self.manifest(&cluster, &name).await?;
-                // A backup with a damaged manifest is listed as unfinished.
-                if manifest.is_some()
-                    || self.is_in_progress(&cluster, &name).await?.is_some()
-                    || self.has_manifest(&cluster, &name).await?
-                {
+                // A backup with a damaged manifest is listed as unfinished and damaged.
+                let is_running = || self.is_in_progress(&cluster, &name);
+                let verification = if manifest.is_some() || is_running().await?.is_some() {
+                    Some(self.verification(&cluster, &name).await?)
+                } else {
+                    let is_damaged = self.has_manifest(&cluster, &name).await?;
+                    is_damaged.then_some(Verification::Damaged)
+                };
+                if let Some(verification) = verification {
                     backups.push(BackupInfo {
-                        verification: self.verification(&cluster, &name).await?,
+                        verification,
                         cluster: cluster.clone(),
                         name,
                         manifest,
@@ -186,7 +190,7 @@ impl BackupStore {
             if manifest.is_archive_base {
                 bases.push((CheckpointId::before(&manifest), manifest.at_ms));
             }
-            needed.insert(self.path(&[cluster, &name, VERIFIED]));
+            needed.extend([VERIFIED, ARCHIVE_GAP].map(|file| self.path(&[cluster, &name, file])));
             for &slots in &manifest.parts {
                 let path = self.part_path(cluster, &name, manifest.at_ms, slots);
                 // A backup that has lost this list must not keep all later ones from being deleted.

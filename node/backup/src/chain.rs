@@ -404,10 +404,16 @@ impl BackupStore {
         let Some(last) = self.last_checkpoint(cluster).await? else {
             return Ok(None);
         };
-        let backups = self.undamaged(cluster).await?;
-        let bases = backups.iter().filter(|(_, backup)| last.continues(backup));
+        let mut times = Vec::new();
+        for (name, backup) in self.undamaged(cluster).await? {
+            if self.has_gap_after(cluster, &name).await? {
+                times.clear();
+            } else if last.continues(&backup) {
+                times.push(backup.at_ms);
+            }
+        }
         // A backup from the future is the base of no time that has come.
-        let from_ms = bases.map(|(_, base)| base.at_ms).min();
+        let from_ms = times.into_iter().min();
         let from_ms = from_ms.filter(|from_ms| *from_ms <= now().0.max(last.at_ms));
         Ok(from_ms.map(|from_ms| RecoveryWindow {
             from_ms,

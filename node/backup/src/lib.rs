@@ -86,6 +86,8 @@ const MANIFEST: &str = "manifest.json";
 const IN_PROGRESS: &str = "making.json";
 /// The [`Verification`] of a backup.
 const VERIFIED: &str = "verification.json";
+/// An empty file of a backup: a verification has found a gap in the log archive after it.
+const ARCHIVE_GAP: &str = "archive-gap";
 /// The directory of a backup with an empty file for each of its files that was found damaged.
 const DAMAGED: &str = "damaged";
 /// The directory with an empty file for each deleted backup. No backup can have this name.

@@ -342,7 +342,9 @@ impl BaseCheck {
         let Some((name, base)) = done.pop() else {
             return Ok(false);
         };
-        if store.check_files(&base, &name).await.is_err() {
+        if store.check_files(&base, &name).await.is_err()
+            || store.has_gap_after(&self.cluster, &name).await?
+        {
             return Ok(false);
         }
         if !self.reads_chain {

@@ -60,7 +60,7 @@ impl BackupStore {
     pub async fn begin_use(&self, context: &NodeContext, url: &str) -> anyhow::Result<String> {
         let (meta, url) = (context.cluster.meta(), url.trim_end_matches('/').to_owned());
         if meta.cluster_version >= ClusterVersion::V2
-            && !meta.ownership.backup_stores.contains(&url)
+            && meta.ownership.backup_stores.back() != Some(&url)
         {
             update_ownership(&context.router, OwnershipChange::AddBackupStore { url }).await?;
         }

@@ -241,7 +241,7 @@ impl BackupStore {
         let one = done.iter().all(|(cluster, ..)| *cluster == newest.0);
         ensure!(
             one,
-            "{store} has backups of several clusters: select one with restore.backup = \"CLUSTER/NAME\""
+            "{store} has backups of several clusters: select one with restore.backup = \"CLUSTER/NAME\"; `carillon admin backup list` shows them"
         );
         Ok(newest)
     }

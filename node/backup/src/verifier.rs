@@ -20,7 +20,7 @@ use object_store::path::Path;
 
 use crate::chain::{Cause, CheckpointId};
 use crate::target_time::advice_to_accept;
-use crate::{BackupStore, DAMAGED, SEGMENTS, STATE, VERIFIED, Verification, time_of};
+use crate::{ARCHIVE_GAP, BackupStore, DAMAGED, SEGMENTS, STATE, VERIFIED, Verification, time_of};
 
 /// Maximum number of chunks or segments that are read at the same time.
 const READS_CONCURRENT_MAX: usize = 4;
@@ -331,7 +331,7 @@ impl BackupStore {
     }
 
     /// Reads the log archive from a backup to the next one, or to its end. Returns what the store has
-    /// lost there, if anything. Reports the number of files read, and their total.
+    /// lost there, if anything, and records that. Reports the number of files read, and their total.
     ///
     /// # Errors
     /// When the store does not answer.
@@ -364,7 +364,21 @@ impl BackupStore {
         let broken = broken.filter(|broken| broken.cause != Cause::Restarted);
         let broken = broken.filter(|broken| end.is_none_or(|end| broken.id <= end));
         let lost = self.first_lost_file(manifest, name, &checkpoints, report);
-        Ok(lost.await?.or(broken.as_ref().map(ToString::to_string)))
+        let gap = lost.await?.or(broken.as_ref().map(ToString::to_string));
+
+        let record = self.path(&[cluster, name, ARCHIVE_GAP]);
+        self.note(match gap {
+            Some(_) => self.write(&record, Bytes::new()).await,
+            None if self.has_gap_after(cluster, name).await? => self.remove(&record).await,
+            None => Ok(()),
+        });
+        Ok(gap)
+    }
+
+    /// Whether the last verification of a backup has found a gap in the log archive after it.
+    pub(super) async fn has_gap_after(&self, cluster: &str, name: &str) -> anyhow::Result<bool> {
+        let record = self.read(&self.path(&[cluster, name, ARCHIVE_GAP])).await?;
+        Ok(record.is_some())
     }
 
     /// Checks that a restore can replay these checkpoints after a backup. The replay alone would take a

@@ -108,7 +108,7 @@ impl World {
             let report = OwnershipChange::ReportMarker {
                 store: String::new(),
                 marker,
-                has_archive: true,
+                may_fork: false,
             };
             self.update(cluster, report);
         }
@@ -216,6 +216,50 @@ fn steps(rare: &'static [Step]) -> impl Strategy<Value = Vec<(usize, usize, Step
     prop::collection::vec((0..6_usize, 0..LEADERS, step), 0..300)
 }
 
+#[test]
+fn cluster_that_returns_to_the_former_store_of_its_archive_continues_there() {
+    let archive = |world: &mut World| {
+        world.run(0, 0, Step::Restart);
+        (0..10).for_each(|_| world.run(0, 0, Step::Archive));
+    };
+    let mut world = world_after(Vec::new());
+    archive(&mut world);
+    archive(&mut world);
+    let mut other_store = BTreeMap::new();
+    for _ in 0..4 {
+        std::mem::swap(&mut world.chains, &mut other_store);
+        archive(&mut world);
+    }
+    assert_eq!(world.settle(), [0]);
+}
+
+#[test]
+fn copy_that_has_taken_stores_of_its_own_contests_those_of_the_original() {
+    let work = |world: &mut World, cluster, steps| {
+        world.run(cluster, 0, Step::Restart);
+        for _ in 0..steps {
+            world.run(cluster, 0, Step::Archive);
+            world.run(cluster, 0, Step::Mark);
+        }
+    };
+    let mut world = world_after(vec![(0, 0, Step::Copy)]);
+    work(&mut world, 0, 10);
+
+    let markers = world.markers.clone();
+    let chains = std::mem::take(&mut world.chains);
+    work(&mut world, 1, 4);
+    world.run(1, 0, Step::Take);
+    work(&mut world, 1, 30);
+    assert_eq!(world.clusters[1].ownership.contest, None);
+
+    (world.markers, world.chains) = (markers, chains);
+    let original = world.chains[&None].len();
+    work(&mut world, 1, 10);
+    assert_eq!(world.chains[&None].len(), original);
+    assert!(world.settle().is_empty());
+    assert_eq!(world.clusters[0].ownership.fork, None);
+}
+
 proptest! {
     #[test]
     fn cluster_without_a_copy_is_never_contested(steps in steps(&[Step::Take])) {
@@ -235,8 +279,11 @@ proptest! {
         prop_assert!(world.settle().is_empty());
         world.run(chosen, 0, Step::Take);
         prop_assert_eq!(world.settle(), [chosen]);
-        world.run(1 - chosen, 0, Step::Take);
-        prop_assert_eq!(world.settle(), [1 - chosen]);
+        // The first cluster contests a second choice once.
+        for may_delete in [vec![], vec![1 - chosen]] {
+            world.run(1 - chosen, 0, Step::Take);
+            prop_assert_eq!(world.settle(), may_delete);
+        }
     }
 
     #[test]

@@ -353,6 +353,8 @@ async fn each_damaged_object_gives_a_real_history_or_an_error() -> Result<()> {
             if let Some(error) = error.as_ref().filter(|_| found.problems.is_empty()) {
                 ensure!(!found.archive_problem.is_empty(), "{case}: not found");
                 ensure!(error.contains("set target_time to"), "{case}: {error}");
+                let offered = window(&admin(&verifier)?, &address(&store)).await;
+                ensure!(offered.is_err(), "{case}: the list offers {offered:?}");
             }
         }
         println!("{case}: {}", error.as_deref().unwrap_or("restored").trim());

@@ -28,7 +28,7 @@ const CONTESTED: &str = "contested";
 /// What the cluster knows of its right to change its stores.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct Ownership {
-    /// Rises each time that an operator takes the stores.
+    /// Rises each time that an operator takes the stores, and to that of a new rival.
     pub generation: u64,
     /// The number of the newest marker of this generation; 0 before the first.
     pub marker_number: u64,
@@ -42,6 +42,9 @@ pub struct Ownership {
     pub fork: Option<u64>,
     /// The checkpoint that the cluster has last begun to write in that directory.
     pub reserved: ReservedCheckpoint,
+    /// The reservation that a lower number has last replaced. The nodes may return to its store, or
+    /// the listing was outdated.
+    pub displaced: ReservedCheckpoint,
     /// The URLs of the stores of the last requested backups, oldest first.
     pub backup_stores: VecDeque<String>,
 }
@@ -169,8 +172,8 @@ pub enum OwnershipChange {
         store: String,
         /// The marker.
         marker: Marker,
-        /// Whether the cluster has a log archive, whose checkpoints then decide who forks.
-        has_archive: bool,
+        /// Whether the cluster forks if it is behind. Otherwise the checkpoints of its archive decide.
+        may_fork: bool,
     },
     /// Reports a checkpoint that may be from a copy.
     #[codec(tag = 4)]
@@ -298,9 +301,18 @@ impl Ownership {
             // The store has lost the later ones.
             Some(_) => true,
         };
+        let mut displaced = self
+            .displaced
+            .hashes
+            .iter()
+            .chain([&self.displaced.previous_hash]);
+        let was_own = !last.hash.is_empty() && displaced.any(|hash| *hash == last.hash);
+        // Later, the nodes have got another store than the one that was taken.
+        let has_just_taken =
+            self.contest.is_none() && self.marker_number <= MARKERS_KEPT_MAX as u64;
         match last.generation {
-            _ if is_own => Verdict::Own,
-            older if older < self.generation => Verdict::Old,
+            _ if is_own || was_own => Verdict::Own,
+            older if older < self.generation && has_just_taken => Verdict::Old,
             newer if newer > self.generation => Verdict::Taken,
             _ => Verdict::Foreign,
         }
@@ -346,21 +358,27 @@ impl Ownership {
                 self.marker_number += 1;
                 push_limited(&mut self.marker_tokens, token, MARKERS_KEPT_MAX);
             }
-            OwnershipChange::AddBackupStore { url } if !self.backup_stores.contains(&url) => {
+            OwnershipChange::AddBackupStore { url } => {
+                self.backup_stores.retain(|known| *known != url);
                 push_limited(&mut self.backup_stores, url, BACKUP_STORES_MAX);
             }
             OwnershipChange::ReportMarker {
                 store,
                 marker,
-                has_archive,
+                may_fork,
             } => {
                 let verdict = self.judge_marker(marker);
+                let is_behind = match (verdict, marker) {
+                    (Verdict::Foreign, Marker::Numbered { number, .. }) => {
+                        number >= self.marker_number
+                    }
+                    _ => verdict == Verdict::Taken,
+                };
                 if verdict > Verdict::Old {
                     self.record_contest(store, marker.generation(), at);
                 }
-                let is_behind = verdict == Verdict::Foreign
-                    && matches!(marker, Marker::Numbered { number, .. } if number >= self.marker_number);
-                let gives_way = verdict == Verdict::Taken || (is_behind && !has_archive);
+                let is_lost = self.contest.as_ref().is_some_and(|it| it.lost_to.is_some());
+                let gives_way = is_lost || (is_behind && may_fork);
                 if gives_way && self.fork.is_none() {
                     self.set_fork(Some(token));
                 }
@@ -379,6 +397,9 @@ impl Ownership {
                 hash,
             } if fork == self.fork && replaces == self.reserved.number => {
                 let reserved = &mut self.reserved;
+                if number < reserved.number {
+                    self.displaced = reserved.clone();
+                }
                 if reserved.number != number {
                     reserved.hashes.clear();
                 }
@@ -388,27 +409,34 @@ impl Ownership {
             OwnershipChange::TakeStores { deletes_from } => self.take_stores(deletes_from),
             // The change is outdated.
             OwnershipChange::AddMarker
-            | OwnershipChange::AddBackupStore { .. }
             | OwnershipChange::ReportCheckpoint { .. }
             | OwnershipChange::ReserveCheckpoint { .. } => {}
         }
     }
 
     fn record_contest(&mut self, store: String, other_generation: u64, at: TimestampMs) {
-        let contest = self.contest.get_or_insert(Contest {
-            store,
-            since: at,
-            lost_to: None,
-        });
-        if other_generation > self.generation {
-            contest.lost_to = contest.lost_to.max(Some(other_generation));
+        match &mut self.contest {
+            Some(contest) if other_generation > self.generation => {
+                contest.lost_to = contest.lost_to.max(Some(other_generation));
+            }
+            Some(_) => {}
+            None => {
+                // A choice counts only against a cluster that was in the contest. The other one may
+                // have taken stores of its own, and then got these.
+                self.generation = self.generation.max(other_generation);
+                self.contest = Some(Contest {
+                    store,
+                    since: at,
+                    lost_to: None,
+                });
+            }
         }
     }
 
     fn set_fork(&mut self, fork: Option<u64>) {
         if self.fork != fork {
             self.fork = fork;
-            self.reserved = ReservedCheckpoint::default();
+            (self.reserved, self.displaced) = Default::default();
         }
     }
 
@@ -420,6 +448,8 @@ impl Ownership {
         self.marker_number = 0;
         self.marker_tokens.clear();
         self.deletes_from = deletes_from;
+        // A copy with stores of its own must not take those that it only remembers.
+        self.backup_stores.clear();
         self.set_fork(None);
     }
 }

@@ -30,6 +30,7 @@ pub fn add(forms: &mut Forms) {
             previous_hash: "a1".to_owned(),
             hashes: ["b2".to_owned()].into(),
         },
+        displaced: ReservedCheckpoint::default(),
         backup_stores: ["s3://backups".to_owned()].into(),
     });
     forms.add_variants(&[
@@ -40,7 +41,7 @@ pub fn add(forms: &mut Forms) {
         OwnershipChange::ReportMarker {
             store: "cold.store".to_owned(),
             marker,
-            has_archive: true,
+            may_fork: true,
         },
         OwnershipChange::ReportCheckpoint {
             fork: Some(300),

@@ -197,7 +197,7 @@ impl Node {
             let report = OwnershipChange::ReportMarker {
                 store: store.name().to_owned(),
                 marker,
-                has_archive: self.archive.is_on(),
+                may_fork: !self.archive.is_on() || matches!(store, MarkedStore::Backups(_)),
             };
             if update_ownership(&self.services.router, report).await? {
                 tracing::warn!(

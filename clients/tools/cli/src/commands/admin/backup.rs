@@ -389,6 +389,7 @@ async fn verify(
     let has_gap = !all.archive_problem.is_empty();
     if has_gap && output != Output::Json {
         output::line(&format::printable(&all.archive_problem))?;
+        output::line("later times need a later backup; if the cluster still runs, create one now")?;
     }
     Ok(if problems.is_empty() && lost == 0 && !has_gap {
         ExitCode::SUCCESS
