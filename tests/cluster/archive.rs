@@ -3,6 +3,7 @@
 //! and merges.
 
 mod chain;
+mod ledger;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -2,7 +2,7 @@
 //! later backups, and nothing of other users. The erasure can be repeated if the node that runs it
 //! crashes.
 
-mod markers;
+pub(super) mod markers;
 
 use std::path::Path;
 use std::time::{Duration, Instant};

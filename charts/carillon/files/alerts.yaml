@@ -53,6 +53,7 @@ groups:
       - {alert: CarillonStoreMismatch, expr: 'carillon:problems{kind="StoreMismatch"}', for: 5m, annotations: *problem}
       - {alert: CarillonOriginMismatch, expr: 'carillon:problems{kind="OriginMismatch"}', for: 1m, annotations: *problem}
       - {alert: CarillonArchiveLagging, expr: 'carillon:problems{kind="ArchiveLagging"}', for: 2m, annotations: *problem}
+      - {alert: CarillonLedgerBacklog, expr: 'carillon:problems{kind="LedgerBacklog"}', for: 2m, annotations: *problem}
       - {alert: CarillonStandbyLagging, expr: 'carillon:problems{kind="StandbyLagging"}', for: 5m, annotations: *problem}
       - {alert: CarillonSearchIndexLagging, expr: 'carillon:problems{kind="SearchIndexLagging"}', for: 10m, annotations: *problem}
       - {alert: CarillonWebhookBacklog, expr: 'carillon:problems{kind="WebhookBacklog"}', for: 1m, annotations: *problem}

@@ -17,9 +17,10 @@ use carillon_api::error::{Failure, Reason};
 use carillon_clock::now;
 use carillon_control::map::{MetaState, NodeState};
 use carillon_core::command::{
-    EraseConsentRecords, EraseFromReport, EraseMessage, EraseTexts, ModerateMessage, RecordErasure,
-    RoutedCommand,
+    ChangeFile, EraseConsentRecords, EraseFromReport, EraseMessage, EraseTexts, ModerateMessage,
+    RecordErasure, RoutedCommand,
 };
+use carillon_core::files::FileChange;
 use carillon_core::ids::NodeId;
 use carillon_core::records::ErasureRecord;
 use carillon_core::{SLOTS, Slot, SlotRange, UserId};
@@ -45,7 +46,7 @@ use crate::errors::check_cluster_exists;
 use crate::roles::check_primary;
 
 /// Maximum number of users of one call. The audit log names no more targets.
-const ERASED_USERS_MAX: usize = 100;
+pub(super) const ERASED_USERS_MAX: usize = 100;
 /// Timeout for one page, including reads from the cold tier.
 const PAGE_LIMIT: Duration = Duration::from_secs(30);
 /// Maximum number of slots that are scanned at the same time.
@@ -63,7 +64,7 @@ const PASSES_MAX: u32 = 8;
 /// Maximum number of answers queued for a slow client. Further progress reports are dropped.
 const ANSWERS_AHEAD: usize = 16;
 
-struct Erasure {
+pub(super) struct Erasure {
     gateway: Arc<Gateway>,
     router: Arc<Router>,
     cluster: Arc<Cluster>,
@@ -90,6 +91,18 @@ fn nodes_with_disks(meta: &MetaState) -> Vec<NodeId> {
 }
 
 impl AdminService {
+    pub(super) fn erasure(&self, users: Vec<UserId>) -> Erasure {
+        Erasure {
+            gateway: self.gateway.clone(),
+            router: self.context.router.clone(),
+            cluster: self.context.cluster.clone(),
+            calls: self.context.calls.clone(),
+            users,
+            is_dry: false,
+            skips_compaction: false,
+        }
+    }
+
     pub(super) async fn erase_user(
         &self,
         request: EraseUserRequest,
@@ -104,13 +117,9 @@ impl AdminService {
         Failure::check_list("user_ids", ids.len(), "erased_users_max", ERASED_USERS_MAX)?;
         let users: Result<_, _> = ids.into_iter().map(UserId::parse).collect();
         let erasure = Erasure {
-            gateway: self.gateway.clone(),
-            router: self.context.router.clone(),
-            cluster: self.context.cluster.clone(),
-            calls: self.context.calls.clone(),
-            users: users.map_err(Failure::from)?,
             is_dry: request.dry_run || is_standby,
             skips_compaction: request.skip_compaction,
+            ..self.erasure(users.map_err(Failure::from)?)
         };
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
         task::spawn(async move {
@@ -194,6 +203,44 @@ impl Erasure {
         }
         let message = "an erased user still sends messages; run the erasure again";
         Err(Failure::new(Reason::StillWrites, message))
+    }
+
+    /// Erases what the users have in conversations, and deletes their files, in a restored cluster that
+    /// does not serve yet. Nothing else writes there, so one pass is enough.
+    pub(super) async fn hide_restored_data(&self) -> Result<(), Failure> {
+        let used = self.ask_all(|slots| query::UsedSlots { slots }).await?;
+        let slots = stream::iter(used.concat()).map(|slot| self.slot(slot));
+        let _: Vec<SlotResult> = slots
+            .buffer_unordered(SLOTS_CONCURRENT_MAX)
+            .try_collect()
+            .await?;
+
+        // Timers delete the objects later, if no other cluster needs them.
+        for user in &self.users {
+            let uploads = |slots| query::StoredUploads {
+                slots,
+                user: user.clone(),
+            };
+            while let files = self.ask_all(uploads).await?.concat()
+                && !files.is_empty()
+            {
+                self.erase_each(files, Instant::now() + PAGE_LIMIT, |file| ChangeFile {
+                    file,
+                    change: FileChange::Delete,
+                })
+                .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the bytes of the hidden data from the cold tier and from the files of all nodes.
+    pub(super) async fn rewrite_restored_files(&self) -> Result<(), Failure> {
+        // No client reads the progress.
+        let (mut all, (answers, _)) = (EraseUserResponse::default(), mpsc::channel(1));
+        self.rewrite_segments(&mut all, &answers).await?;
+        self.record_for_backups().await?;
+        self.erase_from_disks(&mut all, &answers).await
     }
 
     fn ids(&self) -> Vec<String> {

@@ -13,6 +13,7 @@ mod erasure;
 mod errors;
 mod failed_entries;
 mod history;
+mod ledger;
 mod meta_recovery;
 mod observation;
 mod overview;

@@ -31,6 +31,10 @@ pub(super) fn check_primary(meta: &MetaState) -> Result<(), Failure> {
     if meta.is_read_only() {
         return Err(Failure::new(Reason::PreconditionFailed, text));
     }
+    if meta.awaits_ledger() {
+        let text = "the restored cluster still applies the ledger; wait until its nodes are ready";
+        return Err(Failure::new(Reason::PreconditionFailed, text));
+    }
     Ok(())
 }
 

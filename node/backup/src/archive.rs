@@ -140,9 +140,11 @@ impl Archive {
         self.checkpoints.error().is_some()
     }
 
-    /// Whether the cluster writes a log archive. A standby begins its own with its promotion.
+    /// Whether the cluster writes a log archive. A standby begins its own with its promotion, and a
+    /// restored cluster when it has applied the ledger.
     pub fn is_on(&self) -> bool {
-        self.store.is_some() && !self.cluster.meta().is_standby()
+        let meta = self.cluster.meta();
+        self.store.is_some() && !meta.is_standby() && !meta.awaits_ledger()
     }
 
     /// Waits until the archive, if there is one, has everything that is committed now. This node

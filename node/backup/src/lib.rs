@@ -12,6 +12,9 @@
 //! base backup they give a backup of any point in time ([`target_time`], [`point_in_time`],
 //! [`replay`]).
 //!
+//! The [`ledger`] has the erasures and bans that a restore must not undo. Each node writes those of
+//! its shards ([`ledger_uploader`]).
+//!
 //! A standby replays the archive of another cluster until it is promoted ([`standby`],
 //! [`source_files`]). For a switchover that cluster is demoted first ([`demotion`]). The leader of
 //! the meta group runs both ([`roles`]) through commands to the shards ([`role_steps`]). Each
@@ -31,6 +34,8 @@ mod claims;
 mod copier;
 mod demotion;
 mod json;
+mod ledger;
+mod ledger_uploader;
 mod log_archiver;
 mod maker;
 mod origin;
@@ -71,13 +76,15 @@ pub use crate::archive::Archive;
 pub use crate::catalog::{BackupInfo, DeletionResult};
 pub use crate::chain::RecoveryWindow;
 pub use crate::claims::{confirm_role, delete_claims};
+pub use crate::ledger::{LedgerContent, read_ledger};
+pub use crate::ledger_uploader::run_ledger_uploader;
 pub use crate::log_archiver::run_log_archiver;
 pub use crate::maker::{BackupCreation, BackupRequest, make};
 pub use crate::origin::other_origin;
 pub use crate::ownership::update_ownership;
 pub use crate::participant::take_part;
 pub use crate::repair::{Outcome, repair};
-pub use crate::resolver::{check_restore, resolve_backup};
+pub use crate::resolver::{OwnStores, check_restore, resolve_backup};
 pub use crate::restorer::{RestoredState, fetch};
 pub use crate::roles::{activate_recovered, run_roles, wait_for_source};
 pub use crate::source_files::copy_source_file;
@@ -123,6 +130,8 @@ pub struct NodeContext {
     pub has_uploads: bool,
     /// The longest `orphan_ttl` of the node's stores.
     pub orphan_ttl: Duration,
+    /// The URL of the store of the ledger, if the cluster keeps one.
+    pub ledger_store: Option<Arc<str>>,
     /// The log archive's progress for the shards of this node.
     pub archive: Arc<Archive>,
 }

@@ -127,6 +127,10 @@ pub async fn make(
     reporter: &mpsc::Sender<BackupCreation>,
 ) -> anyhow::Result<Manifest> {
     let (backup_store, meta) = (BackupStore::open(&request.store)?, context.cluster.meta());
+    ensure!(
+        !meta.awaits_ledger(),
+        "the restored cluster still applies the ledger; wait until its nodes are ready"
+    );
     let (cluster, name) = (request.directory.as_str(), request.name.as_str());
     let in_progress = backup_store.path(&[cluster, name, IN_PROGRESS]);
     let record = serde_json::json!({"since_ms": now().0});
@@ -135,12 +139,13 @@ pub async fn make(
     refresh().await?;
     let (base, previous) = backup_store.done(cluster).await?.pop().unzip();
     // Release 0.4 would number the next backup 0 again.
-    let (mut number, mut checkpoint) = (0, None);
+    let (mut number, mut checkpoint, mut ledger) = (0, None, None);
     if meta.cluster_version >= ClusterVersion::V2 {
         number = previous.as_ref().map_or(0, |previous| previous.number) + 1;
         // Read before the snapshot, so that the backup has all changes of this checkpoint.
         let last = backup_store.last_checkpoint(cluster).await?;
         checkpoint = last.and_then(|last| last.link());
+        ledger = Some(crate::ledger::link(context, &request.store).await);
     }
     let ClusterSnapshot {
         mut parts,
@@ -210,6 +215,7 @@ pub async fn make(
         erased_ms,
         number,
         checkpoint,
+        ledger,
         ..Manifest::default()
     };
     let manifest = backup_store.complete(manifest, name, &slots).await?;

@@ -4,7 +4,7 @@
 //! Has no state: the meta group has the origin.
 
 use carillon_config::RestoreConfig;
-use carillon_control::map::MetaState;
+use carillon_control::map::{LedgerStep, MetaState};
 
 use crate::resolver::{configured_backup, target_ms};
 
@@ -40,6 +40,10 @@ pub fn other_origin(config: &RestoreConfig, meta: &MetaState) -> Option<String> 
     {
         return Some(format!("from a backup, but not in place of cluster {id}"));
     }
+    let step = meta.source_ledger.as_ref().map(|ledger| ledger.step);
+    if config.omit_ledger && step.is_some_and(|step| step != LedgerStep::Omitted) {
+        return Some("from a backup, without omitting the ledger".to_owned());
+    }
     let fits = has_backup && target == from.target_time.map(|at| at.0) && !config.standby;
     (!fits).then(|| format!("from backup {} in {}", from.backup, from.store))
 }
@@ -67,6 +71,7 @@ mod tests {
                 configured_backup: named.map(str::to_owned),
                 target_time: target_ms.map(TimestampMs),
                 replaces: None,
+                ledger: None,
             }),
             ..empty.clone()
         };
@@ -103,6 +108,8 @@ mod tests {
                 target_time: target_ms.map(|ms| UNIX_EPOCH + Duration::from_millis(ms)),
                 standby: false,
                 replaces_cluster: None,
+                ledger_store: None,
+                omit_ledger: false,
             };
             let other = other_origin(&config, meta);
             assert_eq!(other.is_none(), fits, "{config:?}: {other:?}");

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
 use carillon_backup_format::Manifest;
-use carillon_config::RestoreConfig;
+use carillon_config::{Config, RestoreConfig};
 use carillon_control::map::{ClusterVersion, ReplacedCluster, RestoredFrom};
 use carillon_core::ids::TimestampMs;
 use carillon_core::tenants::Tenancy;
@@ -14,10 +14,28 @@ use carillon_core::tenants::Tenancy;
 use crate::claims::in_time;
 use crate::point_in_time::{create_backup_at, find_base};
 use crate::role_steps::Subject;
-use crate::{BackupInfo, BackupStore};
+use crate::{BackupInfo, BackupStore, ledger};
 
 /// Two random cluster IDs do not begin or end with this many equal characters.
 const SIMILAR_CHARS_MIN: usize = 12;
+
+/// The stores that the configuration gives to the new cluster.
+#[derive(Clone, Copy)]
+pub struct OwnStores<'a> {
+    has_cold_tier: bool,
+    archive: Option<&'a str>,
+    ledger: Option<&'a str>,
+}
+
+impl<'a> From<&'a Config> for OwnStores<'a> {
+    fn from(config: &'a Config) -> Self {
+        Self {
+            has_cold_tier: config.cold.is_some(),
+            archive: config.log_archive.as_ref().map(|one| one.store.as_str()),
+            ledger: config.ledger_store(),
+        }
+    }
+}
 
 /// Finds the configured backup, and checks that a cluster at this version can use it. If a point in
 /// time is configured, first creates a backup of it, in the directory `scratch`.
@@ -29,11 +47,10 @@ pub async fn resolve_backup(
     config: &RestoreConfig,
     version: ClusterVersion,
     tenancy: Tenancy,
-    has_cold_tier: bool,
-    archive_store: Option<&str>,
+    own: OwnStores<'_>,
     scratch: &Path,
 ) -> anyhow::Result<RestoredFrom> {
-    check_replaced(config, archive_store).await?;
+    check_replaced(config, own.archive).await?;
     let backup_store = BackupStore::open(&config.store)?;
     let (cluster, mut name, mut manifest) = find(&backup_store, config).await?;
     if let Some(at_ms) = target_ms(config)? {
@@ -42,16 +59,20 @@ pub async fn resolve_backup(
         let reached = backup_store.manifest(&cluster, &name).await?;
         manifest = reached.context("the backup for the point in time was deleted")?;
     }
-    check(&name, &manifest, version, tenancy, has_cold_tier)?;
+    check(&name, &manifest, version, tenancy, own.has_cold_tier)?;
     backup_store.check_files(&manifest, &name).await?;
     let replaces = match &config.replaces_cluster {
         None => None,
         Some(id) => Some(Box::new(ReplacedCluster {
             cluster_id: id.clone(),
-            store: claim_store(config, archive_store, id).await.to_owned(),
+            store: claim_store(config, own.archive, id).await.to_owned(),
             restored_through: TimestampMs(manifest.at_ms),
         })),
     };
+    let (ledger, _) = ledger::resolve(config, own.ledger, &manifest).await?;
+    if let Some(warning) = ledger.warning() {
+        tracing::warn!(%warning, "restoring without the ledger");
+    }
     Ok(RestoredFrom {
         store: config.store.clone(),
         backup: format!("{cluster}/{name}"),
@@ -59,6 +80,7 @@ pub async fn resolve_backup(
         configured_backup: config.backup.clone(),
         target_time: target_ms(config)?.map(TimestampMs),
         replaces,
+        ledger: Some(Box::new(ledger)),
     })
 }
 
@@ -110,8 +132,8 @@ fn is_similar(typed: &str, other: &str) -> bool {
 
 /// Checks that [`resolve_backup`] would find the backup, and that the log archive reaches the
 /// configured point in time. With `disk_bytes`, also checks that one such disk is as large as the
-/// backup's state. Then reads and verifies all files that the restore needs. Returns the backup, as
-/// `CLUSTER/NAME`.
+/// backup's state. Then reads and verifies all files that the restore needs. Returns lines for the
+/// operator: the backup, and what the restore does with the ledger.
 ///
 /// # Errors
 /// As [`resolve_backup`].
@@ -119,11 +141,10 @@ pub async fn check_restore(
     config: &RestoreConfig,
     version: ClusterVersion,
     tenancy: Tenancy,
-    has_cold_tier: bool,
-    archive_store: Option<&str>,
+    own: OwnStores<'_>,
     disk_bytes: Option<u64>,
-) -> anyhow::Result<String> {
-    check_replaced(config, archive_store).await?;
+) -> anyhow::Result<Vec<String>> {
+    check_replaced(config, own.archive).await?;
     let backup_store = BackupStore::open(&config.store)?;
     let (cluster, mut name, mut manifest) = find(&backup_store, config).await?;
     let mut checkpoints = Vec::new();
@@ -139,12 +160,17 @@ pub async fn check_restore(
             disk_bytes >> 20
         );
     }
-    check(&name, &manifest, version, tenancy, has_cold_tier)?;
+    check(&name, &manifest, version, tenancy, own.has_cold_tier)?;
     backup_store.ensure_intact(&manifest, &name).await?;
     backup_store
         .ensure_replayable(&manifest, &name, &checkpoints)
         .await?;
-    Ok(format!("{cluster}/{name}"))
+
+    let (ledger, entries) = ledger::resolve(config, own.ledger, &manifest).await?;
+    let at_ms = checkpoints.last().map_or(manifest.at_ms, |last| last.at_ms);
+    let mut lines = vec![format!("backup {cluster}/{name} is intact")];
+    lines.extend(ledger::describe(&ledger, &entries, at_ms));
+    Ok(lines)
 }
 
 /// The cluster, the name and the manifest of the configured backup, or of the newest one.

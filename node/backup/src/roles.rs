@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use crate::resolver::{check_tenancy, configured_backup};
 use crate::role_steps::{ERROR_CHARS_MAX, OutdatedStep, is_leader, run_in_shard, until_next_step};
 use crate::standby::{FailoverTimer, Follower};
-use crate::{BackupStore, NodeContext, claims, demotion};
+use crate::{BackupStore, NodeContext, claims, demotion, ledger};
 
 /// Interval between checks of the archive and of the leadership, and between the first retries.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -62,6 +62,7 @@ async fn find_source(
         store: config.store.clone(),
         backup: format!("{source}/{name}"),
         is_standby: true,
+        ledger: Some(Box::new(ledger::of_backup(&manifest))),
         ..RestoredFrom::default()
     };
     let slots = manifest.parts.iter().map(|&(first, last)| SlotRange {

@@ -406,6 +406,9 @@ impl Config {
         if let Some(restore) = &self.restore {
             restore.validate(mode)?;
         }
+        if let Some(ledger) = &self.ledger {
+            ledger.validate(mode)?;
+        }
         if let Some(archive) = &self.log_archive {
             archive.validate(mode)?;
         }

@@ -29,6 +29,7 @@ mod console;
 mod encryption;
 mod fit;
 mod issuers;
+mod ledger;
 mod limits;
 mod log_archive;
 mod media;
@@ -69,6 +70,7 @@ pub use crate::cold::{ColdConfig, OffloadAfter};
 pub use crate::console::{ConsoleConfig, OidcConfig, RoleMapping};
 pub use crate::encryption::{BackupsConfig, EncryptionConfig, EncryptionMode};
 pub use crate::issuers::{IssuerConfig, key_url};
+pub use crate::ledger::LedgerConfig;
 pub use crate::limits::LimitConfig;
 pub use crate::log_archive::LogArchiveConfig;
 pub use crate::media::{MediaConfig, UploadBudget};
@@ -195,6 +197,8 @@ pub struct Config {
     pub backups: BackupsConfig,
     /// Continuous log archiving. Without it you can restore backups, but no other point in time.
     pub log_archive: Option<LogArchiveConfig>,
+    /// The ledger of erasures and bans. Without it the ledger is in the store of the log archive.
+    pub ledger: Option<LedgerConfig>,
     /// Full-text search. Without it search is disabled.
     pub search: Option<SearchConfig>,
 }

@@ -27,6 +27,13 @@ pub struct RestoreConfig {
     /// The id of the cluster that the restored one replaces. The restored cluster then accepts no
     /// writes until it is promoted, which stops the old cluster and its standbys.
     pub replaces_cluster: Option<String>,
+    /// The store with the ledger, if that has moved since the backup. Default: the store that the
+    /// backup names.
+    pub ledger_store: Option<String>,
+    /// Whether the restore undoes the later erasures, deletions, bans and revocations, for example
+    /// after a mistaken erasure. Default: false.
+    #[serde(default)]
+    pub omit_ledger: bool,
 }
 
 impl RestoreConfig {
@@ -34,6 +41,15 @@ impl RestoreConfig {
         let invalid = |field, problem| Err(ConfigError::Invalid { field, problem });
         if let Some(problem) = address::problem(&self.store, mode) {
             return invalid("restore.store", problem);
+        }
+        if let Some(store) = &self.ledger_store
+            && let Some(problem) = address::problem(store, mode)
+        {
+            return invalid("restore.ledger_store", problem);
+        }
+        if self.standby && self.omit_ledger {
+            let problem = "cannot be used with restore.standby: a standby replays each erasure";
+            return invalid("restore.omit_ledger", problem.to_owned());
         }
         let parts = self.backup.as_ref().map(|backup| backup.split('/'));
         if parts.is_some_and(|parts| parts.filter(|part| !part.is_empty()).count() != 2) {

@@ -19,6 +19,7 @@
 //! - `settings`: the cluster settings, and their manager.
 //! - `rules`: the placement rules.
 //! - `stores`: the stores of the cold tier and of uploaded files.
+//! - `ledger`: the ledger that a restore applies.
 //! - `canary`: the node that chosen clients connect to.
 //! - `events`: the cluster events.
 //! - `versions`: the cluster version.
@@ -32,6 +33,7 @@ mod error;
 mod events;
 mod filters;
 mod initial;
+mod ledger;
 mod merges;
 mod moves;
 mod ownership;
@@ -65,6 +67,7 @@ pub use self::error::MetaCommandError;
 pub use self::events::{ACTOR_BYTES_MAX, Actor, ClusterEvent, ClusterEventKind, EVENTS_MAX};
 pub use self::filters::PublishFilters;
 pub use self::initial::{MapError, initial_map};
+pub use self::ledger::{FinishLedgerStep, LISTED_ENTRIES_MAX, LedgerStep, SourceLedger};
 pub use self::merges::{MERGES_MAX, Merge, MergeError, MergeReason, MergeStep};
 pub use self::moves::{Move, MoveId, MoveReason, MoveStep};
 pub use self::ownership::{

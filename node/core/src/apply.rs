@@ -41,6 +41,8 @@ mod invitations;
 mod jobs;
 mod joining;
 mod large;
+mod ledger;
+mod ledger_restore;
 mod members;
 mod messages;
 mod names;

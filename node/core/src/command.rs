@@ -14,6 +14,7 @@ mod feeds;
 mod files;
 mod filters;
 mod groups;
+mod ledger;
 mod messages;
 mod moderation;
 mod numbered;
@@ -38,6 +39,7 @@ pub use self::groups::{
     AddMembers, ChangeGroup, ChangeSupport, CreateGroup, DeclineInvitation, EndGrants, JoinGroup,
     ModerateGroup, RejectJoinRequests, RemoveMembers, SetInviteCode,
 };
+pub use self::ledger::{ApplyLedgerEntry, FinishLedgerEntry};
 pub use self::messages::{
     AnnotateMessage, BeginThread, ChangeMessage, EraseMessage, EraseTexts, HideMessages,
     ImportAnnotation, ImportMessage, ImportedEdits, SendMessage, UpdateReceipt,
@@ -393,6 +395,8 @@ commands! {
     }
     since ClusterVersion::V2 => {
         102 BeginThread(conversation) -> (), IS_REPEATABLE;
+        144 ApplyLedgerEntry(entry) -> (), IS_REPEATABLE, MAY_USE_RESERVE;
+        145 FinishLedgerEntry(entry) -> (), IS_REPEATABLE, MAY_USE_RESERVE;
     }
     since ClusterVersion::MAX.next() => {
         40 NextVersion() -> ();

@@ -1,4 +1,5 @@
-//! The jobs of a shard's leader, and when they are due: timers, and the work for notifications.
+//! The jobs of a shard's leader, and when they are due: timers, the work for notifications, and the
+//! uploads to the ledger.
 //!
 //! A job is a key of the state. The keys of a slot are ordered by priority and time, so a leader
 //! holds only the due jobs that it runs, and a [`JobSchedule`] of its slots.
@@ -8,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use carillon_codec::{Decode, Encode};
 
 use crate::ids::{ConversationId, MessageId, Seq, Slot, SlotRange, TimestampMs, UserId};
+use crate::ledger::LedgerEntry;
 use crate::notifications::Subject;
 use crate::push::TokenHash;
 use crate::timers::Timer;
@@ -26,6 +28,8 @@ pub enum Priority {
     Timer = 4,
     /// The timers of files, which may wait for an object store.
     File = 5,
+    /// Uploads to the ledger, which wait for its object store.
+    Ledger = 6,
 }
 
 impl Priority {
@@ -36,7 +40,8 @@ impl Priority {
 
     /// All priorities.
     pub fn all() -> impl Iterator<Item = Priority> {
-        Self::NOTIFICATIONS.into_iter().chain(Self::TIMERS)
+        let others = Self::TIMERS.into_iter().chain([Priority::Ledger]);
+        Self::NOTIFICATIONS.into_iter().chain(others)
     }
 }
 
@@ -67,6 +72,9 @@ pub enum Job {
     /// Run a timer.
     #[codec(tag = Job::TIMER)]
     Timer(Timer),
+    /// Upload an entry to the ledger.
+    #[codec(tag = Job::LEDGER)]
+    Ledger(Box<LedgerEntry>),
 }
 
 impl Job {
@@ -75,6 +83,7 @@ impl Job {
     pub(crate) const MENTIONS: u8 = 3;
     pub(crate) const RELEASE: u8 = 4;
     pub(crate) const TIMER: u8 = 5;
+    pub(crate) const LEDGER: u8 = 6;
 }
 
 /// A job with its place in the state.
@@ -118,7 +127,7 @@ impl From<(Slot, Priority)> for Wakeup {
 pub struct JobSchedule {
     times: BTreeMap<(Priority, Slot), TimestampMs>,
     /// The same by time, for each priority.
-    queues: [BTreeSet<(TimestampMs, Slot)>; 5],
+    queues: [BTreeSet<(TimestampMs, Slot)>; 6],
 }
 
 impl JobSchedule {

@@ -30,6 +30,7 @@
 //! - [`batch_context`]: settings of the leader that apply to a whole batch.
 //! - [`webhooks`]: webhook events, webhook positions and dead letters.
 //! - [`audit`]: the calls that the audit log records, and their targets.
+//! - [`ledger`]: the changes of accounts that a restore must not undo.
 //! - [`credential`]: the credential that has set up a record which acts later.
 //! - [`push`]: push targets, and the claims of their tokens.
 //! - [`notifications`]: pending notifications, and the steps that send them.
@@ -88,6 +89,7 @@ pub mod inbox;
 pub mod jobs;
 pub mod joining;
 pub mod keys;
+pub mod ledger;
 pub mod memory;
 pub mod merge;
 pub mod names;

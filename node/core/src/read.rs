@@ -71,8 +71,8 @@ pub use self::erasure::record_owners;
 pub(crate) use self::erasure::{author, commented_support, removal_of_texts};
 pub use self::feed::{FeedPage, FeedQuery, FeedSources, channels, feed, feed_sources};
 pub use self::files::{
-    file, file_audience, holders, likely_holders, referenced_files, sees_file, upload_count,
-    uploads, used_files,
+    file, file_audience, holders, likely_holders, referenced_files, sees_file, stored_uploads,
+    upload_count, uploads, used_files,
 };
 pub use self::filters::filters;
 pub use self::followers::{
@@ -114,7 +114,7 @@ pub use self::support::{support, support_page};
 pub use self::threads::access_epoch;
 pub(crate) use self::unrestricted::{message, messages_page, reported_messages};
 pub use self::user_rows::UserRows;
-pub use self::users::{each_user, user, user_settings};
+pub use self::users::{each_user, ledger_position, user, user_settings};
 pub use self::webhooks::{
     MissedMessage, MissedMessagesPage, missed, pending_webhook_entries, pending_webhook_timelines,
 };

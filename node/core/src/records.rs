@@ -19,6 +19,7 @@ mod filters;
 mod inbox;
 mod invitations;
 mod joining;
+mod ledger;
 mod notifications;
 mod offloading;
 mod push;
@@ -57,6 +58,7 @@ pub use self::invitations::{
     DepartureRecord, InvitationRecord, InviteCodeRecord, Offer, RecentInviter,
 };
 pub use self::joining::JoinRecord;
+pub use self::ledger::LedgerPosition;
 pub use self::notifications::{Attempt, MembersMarker, NotificationRecord, TargetProgress};
 pub use self::offloading::{OffloadedRangeRecord, SegmentUse};
 pub use self::push::{PushDevices, PushTargetRecord, TokenOwners};
@@ -123,6 +125,7 @@ records! {
     JoinRecord: "join request";
     JoinedThread: "joined thread", plain: true;
     LastCommands: "last commands", plain: true;
+    LedgerPosition: "ledger position", plain: true;
     MemberRecord: "member", plain: true;
     MembersMarker: "members marker";
     MessageAnnotations: "annotations";

@@ -175,3 +175,13 @@ pub enum AccountChange {
         issued_before: TimestampMs,
     },
 }
+
+impl AccountChange {
+    /// Whether the change can hide or show the user's posts, so that the followers must be told.
+    pub fn changes_posts(&self) -> bool {
+        matches!(
+            self,
+            Self::Ban { .. } | Self::Delete | Self::Erase | Self::Reactivate
+        )
+    }
+}

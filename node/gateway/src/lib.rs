@@ -330,9 +330,14 @@ impl Gateway {
         })
     }
 
-    /// Rejects the calls that this cluster cannot answer while it is a standby or demoted.
+    /// Rejects the calls that this cluster cannot answer while it is a standby, demoted, or being
+    /// restored.
     fn check_standby(&self, method: Option<&Method>, is_user: bool) -> Result<(), Failure> {
         let meta = self.cluster.meta();
+        if meta.awaits_ledger() {
+            let message = "the restored cluster still applies later erasures and bans; try again";
+            return Err(Failure::new(Reason::NoLeader, message));
+        }
         // Backends still read, to export the changes that a failover has lost.
         if is_user && meta.replaced_by().is_some() {
             return Err(Failure::replaced());
@@ -341,8 +346,8 @@ impl Gateway {
         if meta.is_read_only() && !is_read {
             return Err(Failure::standby());
         }
-        // Such a call would wait for its shard, and run there before a demotion does.
-        if (is_user || !is_read) && self.awaits_role.load(Ordering::Acquire) {
+        // Such a call would wait for its shard, and run there before a demotion or the ledger does.
+        if (is_user || !is_read || !meta.exists()) && self.awaits_role.load(Ordering::Acquire) {
             let message =
                 "this node has not confirmed yet that its cluster is the primary; try again";
             return Err(Failure::new(Reason::NoLeader, message));

@@ -38,6 +38,10 @@ pub async fn check_stores(config: &Config) -> anyhow::Result<()> {
         let check = Check::open("log_archive.store", &archive.store, &backups)?;
         check.read_write().await?;
     }
+    if let Some(ledger) = &config.ledger {
+        let check = Check::open("ledger.store", &ledger.store, &backups)?;
+        check.read_write().await?;
+    }
     if let Some(media) = &config.media {
         let check = Check::open("media.store", &media.store, &[MEDIA_VARIABLES])?;
         check.read_write().await?;

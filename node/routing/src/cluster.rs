@@ -259,8 +259,13 @@ impl Cluster {
     /// Waits until the cluster is a standby or demoted, or with `is_read_only` false until it is
     /// neither. Cancel-safe.
     pub async fn until_read_only(&self, is_read_only: bool) {
+        self.until(|meta| meta.is_read_only() == is_read_only).await;
+    }
+
+    /// Waits until the state of the meta group meets a condition. Cancel-safe.
+    pub async fn until(&self, condition: impl Fn(&MetaState) -> bool) {
         let mut meta = self.watch_meta();
-        let reached = meta.wait_for(|meta| meta.is_read_only() == is_read_only);
+        let reached = meta.wait_for(|meta| condition(meta));
         // This fails only without a sender, and `self` has it.
         let _ = reached.await;
     }

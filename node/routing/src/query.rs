@@ -618,6 +618,17 @@ queries! {
             /// Further inboxes follow, so a user who is not subscribed may still be online.
             has_more_inboxes: bool,
         } -> ResumeAnswer;
+
+        /// The time of the last entry of the ledger that a user's state has.
+        170 LedgerPosition(user) {
+            user: UserId,
+        } -> TimestampMs;
+
+        /// Some or all of the [`Uploads`] that are not deleted yet.
+        171 StoredUploads(slots) {
+            slots: SlotRange,
+            user: UserId,
+        } -> Vec<MediaId>;
     }
 }
 

@@ -216,19 +216,11 @@ fn until_terminated<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow:
 fn check_restore(config: &Config, disk_bytes: Option<u64>) -> anyhow::Result<()> {
     let restore = config.restore.as_ref();
     let restore = restore.context("--check-restore needs the section [restore]")?;
-    let (version, has_cold_tier) = (config.supported().max, config.cold.is_some());
-    let archive = config.log_archive.as_ref().map(|one| one.store.as_str());
-    let tenancy = config.cluster.tenancy();
-    let checked = carillon_backup::check_restore(
-        restore,
-        version,
-        tenancy,
-        has_cold_tier,
-        archive,
-        disk_bytes,
-    );
+    let (version, tenancy) = (config.supported().max, config.cluster.tenancy());
+    let checked =
+        carillon_backup::check_restore(restore, version, tenancy, config.into(), disk_bytes);
     until_terminated(async {
-        stderr::print(format!("backup {} is intact", checked.await?));
+        stderr::print(checked.await?.join("\n"));
         Ok(())
     })
 }

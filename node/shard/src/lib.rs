@@ -380,8 +380,8 @@ impl Replica {
                 self.on_merge_rolled_back();
             }
             let cluster = &self.services.cluster;
-            let is_read_only = cluster.meta().is_read_only();
-            self.on_leadership(&now, is_read_only);
+            let runs_work = cluster.meta().runs_background_work();
+            self.on_leadership(&now, runs_work);
             if now.me_leading && led_term.replace(now.term) != Some(now.term) {
                 self.services.metrics.became_leader();
             }
@@ -395,7 +395,7 @@ impl Replica {
             let alive = tokio::select! {
                 changed = leadership.changed() => changed.is_ok(),
                 changed = merges.changed() => changed.is_ok(),
-                () = cluster.until_read_only(!is_read_only) => true,
+                () = cluster.until(|meta| meta.runs_background_work() != runs_work) => true,
             };
             if !alive {
                 return;
@@ -403,7 +403,7 @@ impl Replica {
         }
     }
 
-    fn on_leadership(self: &Arc<Self>, now: &Leadership, is_read_only: bool) {
+    fn on_leadership(self: &Arc<Self>, now: &Leadership, runs_work: bool) {
         let here = now
             .leader
             .is_some_and(|member| member.node == self.services.cluster.me());
@@ -424,7 +424,7 @@ impl Replica {
             let nodes = self.services.cluster.reachable_nodes();
             self.subscribers.expect_nodes(nodes);
         }
-        self.set_active(leadership.ready && !is_read_only && !self.is_retired());
+        self.set_active(leadership.ready && runs_work && !self.is_retired());
         if leadership.ready && (!before.ready || before.epoch != leadership.epoch) {
             tracing::info!(shard = self.shard.0, term = now.term, "became leader");
             self.services.cluster.announce(self.shard, leadership.epoch);

@@ -30,8 +30,8 @@ pub trait LocalReplica: Send + Sync {
     /// Reads the shard's state. A read may wait for the disk.
     fn reader(&self) -> &ShardReader;
 
-    /// Whether this replica does the shard's background work: it leads, and the cluster is neither a
-    /// standby nor demoted.
+    /// Whether this replica does the shard's background work: it leads, and the cluster is no
+    /// standby, is not demoted, and does not wait for its ledger.
     fn is_active(&self) -> bool;
 
     /// The shard's jobs. Only an active replica may run them.

@@ -43,7 +43,7 @@ const DAY_MS: i64 = 24 * 3_600_000;
 /// The messages of all groups.
 type History = Vec<Message>;
 
-fn one_node(options: ClusterOptions) -> ClusterOptions {
+pub(super) fn one_node(options: ClusterOptions) -> ClusterOptions {
     // Only the test offloads.
     let extra_config = options
         .extra_config

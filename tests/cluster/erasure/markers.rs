@@ -22,7 +22,7 @@ use crate::tiers::api;
 use crate::webhooks::POISON;
 
 /// No part of it occurs in other data, so LZ4 keeps its first occurrence in a block.
-pub(super) const MARKER: &str = "qzxjvkwqpzjxvqkz";
+pub const MARKER: &str = "qzxjvkwqpzjxvqkz";
 /// The marker for a field that takes only hexadecimal digits.
 const HEX_MARKER: &str = "c7e1f09b5d3a86e24b19d0f7a3c5e8b2";
 const DIRECT: &str = "direct:bo,cy";
@@ -420,7 +420,7 @@ pub(super) async fn check_calls(cluster: &Cluster, is_marked: bool) -> Result<()
 }
 
 /// The files below a directory whose bytes have the marker.
-pub(super) fn marked_files(directory: &Path) -> Result<Vec<PathBuf>> {
+pub fn marked_files(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut files = files_in(directory)?;
     // A file may just have been deleted.
     files.retain(|file| {

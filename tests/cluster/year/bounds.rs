@@ -96,6 +96,7 @@ fn key_bounds(live: &Ledger) -> Vec<(u8, &'static str, u64)> {
         INBOX_HEAD | BUDGET | GROUP_COUNT | INDEXED_GROUP_COUNT => users,
         LARGE | INDEXED_GROUP => group_members,
         USER | USER_SETTINGS | DRAFT => guests,
+        LEDGER_POSITION => users,
         USER_TERM => 6 * guests + 2 * group_members,
         CONTACT => 2 * guests,
         // Bob has these, too.

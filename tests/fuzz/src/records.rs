@@ -37,7 +37,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     AnnotationRecord BlockedUsers BlockerRecord BudgetRecord ContactRecord ConversationHead
     ConversationInfo ConversationRow CursorRecord DeadLetterRecord DedupRecord DepartureRecord
     DeviceRecord DraftRecord EditRecord InboxEntry InboxHead InboxRecord InvitationRecord
-    ErasureRecord FiltersRecord LastCommands
+    ErasureRecord LedgerPosition FiltersRecord LastCommands
     JoinRecord MemberRecord MessageAnnotations MessageRecord OffloadedRangeRecord OutboxRecord
     InviteCodeRecord OwnerRecord
     OwnReactions ReaderRecord Relation RevisionRecord ScheduledRecord SeqBlock ShardClock

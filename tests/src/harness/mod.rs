@@ -389,13 +389,19 @@ impl Cluster {
     /// Runs `carillon-node --check-restore` in development mode, and returns its error, if any. Unlike
     /// [`Self::beside`], it lets simulated time pass while the program works.
     pub async fn check_restore(&self, id: u64) -> Result<Option<String>> {
+        let (printed, passes) = self.check_restore_output(id).await?;
+        Ok((!passes).then_some(printed))
+    }
+
+    /// Like [`Self::check_restore`], but returns all that the program prints, and whether it passes.
+    pub async fn check_restore_output(&self, id: u64) -> Result<(String, bool)> {
         let (program, output) = (config::node_binary()?, tempfile::NamedTempFile::new()?);
         let [check, dev, option] = ["--check-restore", "--dev", "--config"].map(Path::new);
         let args = [check, dev, option, &self.node(id).config];
         let mut process = Process::start(&program, &args, &[], output.path(), None, None)?;
         let status = process.wait(BESIDE_LIMIT).await?;
         let printed = std::fs::read_to_string(output)?;
-        Ok((!status.success()).then_some(printed))
+        Ok((printed, status.success()))
     }
 
     /// Starts a new node that joins the cluster, and waits until it is ready. Returns its id, which

@@ -714,6 +714,16 @@ spec:
             }}'
         expr: carillon:problems{kind="ArchiveLagging"}
         for: 2m
+      - alert: CarillonLedgerBacklog
+        annotations:
+          description: Run carillon admin status. It names the affected nodes and shards,
+            and says what to do.
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
+            $labels.kind }}.md
+          summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
+            }}'
+        expr: carillon:problems{kind="LedgerBacklog"}
+        for: 2m
       - alert: CarillonStandbyLagging
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,

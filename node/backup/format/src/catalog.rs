@@ -73,12 +73,26 @@ pub struct Manifest {
     /// The last numbered checkpoint that the store had when the backup began.
     #[serde(default)]
     pub checkpoint: Option<CheckpointLink>,
+    /// The ledger of the cluster. None before cluster version 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ledger: Option<LedgerLink>,
     /// The SHA-256 of the file of each of `parts`, in hexadecimal. Empty from release 0.4.
     #[serde(default)]
     pub part_hashes: Vec<String>,
     /// The SHA-256 of all other fields, in hexadecimal. Empty from release 0.4.
     #[serde(default)]
     pub hash: String,
+}
+
+/// Tells a restore where the later entries of the ledger are.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LedgerLink {
+    /// The id of the ledger.
+    pub id: String,
+    /// The URL of its store; none if that is the store of the backup, or if the cluster had none.
+    pub store: Option<String>,
+    /// The name of its last object when the backup began; none if the store did not answer.
+    pub last_object: Option<String>,
 }
 
 /// Identifies a numbered checkpoint, and with it all checkpoints before it.

@@ -20,7 +20,14 @@
 //! CLUSTER/_claims/standby.json            the first standby of the cluster
 //! ```
 //!
-//! `N` is the number of a checkpoint, and `G` groups a thousand of them.
+//! The ledger belongs to a cluster and to all that begin from its backups:
+//!
+//! ```text
+//! _ledger/ID/G/N-5c1d…       a LedgerObject, with the hash of its bytes
+//! _ledger/ID/G/N-5c1d….lost  an operator has accepted the loss of that object
+//! ```
+//!
+//! `N` is the number of a checkpoint or an object, and `G` groups a thousand of them.
 //!
 //! A later backup refers to unchanged chunks and segments of earlier backups. For a changed chunk
 //! it adds a delta. Each backup stores some stripes of slots without deltas, in turn, so a chunk
@@ -32,12 +39,14 @@ mod catalog;
 mod chunk;
 mod delta;
 mod entry;
+mod ledger;
 mod stripes;
 
 pub use self::catalog::{
-    Checkpoint, CheckpointLink, Chunk as ChunkLocation, Clock, Delta, FORMAT, Manifest, Part,
-    Segment, ShardCheckpoint, ShardLogPosition, cover_all_slots,
+    Checkpoint, CheckpointLink, Chunk as ChunkLocation, Clock, Delta, FORMAT, LedgerLink, Manifest,
+    Part, Segment, ShardCheckpoint, ShardLogPosition, cover_all_slots,
 };
 pub use self::chunk::{Chunk, ChunkError, ChunkName, Content, Cutter, ScanCallback, hash_of};
 pub use self::entry::{entry_key, entry_of};
+pub use self::ledger::{LedgerObject, LedgerObjectName};
 pub use self::stripes::{STRIPES, StateCutter};

@@ -711,6 +711,42 @@ var uU=Object.create;var dv=Object.defineProperty;var dU=Object.getOwnPropertyDe
 </ul>
 <h2>Escalate when</h2>
 <p><a href="#/runbooks/CarillonHighSendErrorRate">CarillonHighSendErrorRate</a> fires too.</p>
+`,CarillonLedgerBacklog:`<h2>Meaning</h2>
+<p>A node cannot write the ledger (<code>docs/operate/ledger.md</code>) of erasures and bans, or a restored cluster cannot apply it.</p>
+<h2>Impact</h2>
+<table>
+<thead>
+<tr>
+<th>the message says</th>
+<th>impact</th>
+</tr>
+</thead>
+<tbody><tr>
+<td><code>the ledger cannot be written</code></td>
+<td>None now: erasures and bans take effect. If all nodes were lost, a restore would undo those that wait.</td>
+</tr>
+<tr>
+<td><code>cannot apply the ledger</code></td>
+<td>The restored cluster serves no client.</td>
+</tr>
+<tr>
+<td><code>still have erased data</code></td>
+<td>The restored cluster serves, and no call returns the erased data. Its disks still have the bytes.</td>
+</tr>
+</tbody></table>
+<h2>Diagnosis</h2>
+<ol>
+<li>Run <code>carillon admin status</code>. It has the error.</li>
+<li>Run <code>carillon-node --check-stores</code> on the node.</li>
+</ol>
+<h2>Mitigation</h2>
+<ul>
+<li>The object store does not respond, or rejects requests: check its credentials, network and quota. The nodes then upload all entries that wait.</li>
+<li>An object of the ledger is damaged or missing: see If the ledger is missing or damaged (<code>docs/operate/ledger.md#if-the-ledger-is-missing-or-damaged</code>). A change of <code>[restore]</code> needs a new cluster.</li>
+<li>A node cannot rewrite its files: start it, enlarge its disk, or remove it. The cluster retries within an hour.</li>
+</ul>
+<h2>Escalate when</h2>
+<p>The store works, and the problem stays.</p>
 `,CarillonMetaGroupUnavailable:`<h2>Meaning</h2>
 <p>The meta group has no leader that a majority answers and that commits its entries. It stores the list of nodes and the shard map.</p>
 <h2>Impact</h2>

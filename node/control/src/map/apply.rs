@@ -4,6 +4,7 @@
 //! state or of a setting, and with the start and end of every move; a rejected command changes
 //! nothing. The modules `registry`, `moves` and `recovery` list their own invariants.
 
+mod ledger;
 mod merges;
 mod moves;
 mod recovery;
@@ -127,6 +128,7 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
         MetaCommand::AdvanceReferenceRebuild(command) => {
             execute(state, command, recovery::advance_reference_rebuild)
         }
+        MetaCommand::FinishLedgerStep(command) => execute(state, command, ledger::finish_step),
         MetaCommand::UpdateStandby(command) => execute(state, command, roles::update_standby),
         MetaCommand::Promote(command) => execute(state, command, roles::promote),
         MetaCommand::Demote(command) => execute(state, command, roles::demote),
@@ -177,6 +179,9 @@ fn create_cluster(
     let at = command.at;
     *state = initial_state(command)?;
     state.record(at, ClusterEventKind::ClusterCreated);
+    if let Some(warning) = (state.source_ledger.as_ref()).and_then(|ledger| ledger.warning()) {
+        state.record(at, warning);
+    }
     Ok(ClusterCreated {
         existed: false,
         epoch: state.map.epoch,
@@ -196,7 +201,7 @@ fn existing(state: &MetaState, cluster_id: &str) -> Result<ClusterCreated, MetaC
 }
 
 /// The state of a new cluster.
-fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> {
+fn initial_state(mut command: CreateCluster) -> Result<MetaState, MetaCommandError> {
     if let Some(backup) = &command.restored_from {
         check_text(&backup.store, NODE_TEXT_BYTES_MAX)?;
         check_text(&backup.backup, NODE_TEXT_BYTES_MAX)?;
@@ -224,11 +229,14 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
         .nodes
         .iter()
         .map(|node| (node.node_id, NodeState::Active));
+    let origin = command.restored_from.as_mut();
+    let source_ledger = origin.and_then(|from| from.ledger.take());
     Ok(MetaState {
         cluster_version: command.version,
         cluster_id: command.cluster_id,
         cluster_name: command.cluster_name,
         tenancy: command.tenancy,
+        source_ledger,
         join_token: command.join_token,
         replicas_reached: command.replication_factor,
         next_replica_id: ReplicaId(last_replica.unwrap_or(0) + 1),

@@ -23,6 +23,7 @@ pub use self::shards::{
 use super::canary::SetCanary;
 use super::events::Actor;
 use super::filters::PublishFilters;
+use super::ledger::FinishLedgerStep;
 use super::ownership::UpdateOwnership;
 use super::recovery::AdvanceReferenceRebuild;
 use super::reply::{ClusterCreated, MetaReply, MetaStateUpdated, MoveStarted, NodeJoined};
@@ -142,6 +143,9 @@ pub enum MetaCommand {
     /// See [`RecordClaim`].
     #[codec(tag = 44)]
     RecordClaim(RecordClaim),
+    /// See [`FinishLedgerStep`].
+    #[codec(tag = 144)]
+    FinishLedgerStep(FinishLedgerStep),
     /// See [`FinalizeUpgrade`].
     #[codec(tag = 27)]
     FinalizeUpgrade(FinalizeUpgrade),
@@ -244,6 +248,7 @@ replies! {
     CancelDemotion -> MetaStateUpdated;
     UpdateDemotion -> MetaStateUpdated;
     RecordClaim -> MetaStateUpdated;
+    FinishLedgerStep -> MetaStateUpdated;
     FinalizeUpgrade -> MetaStateUpdated;
     RecordReachability -> MetaStateUpdated;
     RecordRewind -> MetaStateUpdated;

@@ -7,6 +7,7 @@ use std::fmt;
 
 use carillon_codec::{Decode, Encode};
 use carillon_core::ids::{LogPosition, NodeId, Replica, ReplicaId, ShardId, Slot, TimestampMs};
+use carillon_core::ledger::LedgerEntry;
 
 use super::merges::MergeReason;
 use super::moves::{Move, MoveId, MoveReason};
@@ -192,6 +193,30 @@ pub enum ClusterEventKind {
         /// The id of that cluster.
         cluster_id: String,
     },
+    /// The restore has found an entry of the ledger that the backup lacks.
+    #[codec(tag = 60)]
+    LedgerEntryListed {
+        /// The entry.
+        entry: LedgerEntry,
+    },
+    /// The restore has found all such entries.
+    #[codec(tag = 61)]
+    LedgerListed {
+        /// Their number.
+        count: u64,
+    },
+    /// The restore has applied them.
+    #[codec(tag = 62)]
+    LedgerApplied,
+    /// The files of the restored cluster have no erased data.
+    #[codec(tag = 63)]
+    LedgerFilesRewritten,
+    /// No store has the ledger from the time of the backup on.
+    #[codec(tag = 64)]
+    LedgerMissing,
+    /// The configuration of the restore has omitted the ledger.
+    #[codec(tag = 65)]
+    LedgerOmitted,
     /// The cluster settings changed.
     #[codec(tag = 14)]
     ClusterSettingsChanged,
@@ -386,6 +411,24 @@ impl fmt::Display for ClusterEventKind {
             ClusterEventKind::Replaced { cluster_id } => {
                 write!(f, "cluster {cluster_id} has taken over")
             }
+            ClusterEventKind::LedgerEntryListed { entry } => {
+                write!(f, "the restore applies the {entry}")
+            }
+            ClusterEventKind::LedgerListed { count } => {
+                write!(f, "entries of the ledger that the restore applies: {count}")
+            }
+            ClusterEventKind::LedgerApplied => f.write_str("the restore has applied the ledger"),
+            ClusterEventKind::LedgerFilesRewritten => {
+                f.write_str("the files of the restored cluster have no erased data")
+            }
+            ClusterEventKind::LedgerMissing => f.write_str(
+                "warning: the ledger of the backup is missing, so the restore may undo later \
+                 erasures, deletions, bans and revocations; repeat them",
+            ),
+            ClusterEventKind::LedgerOmitted => f.write_str(
+                "warning: the restore omits the ledger, so it undoes all later erasures, deletions, \
+                 bans and revocations; repeat those that were right",
+            ),
             ClusterEventKind::ClusterSettingsChanged => f.write_str("the cluster settings changed"),
             ClusterEventKind::JoinTokenRotated => f.write_str("the join token was changed"),
             ClusterEventKind::StoreContested => {

@@ -12,6 +12,7 @@ use super::canary::Canary;
 use super::command::{RestoredFrom, StartMove};
 use super::error::MetaCommandError;
 use super::events::ClusterEvent;
+use super::ledger::{LedgerStep, SourceLedger};
 use super::merges::Merge;
 use super::moves::{Move, MoveId, MoveReason, MoveStep};
 use super::ownership::Ownership;
@@ -113,6 +114,8 @@ pub struct MetaState {
     pub reference_rebuild: Option<Slot>,
     /// The cluster events, oldest first; at most [`EVENTS_MAX`](super::EVENTS_MAX).
     pub events: VecDeque<ClusterEvent>,
+    /// The ledger of the cluster from whose backup this one began, from cluster version 2 on.
+    pub source_ledger: Option<Box<SourceLedger>>,
     /// What tells the cluster from a copy of its disks. It changes from cluster version 2 on.
     #[codec(default)]
     pub ownership: Ownership,
@@ -148,6 +151,29 @@ impl MetaState {
     /// choose its own splits and merges.
     pub fn is_read_only(&self) -> bool {
         self.is_standby() || self.demotion.is_some()
+    }
+
+    /// The id of the ledger that the cluster writes. A cluster shares it with its standbys, and with
+    /// the clusters that are restored from its backups.
+    pub fn ledger_id(&self) -> &str {
+        match (&self.source_ledger, &self.promotion) {
+            (Some(ledger), _) if ledger.step != LedgerStep::Omitted => &ledger.id,
+            // The standby was created before cluster version 2.
+            (None, Some(promotion)) => &promotion.source_cluster_id,
+            _ => &self.cluster_id,
+        }
+    }
+
+    /// Whether the restored state may still have erased data, or lack bans. The cluster then serves no
+    /// client, and makes no backup.
+    pub fn awaits_ledger(&self) -> bool {
+        let step = self.source_ledger.as_ref().map(|ledger| ledger.step);
+        matches!(step, Some(LedgerStep::Listing | LedgerStep::Applying))
+    }
+
+    /// Whether the leaders do their background work, such as deliveries, timers and notifications.
+    pub fn runs_background_work(&self) -> bool {
+        !self.is_read_only() && !self.awaits_ledger()
     }
 
     /// The id of the cluster that has taken over from this one, if one has.

@@ -11,9 +11,9 @@ use carillon_control::map::{
     UpdateStandby, WithActor,
 };
 use carillon_control::map::{
-    AdvanceReferenceRebuild, CancelDemotion, Demote, DemotionStep, FoundClaim, OwnershipChange,
-    PromotionMode, RecordClaim, RecordReachability, RecordStore, StandbyStep, StoreKind,
-    UpdateDemotion, UpdateOwnership,
+    AdvanceReferenceRebuild, CancelDemotion, Demote, DemotionStep, FinishLedgerStep, FoundClaim,
+    LedgerStep, OwnershipChange, PromotionMode, RecordClaim, RecordReachability, RecordStore,
+    StandbyStep, StoreKind, UpdateDemotion, UpdateOwnership,
 };
 use carillon_control::placement::Zone;
 use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, TimestampMs};
@@ -24,7 +24,7 @@ use carillon_core::tenants::Tenancy;
 use crate::stored_forms::fixture::Forms;
 use crate::stored_forms::roles::source_checkpoint;
 use crate::stored_forms::state::{
-    canary, filters, node, restored_from, rule, shard, store_address,
+    canary, filters, ledger_entry, node, restored_from, rule, shard, store_address,
 };
 
 /// A position in the log of a shard.
@@ -227,6 +227,12 @@ fn commands() -> Vec<MetaCommand> {
         MetaCommand::RecordRewind(RecordRewind {
             node_id: NodeId(3),
             lost: vec![NodeId(4)],
+            at,
+        }),
+        MetaCommand::FinishLedgerStep(FinishLedgerStep {
+            step: LedgerStep::Listing,
+            count: 300,
+            entries: vec![ledger_entry()],
             at,
         }),
         MetaCommand::AdvanceReferenceRebuild(AdvanceReferenceRebuild {

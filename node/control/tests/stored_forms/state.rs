@@ -2,10 +2,10 @@
 
 use carillon_control::map::{
     Actor, Canary, Claims, ClusterEvent, ClusterEventKind, ClusterSetting, ClusterSettings,
-    ClusterVersion, DrainStart, JoinToken, Manager, Merge, MergeReason, MergeStep, MetaState, Move,
-    MoveId, MoveReason, MoveStep, NodeInfo, NodeState, Ownership, PlacementRule, PlacementRules,
-    Recovery, ReplacedCluster, RestoredFrom, RuleSubject, ShardDescriptor, ShardMap, Split,
-    SplitReason, StoreAddress, StoreKind,
+    ClusterVersion, DrainStart, JoinToken, LedgerStep, Manager, Merge, MergeReason, MergeStep,
+    MetaState, Move, MoveId, MoveReason, MoveStep, NodeInfo, NodeState, Ownership, PlacementRule,
+    PlacementRules, Recovery, ReplacedCluster, RestoredFrom, RuleSubject, ShardDescriptor,
+    ShardMap, SourceLedger, Split, SplitReason, StoreAddress, StoreKind,
 };
 use carillon_control::placement::Zone;
 use carillon_control::streams::{NodeReport, Readiness};
@@ -13,6 +13,7 @@ use carillon_core::ids::{
     ConversationId, Epoch, NodeId, Replica, ReplicaId, ShardId, Slot, SlotRange, TimestampMs,
     UserId,
 };
+use carillon_core::ledger::{LedgerChange, LedgerEntry};
 use carillon_core::merge::MergeId;
 use carillon_core::records::{FiltersRecord, RoleEpoch};
 use carillon_core::tenants::Tenancy;
@@ -79,7 +80,32 @@ pub fn restored_from() -> RestoredFrom {
             store: "s3://archive".to_owned(),
             restored_through: TimestampMs(407),
         })),
+        ledger: None,
     }
+}
+
+pub fn ledger_entry() -> LedgerEntry {
+    LedgerEntry {
+        user: UserId::copied("eve").expect("a valid id"),
+        at: TimestampMs(408),
+        change: LedgerChange::Erase,
+    }
+}
+
+fn add_ledger(forms: &mut Forms) {
+    use LedgerStep::{Applying, Done, Listing, Omitted, Rewriting};
+    forms.add_variants(&[Listing, Applying, Rewriting, Done, Omitted]);
+    let ledger = Some(Box::new(SourceLedger {
+        id: "c0".to_owned(),
+        stores: vec!["s3://archive".to_owned()],
+        last_object: Some("7-5c1d".to_owned()),
+        is_missing: true,
+        step: Applying,
+    }));
+    forms.add(&RestoredFrom {
+        ledger,
+        ..restored_from()
+    });
 }
 
 pub fn store_address(url: &str) -> StoreAddress {
@@ -108,6 +134,7 @@ pub fn add(forms: &mut Forms) {
     forms.add(&map);
     forms.add(&state(map));
     forms.add_variants(&events());
+    add_ledger(forms);
     forms.add(&NodeReport {
         zone: Zone("z".to_owned()),
         client_address: "a:1".to_owned(),
@@ -217,6 +244,7 @@ fn state(map: ShardMap) -> MetaState {
         left_out: vec![NodeId(3)],
         rewound_at: TimestampMs(777),
         reference_rebuild: Some(Slot(778)),
+        source_ledger: None,
         cluster_version: ClusterVersion(2),
         cluster_id: "c1".to_owned(),
         cluster_name: "demo".to_owned(),
@@ -291,6 +319,14 @@ fn events() -> Vec<ClusterEventKind> {
     vec![
         ClusterEventKind::ClusterCreated,
         ClusterEventKind::NodeJoined { node_id },
+        ClusterEventKind::LedgerEntryListed {
+            entry: ledger_entry(),
+        },
+        ClusterEventKind::LedgerListed { count: 300 },
+        ClusterEventKind::LedgerApplied,
+        ClusterEventKind::LedgerFilesRewritten,
+        ClusterEventKind::LedgerMissing,
+        ClusterEventKind::LedgerOmitted,
         ClusterEventKind::NodeDamaged {
             node_id,
             damage: "torn".to_owned(),

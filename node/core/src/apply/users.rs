@@ -1,7 +1,8 @@
 //! Changes of profiles, settings and accounts.
 
 use super::{
-    Apply, ApplyContext, SideEffect, devices, file_uses, names, notifications, push_deletion,
+    Apply, ApplyContext, SideEffect, devices, file_uses, ledger, names, notifications,
+    push_deletion,
 };
 use crate::command::{ChangeAccount, ChangeProfile, ChangeUserSettings};
 use crate::error::CommandError;
@@ -74,45 +75,54 @@ impl Apply for ChangeAccount {
         view: &mut impl View,
         cx: &mut ApplyContext<'_>,
     ) -> Result<Box<UserRecord>, CommandError> {
-        let ChangeAccount { user, change } = self;
-        let before = read::user(view, &user);
-        let mut signs_out = false;
-        let account = match (change, &before.account) {
-            (AccountChange::Erase, _) => return Ok(Box::new(erase(view, cx, user))),
-            (AccountChange::RevokeTokens { issued_before }, _) => {
-                return Ok(Box::new(revoke_tokens(view, cx, user, issued_before)));
-            }
-            (AccountChange::Reactivate, _) => Account::Active,
-            // A ban must not replace a deletion: the account would come back when the ban ends.
-            (
-                AccountChange::Ban { .. } | AccountChange::Delete,
-                account @ Account::Deleted { .. },
-            ) => account.clone(),
-            (AccountChange::Ban { until, reason }, _) => Account::Banned { until, reason },
-            (AccountChange::Delete, _) => Account::Deleted { at: cx.at },
-            (AccountChange::SignOut, account) => {
-                signs_out = true;
-                account.clone()
-            }
-        };
-        let may_stay = !signs_out && account.check(cx.at).is_ok();
-        // A ban only pauses the push targets.
-        if signs_out || matches!(account, Account::Deleted { .. }) {
-            push_deletion::delete_targets(view, cx, &user);
-        }
-        let record = UserRecord {
-            account,
-            ..before.clone()
-        };
-        let record = save(view, cx, &user, &before, record);
-        if !may_stay {
-            devices::disconnect_all(view, cx, user, &record);
-        } else if matches!(before.account, Account::Deleted { .. }) {
-            // The user's status is visible again.
-            devices::report_presence(cx, user);
-        }
-        Ok(Box::new(record))
+        ledger::record(view, cx, &self.user, (&self.change).into());
+        Ok(Box::new(change_account(view, cx, self.user, self.change)))
     }
+}
+
+/// Changes an account. The caller has stored the entry for the ledger.
+pub(super) fn change_account(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    user: UserId,
+    change: AccountChange,
+) -> UserRecord {
+    let before = read::user(view, &user);
+    let mut signs_out = false;
+    let account = match (change, &before.account) {
+        (AccountChange::Erase, _) => return erase(view, cx, user),
+        (AccountChange::RevokeTokens { issued_before }, _) => {
+            return revoke_tokens(view, cx, user, issued_before);
+        }
+        (AccountChange::Reactivate, _) => Account::Active,
+        // A ban must not replace a deletion: the account would come back when the ban ends.
+        (AccountChange::Ban { .. } | AccountChange::Delete, account @ Account::Deleted { .. }) => {
+            account.clone()
+        }
+        (AccountChange::Ban { until, reason }, _) => Account::Banned { until, reason },
+        (AccountChange::Delete, _) => Account::Deleted { at: cx.at },
+        (AccountChange::SignOut, account) => {
+            signs_out = true;
+            account.clone()
+        }
+    };
+    let may_stay = !signs_out && account.check(cx.at).is_ok();
+    // A ban only pauses the push targets.
+    if signs_out || matches!(account, Account::Deleted { .. }) {
+        push_deletion::delete_targets(view, cx, &user);
+    }
+    let record = UserRecord {
+        account,
+        ..before.clone()
+    };
+    let record = save(view, cx, &user, &before, record);
+    if !may_stay {
+        devices::disconnect_all(view, cx, user, &record);
+    } else if matches!(before.account, Account::Deleted { .. }) {
+        // The user's status is visible again.
+        devices::report_presence(cx, user);
+    }
+    record
 }
 
 fn revoke_tokens(

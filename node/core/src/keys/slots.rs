@@ -1,7 +1,7 @@
 //! The keys that belong to a whole slot, or to the shard that begins with it. They have no owner's
 //! id.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use carillon_codec::Reader;
 
 use super::{Key, KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
@@ -9,6 +9,7 @@ use crate::audit::AuditId;
 use crate::files::{FileUse, Holder, MediaId};
 use crate::ids::{ConversationId, MessageId, SLOTS, Seq, Slot, TimestampMs, UserId};
 use crate::jobs::{Due, Job, Priority};
+use crate::ledger::LedgerEntry;
 use crate::names::{Term, UserList};
 use crate::numbering::LastCommands;
 use crate::offloading::SegmentId;
@@ -232,6 +233,22 @@ impl ParsePart for Timer {
     }
 }
 
+impl LedgerEntry {
+    /// The key of the job that uploads this entry.
+    pub fn job_key(&self) -> Key<()> {
+        let (priority, at) = (Priority::Ledger, self.at);
+        SlotKeys(self.slot()).job(Due { priority, at }, &Job::Ledger(Box::new(self.clone())))
+    }
+}
+
+impl Part for LedgerEntry {
+    fn write(&self, key: &mut RawKey) {
+        let mut bytes = BytesMut::new();
+        carillon_codec::Encode::write(self, &mut bytes);
+        key.push(&bytes);
+    }
+}
+
 impl Part for UserList<'_> {
     fn write(&self, key: &mut RawKey) {
         match self {
@@ -313,6 +330,7 @@ impl Part for Job {
             Job::Members(of) => (Job::MEMBERS, of).write(key),
             Job::Mentions(of, seq) => (Job::MENTIONS, (of, seq)).write(key),
             Job::Release(token, id) => (Job::RELEASE, (token, id)).write(key),
+            Job::Ledger(entry) => (Job::LEDGER, &**entry).write(key),
             Job::Timer(timer) => (Job::TIMER, timer).write(key),
         }
     }
@@ -326,6 +344,10 @@ impl ParsePart for Job {
             Job::MEMBERS => ParsePart::parse(rest).map(Job::Members),
             Job::MENTIONS => ParsePart::parse(rest).map(|(of, seq)| Job::Mentions(of, seq)),
             Job::RELEASE => ParsePart::parse(rest).map(|(token, id)| Job::Release(token, id)),
+            Job::LEDGER => Reader::borrowed("job", rest)
+                .read_all()
+                .ok()
+                .map(Job::Ledger),
             Job::TIMER => ParsePart::parse(rest).map(Job::Timer),
             _ => None,
         }

@@ -171,6 +171,7 @@ fn user_keys_keep_their_stored_bytes() {
     check(&keys.devices().key(&device), 25, "al\0d1");
     check(&keys.webhook(), 27, "al\0");
     check(&keys.user(), 28, "al\0");
+    check(&keys.ledger_position(), 144, "al\0");
     check(&keys.scheduled().key(&id), 31, "al\0m1");
     check(&keys.sending(at, &id), 55, "\x04#\x09\x05\x03al\0m1");
     check(

@@ -10,8 +10,8 @@ use crate::notifications::Subject;
 use crate::records::{
     BlockedUsers, BlockerRecord, BudgetRecord, ContactRecord, ContactedRecord, ConversationRow,
     CursorRecord, DeviceRecord, DraftRecord, FollowCounts, FollowRecord, GroupCount, InboxHead,
-    NotificationRecord, PushDevices, PushTargetRecord, ScheduledRecord, SeqBlock, UserRecord,
-    WebhookRecord,
+    LedgerPosition, NotificationRecord, PushDevices, PushTargetRecord, ScheduledRecord, SeqBlock,
+    UserRecord, WebhookRecord,
 };
 use crate::timers::Timer;
 use crate::user_settings::UserSettings;
@@ -85,6 +85,8 @@ crate::kinds! {
     WEBHOOK_INBOX = 27: webhook() -> Key<WebhookRecord>, cached: true, erase: Keep;
     /// The profile and the account.
     USER = 28: user() -> Key<UserRecord>, cached: true, erase: ClearProfile;
+    /// The user's position in the ledger. Without it, a restore would repeat an old erasure.
+    LEDGER_POSITION = 144: ledger_position() -> Key<LedgerPosition>, erase: Keep;
     /// The scheduled messages.
     SCHEDULED = 31: scheduled() -> Table<ClientMessageId, ScheduledRecord>, erase: DeleteScheduled;
     /// The messages that were unread when their inbox entries expired, by block.

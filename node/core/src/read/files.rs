@@ -5,7 +5,7 @@ use crate::files::{Audience, FileUse, Holder, MediaId};
 use crate::ids::{Slot, SlotRange, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, Entry, ParsePart, SlotKeys, Table, slot_of};
 use crate::page::Page;
-use crate::records::FileRecord;
+use crate::records::{FileRecord, FileState};
 use crate::users::Account;
 use crate::view::ReadView;
 
@@ -99,6 +99,21 @@ pub fn uploads(
         }
     }
     found
+}
+
+/// At most `limit` of the [`uploads`] that are not deleted yet.
+pub fn stored_uploads(
+    view: &impl ReadView,
+    slots: SlotRange,
+    uploader: &UserId,
+    limit: usize,
+) -> Vec<MediaId> {
+    let uploads = |slot| SlotKeys(slot).uploads(uploader).all().ids(view, usize::MAX);
+    let is_stored = |id: &MediaId| {
+        file(view, *id).is_some_and(|record| matches!(record.state, FileState::Stored(_)))
+    };
+    let all = used_slots(view, slots, slots.first).flat_map(uploads);
+    all.filter(is_stored).take(limit).collect()
 }
 
 /// The number of all [`uploads`].

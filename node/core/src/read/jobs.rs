@@ -65,11 +65,12 @@ pub struct JobPlan {
     pub advance: AdvanceJob,
 }
 
-/// Reads the next step of a job. None for [`Job::Notify`], a timer, and a job that has ended.
+/// Reads the next step of a job. None for [`Job::Notify`], a timer, an entry of the ledger, and a job
+/// that has ended.
 pub fn job_plan(view: &impl ReadView, job: &DueJob) -> Option<JobPlan> {
     let (mut notify, mut release) = (None, None);
     let step = match &job.job {
-        Job::Notify(..) | Job::Timer(_) => return None,
+        Job::Notify(..) | Job::Timer(_) | Job::Ledger(_) => return None,
         Job::Release(token, registration) => {
             release = Some(ReleasePushToken {
                 token: *token,

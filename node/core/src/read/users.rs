@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use crate::ids::{Slot, UserId};
+use crate::ids::{Slot, TimestampMs, UserId};
 use crate::keys::UserKeys;
 use crate::records::UserRecord;
 use crate::user_settings::UserSettings;
@@ -29,4 +29,10 @@ pub fn each_user(
 /// The settings of a user; the default if there are none.
 pub fn user_settings(view: &impl ReadView, user: &UserId) -> UserSettings {
     UserKeys::new(user).settings().get(view).unwrap_or_default()
+}
+
+/// The time of the user's last entry in the ledger; 0 if there is none.
+pub fn ledger_position(view: &impl ReadView, user: &UserId) -> TimestampMs {
+    let position = UserKeys::new(user).ledger_position().get(view);
+    position.unwrap_or_default().at
 }

@@ -20,6 +20,7 @@ mod groups;
 mod imports;
 mod joining;
 mod large_groups;
+mod ledger;
 mod limits;
 mod members;
 mod merges;

@@ -318,10 +318,16 @@ fn erased_user_leaves_no_records() {
     assert!(due.timers.is_empty(), "{:?}", due.timers);
     let state = read::row_state(&chat.view, &user("al"), &conversation("direct:al,bo"));
     assert!(state.is_some_and(|state| state.draft.is_none()));
-    // A repeated erasure changes nothing.
-    let before = chat.view.clone();
+    // A repeated erasure changes nothing but the ledger.
+    let without_ledger = |chat: &Chat| {
+        let of_ledger = [Some(keys::JOB), Some(keys::LEDGER_POSITION)];
+        let mut all = Vec::from_iter(chat.view.iter());
+        all.retain(|(key, _)| !of_ledger.contains(&keys::kind_of(key)));
+        format!("{all:?}")
+    };
+    let before = without_ledger(&chat);
     chat.account(AccountChange::Erase);
-    assert_eq!(chat.view, before);
+    assert_eq!(without_ledger(&chat), before);
 }
 
 #[test]

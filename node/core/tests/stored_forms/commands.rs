@@ -43,6 +43,7 @@ pub fn add(forms: &mut Forms) {
         crate::stored_forms::audit::commands(),
         crate::stored_forms::push::commands(),
         crate::stored_forms::threads::commands(),
+        crate::stored_forms::ledger::commands(),
     ];
     forms.add_variants(&commands.concat());
     let from = || "key".into();

@@ -10,6 +10,7 @@ mod consent;
 mod feeds;
 mod files;
 mod fixture;
+mod ledger;
 mod push;
 mod records;
 mod replies;
@@ -54,6 +55,7 @@ fn binary_forms_are_unchanged() {
     reports::add(&mut forms);
     push::add(&mut forms);
     threads::add(&mut forms);
+    ledger::add(&mut forms);
     forms.compare();
 }
 

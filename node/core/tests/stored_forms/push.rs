@@ -247,6 +247,7 @@ fn add_variants(forms: &mut Forms) {
         Job::Mentions(id("team"), Seq(300)),
         Job::Release(TokenHash(7), registration),
         Job::Timer(Timer::Trim(id("team"))),
+        Job::Ledger(crate::stored_forms::ledger::entry()),
     ]);
     forms.add_variants(&[
         JobStep::Postpone,

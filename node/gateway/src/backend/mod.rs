@@ -72,10 +72,7 @@ impl Call {
     }
 
     async fn change(&self, user: UserId, change: AccountChange) -> Result<v1::User, Failure> {
-        let changes_posts = matches!(
-            change,
-            AccountChange::Ban { .. } | AccountChange::Delete | AccountChange::Reactivate
-        );
+        let changes_posts = change.changes_posts();
         let command = ChangeAccount {
             user: user.clone(),
             change,

@@ -7,6 +7,7 @@
 //! (`problems`, `mismatches`), records unsafe recoveries (`rewind`), and fetches the keys of identity
 //! providers (`token_keys`). It remembers its last hour (`history`), its `last_backup`, and the `skips`
 //! of log entries. After a rebuild it keeps the `replaced` data for a while.
+//! It writes and applies the `ledger`.
 //! It ends with a graceful stop (`shutdown`).
 //!
 //! Owner of the state: [`Node`] has the components; each component owns its state.
@@ -24,6 +25,7 @@ mod http;
 mod joint_config;
 mod last_backup;
 mod leader_transfers;
+mod ledger;
 mod local;
 mod markers;
 mod media;
@@ -314,7 +316,7 @@ async fn run_until(
     let probe_listener = Socket::Probe.bind(&config.data_dir)?;
     let node = Node::open(config, data, security)?;
     node.load_findings();
-    node.gateway.set_awaits_role(node.archive.store().is_some());
+    node.gateway.set_awaits_role(node.awaits_role_at_start());
     let peers = Arc::new(Peers {
         cluster: node.cluster().clone(),
         router: node.services.router.clone(),
@@ -378,6 +380,8 @@ async fn run_until(
     task::spawn(node.clone().watch_failed_entries());
     task::spawn(node.clone().delete_replaced_data());
     task::spawn(node.clone().mark_stores());
+    task::spawn(node.clone().upload_ledger());
+    task::spawn(node.clone().apply_ledger());
     node.spawn_cold_tier();
     task::spawn(run_roles(node.node_context()));
     if let Some(archive) = node.config.log_archive.clone() {
@@ -651,6 +655,7 @@ impl Node {
             cold: self.services.cold.clone(),
             has_uploads: self.media.is_some(),
             orphan_ttl: self.orphan_ttl(),
+            ledger_store: self.config.ledger_store().map(Arc::from),
             archive: self.archive.clone(),
         }
     }

@@ -66,6 +66,10 @@ pub(super) struct ProblemState {
     pub passes: Mutex<BTreeMap<Pass, Progress>>,
     /// The fetching of the backup that the cluster starts from.
     pub restore: FailureStreak,
+    /// The uploads to the ledger.
+    pub ledger_uploads: FailureStreak,
+    /// The steps of a restore with the ledger.
+    pub ledger_steps: FailureStreak,
     /// The stores of this node that are not those of the cluster.
     pub stores: Mutex<BTreeMap<StoreKind, Problem>>,
     /// What the rounds of markers have found, while this node leads the meta group.
@@ -185,6 +189,7 @@ impl Node {
         let of_node = self.node_problems().into_iter().chain(self.job_problems());
         let mut problems: Vec<Problem> = of_node.flatten().collect();
         problems.extend(self.reindexing());
+        problems.extend(self.ledger_problems());
         problems.extend(self.push_problems());
         problems.extend(self.mismatches());
         problems.extend(self.problems.store_tests.lock().values().flatten().cloned());

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use carillon_clock as clock;
 use carillon_control::map::{
-    CreateCluster, JoinToken, META_SHARD, MetaState, MetaStateUpdated, NodeInfo, ShardDescriptor,
-    TypedMetaCommand, UpdateNode, initial_map,
+    ClusterVersion, CreateCluster, JoinToken, META_SHARD, MetaState, MetaStateUpdated, NodeInfo,
+    ShardDescriptor, TypedMetaCommand, UpdateNode, initial_map,
 };
 use carillon_core::ids::{NodeId, ReplicaId, SLOTS, ShardId, Slot, SlotRange};
 use carillon_core::merge::MergeState;
@@ -140,26 +140,14 @@ impl Node {
             shard.slots = slots;
         }
         let version = self.identity.initial_version();
-        let restored_from = match &self.config.restore {
+        let mut restored_from = match &self.config.restore {
             None => None,
             Some(restore) if restore.standby => source,
             Some(restore) => {
                 let scratch = self.snapshots.join("point");
-                let has_cold_tier = self.services.cold.is_some();
-                let archive = self
-                    .config
-                    .log_archive
-                    .as_ref()
-                    .map(|one| one.store.as_str());
-                match carillon_backup::resolve_backup(
-                    restore,
-                    version,
-                    tenancy,
-                    has_cold_tier,
-                    archive,
-                    &scratch,
-                )
-                .await
+                let own = (&self.config).into();
+                match carillon_backup::resolve_backup(restore, version, tenancy, own, &scratch)
+                    .await
                 {
                     Ok(restored_from) => Some(restored_from),
                     Err(error) => die(&format!(
@@ -168,6 +156,15 @@ impl Node {
                 }
             }
         };
+        if version < ClusterVersion::V2
+            && let Some(from) = &mut restored_from
+            && from.ledger.take().is_some()
+            && !from.is_standby
+        {
+            tracing::warn!(
+                "cluster version 1 applies no ledger; repeat all later erasures and bans"
+            );
+        }
         Some(CreateCluster {
             cluster_id: self.identity.cluster_id().unwrap_or_default(),
             cluster_name: self.config.cluster_name.clone(),
@@ -218,12 +215,18 @@ impl Node {
         }
     }
 
-    /// Waits until replicas may start. Without a log archive, a disk without replicas needs no
-    /// confirmation, because nothing could start wrongly.
+    /// Whether the gateway must learn the state of the meta group before it admits a client: a standby
+    /// may have taken over, or a restore may have to apply the ledger.
+    pub(super) fn awaits_role_at_start(&self) -> bool {
+        self.archive.store().is_some() || self.config.restore.is_some()
+    }
+
+    /// Waits until replicas may start. Without a log archive or a restore, a disk without replicas
+    /// needs no confirmation, because nothing could start wrongly.
     async fn confirm_map_and_role(&self) {
         let is_gone = |local: &LocalReplica| local.state == LocalReplicaState::Gone;
         let has_archive = self.archive.store().is_some();
-        if has_archive || !self.local.all().values().all(is_gone) {
+        if self.awaits_role_at_start() || !self.local.all().values().all(is_gone) {
             self.confirm_map().await;
         }
         // A configuration that has lost its archive must not hide the claim.
@@ -232,8 +235,8 @@ impl Node {
             carillon_backup::confirm_role(&self.node_context()).await;
             // Another node may run its replicas because it knows that the cluster is replaced.
             self.confirm_map().await;
-            self.gateway.set_awaits_role(false);
         }
+        self.gateway.set_awaits_role(false);
         self.confirmed.store(true, Ordering::Release);
     }
 

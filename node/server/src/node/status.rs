@@ -70,6 +70,9 @@ impl Node {
         if meta.lacks_filters() && !meta.is_read_only() {
             return Some("waiting for the restored filters in the shard of slot 0".to_owned());
         }
+        if meta.awaits_ledger() {
+            return Some("waiting for the restore to apply the ledger".to_owned());
+        }
         if let Some(error) = self.archive.claim_error() {
             return Some(format!(
                 "waiting to read whether a standby has taken over: {error}"

@@ -68,6 +68,17 @@ impl Answerable for query::Uploads {
     }
 }
 
+impl Answerable for query::StoredUploads {
+    fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        Ok(read::stored_uploads(
+            view,
+            self.slots,
+            &self.user,
+            UPLOADS_MAX,
+        ))
+    }
+}
+
 impl Answerable for query::UploadCount {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(read::upload_count(view, self.slots, &self.user) as u64)

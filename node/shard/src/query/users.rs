@@ -25,3 +25,9 @@ impl Answerable for query::Users {
         Ok(answer)
     }
 }
+
+impl Answerable for query::LedgerPosition {
+    fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        Ok(read::ledger_position(view, &self.user))
+    }
+}

@@ -4,6 +4,7 @@ use carillon_codec::{Decode, Encode, Record};
 use carillon_core::ids::{NodeId, TimestampMs};
 use carillon_core::tenants::Tenancy;
 
+use crate::map::ledger::SourceLedger;
 use crate::map::registry::JoinToken;
 use crate::map::settings::ClusterSettingsChange;
 use crate::map::versions::ClusterVersion;
@@ -26,6 +27,9 @@ pub struct RestoredFrom {
     pub target_time: Option<TimestampMs>,
     /// The cluster that the configuration has named as replaced.
     pub replaces: Option<Box<ReplacedCluster>>,
+    /// The ledger of the original cluster, from cluster version 2 on. The creation of the cluster
+    /// moves it to [`MetaState::source_ledger`](crate::map::MetaState::source_ledger).
+    pub ledger: Option<Box<SourceLedger>>,
 }
 
 /// The cluster whose role a restored one claims when it is promoted.

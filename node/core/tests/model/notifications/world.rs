@@ -125,8 +125,10 @@ impl World {
 
     /// The number of keys of a kind.
     pub fn keys_of(&self, kind: u8) -> usize {
-        let all = self.view.iter();
-        all.filter(|(key, _)| keys::kind_of(key) == Some(kind))
+        // No leader uploads the entries of the ledger here.
+        let of_ledger = [keys::JOB, carillon_core::jobs::Priority::Ledger as u8];
+        let all = self.view.iter().map(|(key, _)| key);
+        all.filter(|key| keys::kind_of(key) == Some(kind) && !key[2..].starts_with(&of_ledger))
             .count()
     }
 

@@ -249,6 +249,7 @@ impl World {
             let rows = read::row_ids(&self.view, &who, 100);
             assert!(!rows.iter().any(ConversationId::is_thread), "{rows:?}");
         }
-        assert_eq!(self.keys_of(keys::JOB), 0, "no timer is left");
+        let timers = crate::due::all_due_timers(&self.view, TimestampMs(i64::MAX), usize::MAX);
+        assert_eq!(timers.timers, [], "no timer is left");
     }
 }

@@ -1,0 +1,276 @@
+//! The ledger in an object store: the changes of accounts that a restore must not undo
+//! (decision 0144).
+//!
+//! Has no state. Invariants: no object is changed or deleted; a damaged object is an error, and so is
+//! a missing one that a later object names.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, bail};
+use carillon_backup_format::{LedgerLink, LedgerObject, LedgerObjectName, Manifest, hash_of};
+use carillon_config::RestoreConfig;
+use carillon_control::map::{ClusterEventKind, LedgerStep, SourceLedger};
+use carillon_core::ledger::LedgerEntry;
+use carillon_core::records::Record as _;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use object_store::PutMode;
+use object_store::path::Path;
+
+use crate::claims::in_time;
+use crate::{BackupStore, NodeContext, time_of};
+
+/// The directory with the ledgers. No cluster has this id.
+const LEDGER: &str = "_ledger";
+/// The end of the name of a file that accepts the loss of an object.
+const LOST: &str = ".lost";
+/// Number of objects in one directory, so that a writer lists few of them.
+const GROUP_OBJECTS: u64 = 1_000;
+/// Maximum number of objects that are read at the same time.
+const READS_CONCURRENT_MAX: usize = 32;
+
+fn group_of(number: u64) -> String {
+    format!("{:09}", number / GROUP_OBJECTS)
+}
+
+/// What a restore has read of the ledger.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct LedgerContent {
+    /// The entries that the backup may lack.
+    pub entries: Vec<LedgerEntry>,
+    /// Whether a store has the object that the backup names, or any object if it names none.
+    pub has_start: bool,
+}
+
+/// One ledger in one store.
+pub(super) struct Ledger {
+    store: BackupStore,
+    id: String,
+}
+
+impl Ledger {
+    pub fn open(store: &str, id: &str) -> anyhow::Result<Self> {
+        let (store, id) = (BackupStore::open(store)?, id.to_owned());
+        Ok(Self { store, id })
+    }
+
+    fn path(&self, name: &LedgerObjectName) -> Path {
+        let (group, name) = (group_of(name.number), name.to_string());
+        self.store.path(&[LEDGER, &self.id, &group, &name])
+    }
+
+    async fn groups(&self) -> anyhow::Result<Vec<String>> {
+        self.store.directories(&[LEDGER, &self.id]).await
+    }
+
+    /// The names of all files of a group.
+    async fn files(&self, group: &str) -> anyhow::Result<BTreeSet<String>> {
+        let files = self.store.files(&[LEDGER, &self.id, group]).await?;
+        let names = files.iter().filter_map(|file| file.location.filename());
+        Ok(names.map(str::to_owned).collect())
+    }
+
+    /// The objects with the largest number; none if the store lacks the ledger.
+    pub async fn last_objects(&self) -> anyhow::Result<Vec<LedgerObjectName>> {
+        // On a disk, a directory outlives its files.
+        for group in self.groups().await?.iter().rev() {
+            let mut names = objects_among(&self.files(group).await?);
+            if let Some(last) = names.last().map(|last| last.number) {
+                names.retain(|name| name.number == last);
+                return Ok(names);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Adds an object. The entries must be committed already: a backup that finds an object with the
+    /// same number counts them as its own.
+    pub async fn append(&self, entries: Vec<LedgerEntry>) -> anyhow::Result<()> {
+        let previous = self.last_objects().await?;
+        let (name, bytes) = LedgerObject { previous, entries }.stored();
+        let (path, once) = (self.path(&name), PutMode::Create.into());
+        match self.store.store.put_opts(&path, bytes.into(), once).await {
+            // An object with this name has the same bytes.
+            Ok(_) | Err(object_store::Error::AlreadyExists { .. }) => Ok(()),
+            Err(error) => Err(error).with_context(|| format!("cannot write {path}")),
+        }
+    }
+
+    /// Reads the entries after an object, or all entries if the store lacks that object.
+    async fn read(&self, named: Option<&LedgerObjectName>) -> anyhow::Result<LedgerContent> {
+        let after = match named {
+            Some(name) => self.store.read(&self.path(name)).await?.map(|_| name),
+            None => None,
+        };
+        let first = after.map_or(0, |after| after.number + 1);
+        let mut files = BTreeSet::new();
+        for group in self.groups().await? {
+            if group >= group_of(first) {
+                files.extend(self.files(&group).await?);
+            }
+        }
+        let mut names = objects_among(&files);
+        let has_start = after.is_some() || (named.is_none() && !names.is_empty());
+
+        let is_needed = |name: &LedgerObjectName| {
+            name.number >= first && !files.contains(&format!("{name}{LOST}"))
+        };
+        names.retain(is_needed);
+        let objects = stream::iter(names).map(|name| self.read_object(name));
+        let objects: Vec<_> = objects.buffered(READS_CONCURRENT_MAX).try_collect().await?;
+        let mut entries = Vec::new();
+        for object in objects {
+            entries.extend(object.entries);
+            for previous in object.previous {
+                // A listing may miss an object that was written meanwhile.
+                if is_needed(&previous) && !files.contains(&previous.to_string()) {
+                    entries.extend(self.read_object(previous).await?.entries);
+                }
+            }
+        }
+        Ok(LedgerContent { entries, has_start })
+    }
+
+    async fn read_object(&self, name: LedgerObjectName) -> anyhow::Result<LedgerObject> {
+        let path = self.path(&name);
+        let fault = match self.store.read(&path).await? {
+            Some(bytes) if hash_of(&bytes) == name.hash => {
+                return LedgerObject::decode(&bytes).with_context(|| format!("cannot use {path}"));
+            }
+            Some(_) => "damaged",
+            None => "missing",
+        };
+        bail!(
+            "{path} is {fault}: put it back, or accept the loss of its entries with an empty object \
+             {path}{LOST}"
+        )
+    }
+}
+
+/// The objects among some files, in the order of their numbers.
+fn objects_among(files: &BTreeSet<String>) -> Vec<LedgerObjectName> {
+    let names = files.iter().map(|file| LedgerObjectName::parse(file));
+    names.flatten().collect()
+}
+
+/// The link for a backup in `backup_store` that begins now. An outage of the ledger's store stops no
+/// backup: its restore then reads the whole ledger.
+pub(super) async fn link(context: &NodeContext, backup_store: &str) -> LedgerLink {
+    let id = context.cluster.meta().ledger_id().to_owned();
+    let Some(store) = context.ledger_store.as_deref() else {
+        tracing::warn!(
+            "the cluster keeps no ledger, so a restore of this backup undoes later erasures and bans; set ledger.store"
+        );
+        return LedgerLink {
+            id,
+            ..LedgerLink::default()
+        };
+    };
+    let last = in_time(async { Ledger::open(store, &id)?.last_objects().await }).await;
+    LedgerLink {
+        id,
+        store: (!is_same_store(store, backup_store)).then(|| store.to_owned()),
+        last_object: last.unwrap_or_default().first().map(ToString::to_string),
+    }
+}
+
+fn is_same_store(one: &str, other: &str) -> bool {
+    one.trim_end_matches('/') == other.trim_end_matches('/')
+}
+
+/// The ledger that continues a backup, with nothing to apply.
+pub(super) fn of_backup(manifest: &Manifest) -> SourceLedger {
+    let link = manifest.ledger.as_ref();
+    SourceLedger {
+        id: link.map_or(&manifest.cluster_id, |link| &link.id).clone(),
+        stores: Vec::new(),
+        last_object: link.and_then(|link| link.last_object.clone()),
+        is_missing: false,
+        step: LedgerStep::Done,
+    }
+}
+
+/// Finds and checks the ledger for a restore. Returns it with the entries that the backup may lack.
+/// `own_store` is the ledger's store in the new cluster, which an earlier restore may have used, too.
+pub(super) async fn resolve(
+    config: &RestoreConfig,
+    own_store: Option<&str>,
+    manifest: &Manifest,
+) -> anyhow::Result<(SourceLedger, Vec<LedgerEntry>)> {
+    let mut ledger = of_backup(manifest);
+    if config.omit_ledger {
+        ledger.step = LedgerStep::Omitted;
+        return Ok((ledger, Vec::new()));
+    }
+
+    let linked = manifest
+        .ledger
+        .as_ref()
+        .and_then(|link| link.store.as_deref());
+    let named = config.ledger_store.as_deref().or(linked);
+    for store in [named, Some(config.store.as_str()), own_store]
+        .into_iter()
+        .flatten()
+    {
+        if !ledger
+            .stores
+            .iter()
+            .any(|known| is_same_store(known, store))
+        {
+            ledger.stores.push(store.to_owned());
+        }
+    }
+    let content = read_ledger(&ledger).await?;
+    ledger.is_missing = !content.has_start;
+    if !content.entries.is_empty() {
+        ledger.step = LedgerStep::Listing;
+    }
+    Ok((ledger, content.entries))
+}
+
+/// Reads the ledger in all its stores. The entries are in the order of their times.
+///
+/// # Errors
+/// When a store does not answer, or an object is damaged or missing.
+pub async fn read_ledger(ledger: &SourceLedger) -> anyhow::Result<LedgerContent> {
+    let after = ledger.last_object.as_deref();
+    let after = after.and_then(LedgerObjectName::parse);
+    let mut all = LedgerContent::default();
+    for store in &ledger.stores {
+        let read = async { Ledger::open(store, &ledger.id)?.read(after.as_ref()).await };
+        let content = read.await.with_context(|| {
+            format!(
+                "cannot read the ledger in {store} (if it has moved, set restore.ledger_store; to \
+                 undo all later erasures and bans, set restore.omit_ledger)"
+            )
+        })?;
+        all.entries.extend(content.entries);
+        all.has_start |= content.has_start;
+    }
+    all.entries = without_repeats(all.entries);
+    Ok(all)
+}
+
+/// Sorts entries by time. Of a change that a user got several times in a row, only the last remains:
+/// uploads are repeated, and an erasure or a revocation makes two entries.
+fn without_repeats(mut entries: Vec<LedgerEntry>) -> Vec<LedgerEntry> {
+    entries.sort_by(|one, other| (&one.user, other.at).cmp(&(&other.user, one.at)));
+    entries.dedup_by(|one, other| one.user == other.user && one.change == other.change);
+    entries.sort_by_key(|entry| entry.at);
+    entries
+}
+
+/// What a restore of the state at a time does with the ledger, as lines for the operator. Only the
+/// restore has that state, so this selects the entries by their times.
+pub(super) fn describe(ledger: &SourceLedger, entries: &[LedgerEntry], at_ms: i64) -> Vec<String> {
+    let later = entries.iter().filter(|entry| entry.at.0 > at_ms);
+    let line =
+        |entry: &LedgerEntry| format!("the restore applies the {entry} of {}", time_of(entry.at.0));
+    let mut lines: Vec<String> = later.map(line).collect();
+    let count = lines.len() as u64;
+    lines.push(ClusterEventKind::LedgerListed { count }.to_string());
+    lines.extend(ledger.warning().map(|warning| warning.to_string()));
+    lines
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,134 @@
+//! Uploads the entries of the ledger that wait in the shards which this node leads.
+//!
+//! Has no state: each entry is a job of its shard. Invariant: a job ends only when the store has its
+//! entry, or if the cluster keeps no ledger.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use carillon_clock::{grid, now};
+use carillon_control::map::{ClusterVersion, META_SHARD, MetaState};
+use carillon_core::command::FinishLedgerEntry;
+use carillon_core::jobs::{Job, Priority};
+use carillon_core::ledger::LedgerEntry;
+use carillon_telemetry::failing::FailureStreak;
+use carillon_worker::{Claim, LocalReplicas, read_state};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use tokio::time::{Instant, timeout};
+
+use crate::NodeContext;
+use crate::ledger::Ledger;
+use crate::role_steps::{COMMAND_TIMEOUT, is_leader};
+
+/// Time for which entries collect for one object.
+const UPLOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// Time limit of an upload. A store that hangs must become a problem, too.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(20);
+/// Maximum number of entries of one shard in an object.
+const SHARD_ENTRIES_MAX: usize = 1_024;
+/// Maximum number of jobs that are ended at the same time.
+const COMMANDS_CONCURRENT_MAX: usize = 64;
+/// A wrong clock may have given an entry a time that is this far ahead. It is due nevertheless.
+const AHEAD_MS_MAX: i64 = 100 * 365 * 24 * 60 * 60 * 1_000;
+
+/// Uploads entries until the node stops, and records in `uploads` whether that works.
+pub async fn run_ledger_uploader(context: &NodeContext, uploads: &FailureStreak) {
+    let is_writing = |meta: &MetaState| {
+        meta.cluster_version >= ClusterVersion::V2 && meta.runs_background_work()
+    };
+    let mut uploader = Uploader {
+        context,
+        ledger: None,
+        is_begun: false,
+    };
+    loop {
+        if !is_writing(&context.cluster.meta()) {
+            uploads.end();
+            context.cluster.until(is_writing).await;
+        }
+        let uploaded = uploader.run_round().await;
+        if let Err(error) = &uploaded
+            && !uploads.has_begun()
+        {
+            let error = format!("{error:#}");
+            // A problem shows repeated failures.
+            tracing::info!(error, "cannot write the ledger; will retry");
+        }
+        uploads.record(&uploaded);
+        grid::sleep(UPLOAD_INTERVAL).await;
+    }
+}
+
+struct Uploader<'a> {
+    context: &'a NodeContext,
+    /// The ledger, which keeps its connections between rounds.
+    ledger: Option<Ledger>,
+    /// Whether the store is known to have an object of the ledger.
+    is_begun: bool,
+}
+
+impl Uploader<'_> {
+    async fn run_round(&mut self) -> anyhow::Result<()> {
+        // The next round finds the jobs again that this one does not end.
+        let claims = self.claim().await?;
+        let entries = claims.iter().filter_map(|claim| match &claim.job.job {
+            Job::Ledger(entry) => Some(LedgerEntry::clone(entry)),
+            _ => None,
+        });
+        let entries: Vec<LedgerEntry> = entries.collect();
+        let uploaded = timeout(UPLOAD_TIMEOUT, self.upload(entries.clone())).await;
+        uploaded.with_context(|| format!("no answer within {UPLOAD_TIMEOUT:?}"))??;
+
+        let router = &self.context.router;
+        let finish = |entry| async move {
+            let command = FinishLedgerEntry {
+                entry: Box::new(entry),
+            };
+            let deadline = Instant::now() + COMMAND_TIMEOUT;
+            anyhow::Ok(router.command(&command, deadline).await??)
+        };
+        let finished = stream::iter(entries).map(finish);
+        let finished = finished.buffer_unordered(COMMANDS_CONCURRENT_MAX);
+        finished.try_collect().await
+    }
+
+    async fn claim(&self) -> anyhow::Result<Vec<Claim>> {
+        let mut claims = Vec::new();
+        for replica in LocalReplicas::all(&*self.context.replicas) {
+            let may_have_jobs = replica.shard() != META_SHARD
+                && replica.is_active()
+                && !replica.reader().is_merged()
+                && replica.jobs().next_at(Priority::Ledger).is_some();
+            if may_have_jobs {
+                let claim = move || {
+                    let (jobs, reader) = (replica.jobs(), replica.reader());
+                    let (slots, due) = (|| reader.slots(), now().later(AHEAD_MS_MAX));
+                    jobs.claim(reader, slots, Priority::Ledger, due, SHARD_ENTRIES_MAX)
+                };
+                claims.extend(read_state(claim).await?);
+            }
+        }
+        Ok(claims)
+    }
+
+    async fn upload(&mut self, entries: Vec<LedgerEntry>) -> anyhow::Result<()> {
+        // An empty first object tells a ledger without entries from a missing one.
+        let must_begin = !self.is_begun && is_leader(self.context);
+        let store = self.context.ledger_store.as_deref();
+        let Some(store) = store.filter(|_| must_begin || !entries.is_empty()) else {
+            return Ok(());
+        };
+        let ledger = match &mut self.ledger {
+            Some(ledger) => ledger,
+            none => none.insert(Ledger::open(
+                store,
+                self.context.cluster.meta().ledger_id(),
+            )?),
+        };
+        if !entries.is_empty() || ledger.last_objects().await?.is_empty() {
+            ledger.append(entries).await?;
+        }
+        self.is_begun = true;
+        Ok(())
+    }
+}

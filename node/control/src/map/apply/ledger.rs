@@ -1,0 +1,39 @@
+//! The steps of a restore with the ledger.
+
+use crate::map::error::MetaCommandError;
+use crate::map::events::ClusterEventKind;
+use crate::map::ledger::{FinishLedgerStep, LISTED_ENTRIES_MAX, LedgerStep};
+use crate::map::reply::MetaStateUpdated;
+use crate::map::state::MetaState;
+
+pub(super) fn finish_step(
+    state: &mut MetaState,
+    command: FinishLedgerStep,
+) -> Result<MetaStateUpdated, MetaCommandError> {
+    let ledger = state.source_ledger.as_mut();
+    let Some(ledger) = ledger.filter(|ledger| ledger.step == command.step) else {
+        return Ok(state.updated(false));
+    };
+    ledger.step = match command.step {
+        LedgerStep::Listing if command.count == 0 => LedgerStep::Done,
+        LedgerStep::Listing => LedgerStep::Applying,
+        LedgerStep::Applying => LedgerStep::Rewriting,
+        LedgerStep::Rewriting => LedgerStep::Done,
+        LedgerStep::Done | LedgerStep::Omitted => {
+            return Ok(state.updated(false));
+        }
+    };
+
+    let FinishLedgerStep { count, at, .. } = command;
+    for entry in command.entries.into_iter().take(LISTED_ENTRIES_MAX) {
+        state.record(at, ClusterEventKind::LedgerEntryListed { entry });
+    }
+    let event = match command.step {
+        LedgerStep::Listing => ClusterEventKind::LedgerListed { count },
+        LedgerStep::Applying => ClusterEventKind::LedgerApplied,
+        _ => ClusterEventKind::LedgerFilesRewritten,
+    };
+    state.record(at, event);
+    state.next_epoch();
+    Ok(state.updated(true))
+}

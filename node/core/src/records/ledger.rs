@@ -1,0 +1,12 @@
+//! The record that tells which entries of the ledger a state has.
+
+use carillon_codec::{Decode, Encode};
+
+use crate::ids::TimestampMs;
+
+/// A user's position in the [ledger](crate::ledger). Users without entries have no record.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
+pub struct LedgerPosition {
+    /// The time of the user's last entry.
+    pub at: TimestampMs,
+}
