@@ -17,7 +17,7 @@ pub mod status;
 pub mod web;
 pub mod webhooks;
 
-pub use backups::{Backups, LogArchive, Restore, Role};
+pub use backups::{Backups, Ledger, LogArchive, Restore, Role};
 pub use change::{
     AutoGrow, Canary, DeletionPolicy, FailureReplacement, MaintenanceWindow, ScaleIn, Storage,
     UpdateStrategy,

@@ -39,6 +39,23 @@ pub struct Backups {
     /// restore the backups that you create.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log_archive: Option<LogArchive>,
+    /// Ledger of erasures and bans, which a restore applies. If unset, it is in the store of
+    /// logArchive. Without both, a restore undoes all later erasures and bans.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ledger: Option<Ledger>,
+}
+
+/// Keeps the erasures, deleted accounts, bans and revoked tokens, with IDs and no content.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct Ledger {
+    /// Bucket and prefix of the ledger, which may be those of the backups: s3://BUCKET/PREFIX,
+    /// gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
+    #[schemars(
+        regex(pattern = STORE_PATTERN),
+        length(max = 255)
+    )]
+    pub store: String,
 }
 
 /// Copies the Raft logs of all shards to an object store, and creates a backup there each day. A
@@ -125,6 +142,18 @@ pub struct Restore {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub replaces_cluster: Option<String>,
+    /// Bucket and prefix of the ledger, if it has moved since the backup. If unset: those that the
+    /// backup names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        regex(pattern = STORE_PATTERN),
+        length(max = 255)
+    )]
+    pub ledger_store: Option<String>,
+    /// Undoes all later erasures, deletions, bans and revocations, for example after a mistaken
+    /// erasure. Leave it unset for a new standby.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub omit_ledger: Option<bool>,
 }
 
 /// When `spec.role` may change. The role decides whether the first members restore a backup or

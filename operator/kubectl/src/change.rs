@@ -147,6 +147,8 @@ pub(super) async fn restore(
         "backup": stored_name,
         "replacesCluster": id,
         "targetTime": null,
+        "ledgerStore": null,
+        "omitLedger": null,
     });
     let (spec, what) = (
         json!({"restore": restore, "role": Role::Primary}),

@@ -213,6 +213,9 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
         });
         set("log_archive", table);
     }
+    if let Some(ledger) = archive.and_then(|backups| backups.ledger.as_ref()) {
+        set("ledger", json!({"store": ledger.store}));
+    }
     if let Some(restore) = &spec.restore {
         let mut table = json!({"store": restore.store});
         if let Some(target_time) = &restore.target_time {
@@ -220,6 +223,12 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
         }
         if let Some(backup) = &restore.backup {
             table["backup"] = json!(backup);
+        }
+        if let Some(store) = &restore.ledger_store {
+            table["ledger_store"] = json!(store);
+        }
+        if restore.omit_ledger == Some(true) {
+            table["omit_ledger"] = json!(true);
         }
         set("restore", table);
     }

@@ -15,7 +15,23 @@ pub struct NewSetting {
 }
 
 /// The test `new_settings_name_their_release` fails if one is missing here.
-pub const NEW_SETTINGS: &[NewSetting] = &[];
+pub const NEW_SETTINGS: &[NewSetting] = &[
+    NewSetting {
+        name: "ledger",
+        since: Release { major: 0, minor: 5 },
+        field: Some("spec.backups.ledger"),
+    },
+    NewSetting {
+        name: "restore.ledger_store",
+        since: Release { major: 0, minor: 5 },
+        field: Some("spec.restore.ledgerStore"),
+    },
+    NewSetting {
+        name: "restore.omit_ledger",
+        since: Release { major: 0, minor: 5 },
+        field: Some("spec.restore.omitLedger"),
+    },
+];
 
 /// Removes the settings that a release does not have. If the spec asks for one, returns what the
 /// user must do.

@@ -2,7 +2,7 @@
 //! reloads those while it runs.
 
 use carillon_crds::ImClusterSpec;
-use carillon_crds::cluster::{Encryption, SecretKey, SecretRef};
+use carillon_crds::cluster::{Backups, Encryption, SecretKey, SecretRef};
 use serde_json::{Value, json};
 
 use super::SECRET_MODE;
@@ -127,12 +127,13 @@ pub(super) fn volumes(spec: &ImClusterSpec) -> Vec<Value> {
 /// The URL of a store, and all settings that decide whether a node can use it.
 type Store<'a> = Option<(&'a str, [Option<Access<'a>>; 2])>;
 
-/// The stores of uploaded files, of the cold tier and of the log archive.
-fn stores(spec: &ImClusterSpec) -> [Store<'_>; 3] {
+/// The stores of uploaded files, of the cold tier, of the log archive and of the ledger.
+fn stores(spec: &ImClusterSpec) -> [Store<'_>; 4] {
     let (media, cold) = (access!("media", spec.media), access!("cold", spec.cold));
     let backup = access!("backup", spec.backups);
     let backups = spec.backups.as_ref();
     let archive = backups.and_then(|backups| backups.log_archive.as_ref());
+    let ledger = backups.and_then(|backups| backups.ledger.as_ref());
     [
         spec.media
             .as_ref()
@@ -142,6 +143,7 @@ fn stores(spec: &ImClusterSpec) -> [Store<'_>; 3] {
             .map(|section| (&*section.store, [cold, None])),
         // Backups inherit the settings of the cold tier.
         archive.map(|section| (&*section.store, [cold, backup])),
+        ledger.map(|section| (&*section.store, [cold, backup])),
     ]
 }
 
@@ -149,13 +151,18 @@ fn stores(spec: &ImClusterSpec) -> [Store<'_>; 3] {
 /// in use is not checked again, so that its outage delays no other change.
 pub fn only_new(spec: &ImClusterSpec, used: &[ImClusterSpec]) -> Option<ImClusterSpec> {
     let wanted = stores(spec);
-    let [media, cold, archive] = [0, 1, 2].map(|index: usize| {
+    let [media, cold, archive, ledger] = [0, 1, 2, 3].map(|index: usize| {
         wanted[index].is_some() && used.iter().all(|spec| stores(spec)[index] != wanted[index])
     });
-    (media || cold || archive).then(|| ImClusterSpec {
+    let backups = spec.backups.clone().map(|backups| Backups {
+        log_archive: backups.log_archive.filter(|_| archive),
+        ledger: backups.ledger.filter(|_| ledger),
+        ..backups
+    });
+    (media || cold || archive || ledger).then(|| ImClusterSpec {
         media: spec.media.clone().filter(|_| media),
         cold: spec.cold.clone().filter(|_| cold),
-        backups: spec.backups.clone().filter(|_| archive),
+        backups: backups.filter(|_| archive || ledger),
         // The backup that the cluster came from may be long gone.
         restore: None,
         ..spec.clone()

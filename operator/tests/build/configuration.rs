@@ -238,6 +238,25 @@ fn pods_with_own_identity_get_no_credentials() {
     assert_eq!(nothing, (None, Vec::new()));
 }
 
+#[test]
+fn ledger_options_reach_the_nodes() {
+    let cluster = cluster(|object| {
+        object["spec"]["backups"]["ledger"] = json!({"store": "s3://ledger"});
+        object["spec"]["restore"] =
+            json!({"store": "s3://old", "ledgerStore": "s3://moved", "omitLedger": true});
+        object["spec"]["version"] = json!("0.5.0");
+    });
+    let join: toml::Table = files(&context(&cluster)).join.parse().expect("TOML");
+    let ledger = toml::toml! { store = "s3://ledger" };
+    assert_eq!(join.get("ledger"), Some(&toml::Value::Table(ledger)));
+    let restore = toml::toml! {
+        store = "s3://old"
+        ledger_store = "s3://moved"
+        omit_ledger = true
+    };
+    assert_eq!(join.get("restore"), Some(&toml::Value::Table(restore)));
+}
+
 /// An operator also runs nodes of earlier releases, which reject settings that they do not know.
 #[test]
 fn new_settings_name_their_release() {

@@ -305,6 +305,22 @@ spec:
                     nullable: true
                     pattern: ^https?://[^\s]+$
                     type: string
+                  ledger:
+                    description: |-
+                      Ledger of erasures and bans, which a restore applies. If unset, it is in the store of
+                      logArchive. Without both, a restore undoes all later erasures and bans.
+                    nullable: true
+                    properties:
+                      store:
+                        description: |-
+                          Bucket and prefix of the ledger, which may be those of the backups: s3://BUCKET/PREFIX,
+                          gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
+                        maxLength: 255
+                        pattern: ^(s3|gs|az)://[A-Za-z0-9][A-Za-z0-9._-]*(/[A-Za-z0-9._=-]+)*/?$
+                        type: string
+                    required:
+                    - store
+                    type: object
                   logArchive:
                     description: |-
                       Continuous archive of the Raft logs, for point-in-time recovery. If unset, you can only
@@ -1556,6 +1572,20 @@ spec:
                     nullable: true
                     pattern: ^[0-9A-Za-z-]{1,64}/[0-9A-Za-z-]{1,200}$
                     type: string
+                  ledgerStore:
+                    description: |-
+                      Bucket and prefix of the ledger, if it has moved since the backup. If unset: those that the
+                      backup names.
+                    maxLength: 255
+                    nullable: true
+                    pattern: ^(s3|gs|az)://[A-Za-z0-9][A-Za-z0-9._-]*(/[A-Za-z0-9._=-]+)*/?$
+                    type: string
+                  omitLedger:
+                    description: |-
+                      Undoes all later erasures, deletions, bans and revocations, for example after a mistaken
+                      erasure. Leave it unset for a new standby.
+                    nullable: true
+                    type: boolean
                   replacesCluster:
                     description: |-
                       Confirms a restore in place: the value of status.clusterId. The operator verifies the
