@@ -136,6 +136,7 @@ nav:
       - Backups and erasure:
           - operate/backups.md
           - operate/point-in-time-recovery.md
+          - operate/ledger.md
           - operate/standby.md
           - operate/staging-copy.md
           - operate/erase-user.md
