@@ -171,7 +171,8 @@ async fn check_copy(is_copy_first: bool) -> Result<()> {
     api(&copy, "bo")?.send(TEAM, text("of the copy")).await?;
     sleep(ORPHAN_TTL).await;
     start(&mut original).await?;
-    api(&original, "bo")?.send(TEAM, text("real")).await?;
+    // The restores show this message only if the ledger lacks the erasure in the copy.
+    api(&original, "al")?.send(TEAM, text("real")).await?;
 
     // The copy no longer needs the segments, the file and the backup.
     let erased = erase(&admin(&copy)?, "al", false).await.map(drop);

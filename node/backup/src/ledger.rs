@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use carillon_backup_format::{LedgerLink, LedgerObject, LedgerObjectName, Manifest, hash_of};
 use carillon_config::RestoreConfig;
 use carillon_control::map::{ClusterEventKind, LedgerStep, SourceLedger};
@@ -80,6 +80,18 @@ impl Ledger {
             }
         }
         Ok(Vec::new())
+    }
+
+    /// Fails while a copy of the cluster's disks contests the stores. An entry is final, and a restore of
+    /// the original must not erase the users whom the copy has erased.
+    pub async fn check_uncontested(&self, context: &NodeContext) -> anyhow::Result<()> {
+        let listed = self.store.markers();
+        let (markers, meta) = listed.read(context.cluster.watch_meta()).await?;
+        ensure!(
+            meta.ownership.contest.is_none() && meta.ownership.sign_of_copy(&markers).is_none(),
+            "the entries wait until an admin has chosen between this cluster and its copy"
+        );
+        Ok(())
     }
 
     /// Adds an object. The entries must be committed already: a backup that finds an object with the

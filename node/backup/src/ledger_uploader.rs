@@ -125,6 +125,9 @@ impl Uploader<'_> {
                 self.context.cluster.meta().ledger_id(),
             )?),
         };
+        if !entries.is_empty() {
+            ledger.check_uncontested(self.context).await?;
+        }
         if !entries.is_empty() || ledger.last_objects().await?.is_empty() {
             ledger.append(entries).await?;
         }

@@ -14,7 +14,7 @@ use carillon_core::tenants::Tenancy;
 use crate::claims::in_time;
 use crate::point_in_time::{create_backup_at, find_base};
 use crate::role_steps::Subject;
-use crate::{BackupInfo, BackupStore, ledger};
+use crate::{BackupInfo, BackupStore, ledger, time_of};
 
 /// Two random cluster IDs do not begin or end with this many equal characters.
 const SIMILAR_CHARS_MIN: usize = 12;
@@ -168,9 +168,25 @@ pub async fn check_restore(
 
     let (ledger, entries) = ledger::resolve(config, own.ledger, &manifest).await?;
     let at_ms = checkpoints.last().map_or(manifest.at_ms, |last| last.at_ms);
-    let mut lines = vec![format!("backup {cluster}/{name} is intact")];
+    let mut lines = vec![
+        format!("backup {cluster}/{name} is intact"),
+        format!("the restore gives the state of {}", time_of(at_ms)),
+    ];
+    if config.target_time.is_none() {
+        lines.extend(unused_archive(&backup_store, &manifest).await);
+    }
     lines.extend(ledger::describe(&ledger, &entries, at_ms));
     Ok(lines)
+}
+
+/// Says how to get the changes after a backup, if the log archive has some.
+async fn unused_archive(backup_store: &BackupStore, manifest: &Manifest) -> Option<String> {
+    let last = backup_store.last_checkpoint(&manifest.cluster_id).await;
+    let last = last.ok()?.filter(|last| last.at_ms > manifest.at_ms)?;
+    Some(format!(
+        "the log archive continues through {}; to get these changes, too, set restore.target_time",
+        time_of(last.at_ms)
+    ))
 }
 
 /// The cluster, the name and the manifest of the configured backup, or of the newest one.

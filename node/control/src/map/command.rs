@@ -264,7 +264,9 @@ impl MetaCommand {
     pub(super) fn required_version(&self) -> ClusterVersion {
         match self {
             MetaCommand::WithActor(with_actor) => with_actor.command.required_version(),
-            MetaCommand::UpdateOwnership(_) => ClusterVersion::V2,
+            MetaCommand::UpdateOwnership(_) | MetaCommand::FinishLedgerStep(_) => {
+                ClusterVersion::V2
+            }
             _ => ClusterVersion::MIN,
         }
     }

@@ -40,6 +40,8 @@ pub(super) enum MarkedStore {
     Media,
     /// With its URL.
     Archive(String),
+    /// With its URL, if it is not that of the archive.
+    Ledger(String),
     /// With its URL.
     Backups(String),
 }
@@ -51,6 +53,7 @@ impl MarkedStore {
             Self::Cold => "cold.store",
             Self::Media => "media.store",
             Self::Archive(_) => "log_archive.store",
+            Self::Ledger(_) => "ledger.store",
             Self::Backups(_) => "a store of backups",
         }
     }
@@ -125,8 +128,12 @@ impl Node {
         let archive = self.archive.store().filter(|_| self.archive.is_on());
         let archive = archive.map(|url| url.trim_end_matches('/'));
         let mut stores = Vec::from_iter(archive.map(|url| MarkedStore::Archive(url.to_owned())));
+        let ledger = self.config.ledger_store().filter(|_| !meta.is_standby());
+        let ledger = ledger.map(|url| url.trim_end_matches('/'));
+        let ledger = ledger.filter(|url| Some(*url) != archive);
+        stores.extend(ledger.map(|url| MarkedStore::Ledger(url.to_owned())));
         let backups = meta.ownership.backup_stores.iter();
-        let backups = backups.filter(|url| Some(url.as_str()) != archive);
+        let backups = backups.filter(|url| ![archive, ledger].contains(&Some(url.as_str())));
         stores.extend(backups.cloned().map(MarkedStore::Backups));
         for store in [MarkedStore::Cold, MarkedStore::Media] {
             if let Ok(Some(_)) = self.open_markers(&store).await {
@@ -141,11 +148,10 @@ impl Node {
         Ok(match (store, &self.services.cold, &self.media) {
             (MarkedStore::Cold, Some(cold), _) => cold.writable_markers().await,
             (MarkedStore::Media, _, Some(media)) => media.writable_markers(),
-            (MarkedStore::Archive(url) | MarkedStore::Backups(url), ..)
-                if !is_missing(url).await =>
-            {
-                Some(BackupStore::open(url)?.markers())
-            }
+            (
+                MarkedStore::Archive(url) | MarkedStore::Ledger(url) | MarkedStore::Backups(url),
+                ..,
+            ) if !is_missing(url).await => Some(BackupStore::open(url)?.markers()),
             _ => None,
         })
     }
@@ -197,7 +203,8 @@ impl Node {
             let report = OwnershipChange::ReportMarker {
                 store: store.name().to_owned(),
                 marker,
-                may_fork: !self.archive.is_on() || matches!(store, MarkedStore::Backups(_)),
+                may_fork: !self.archive.is_on()
+                    || matches!(store, MarkedStore::Ledger(_) | MarkedStore::Backups(_)),
             };
             if update_ownership(&self.services.router, report).await? {
                 tracing::warn!(
