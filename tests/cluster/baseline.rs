@@ -207,7 +207,9 @@ async fn users_reply_to_old_messages_once_version_2_is_finalized() -> Result<()>
     replicate(&mut cluster).await?;
     let has_threads = async || {
         let features = ben.call(v1::GetServerInfoRequest {}).await?.features;
-        anyhow::Ok(features.iter().any(|name| name == "threads"))
+        let has = |feature: &str| features.iter().any(|name| name == feature);
+        assert_eq!(has("idempotency_keys"), has("threads"));
+        anyhow::Ok(has("threads"))
     };
     let opening = v1::UpdateConversationRequest {
         conversation_id: "team".to_owned(),

@@ -75,6 +75,7 @@ def test_cors_allows_only_configured_origins(cluster):
     allowed = requests.options(url, headers={"origin": OWN, **asks}, timeout=10)
     assert allowed.headers["access-control-allow-origin"] == OWN
     assert "carillon-user" in allowed.headers["access-control-allow-headers"]
+    assert "idempotency-key" in allowed.headers["access-control-allow-headers"]
     rejected = requests.options(url, headers={"origin": STRANGE, **asks}, timeout=10)
     assert "access-control-allow-origin" not in rejected.headers
     # A call without an allowed origin gets no answer, even without a preflight request.

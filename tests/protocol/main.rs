@@ -18,6 +18,7 @@ mod forwards;
 mod frames;
 mod group_rules;
 mod groups;
+mod idempotency;
 mod ids;
 mod inbox;
 mod inspection;

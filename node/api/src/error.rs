@@ -362,6 +362,11 @@ impl From<CommandError> for Failure {
             }
             CommandError::EditsLimit { max } => full("edits_max", max),
             CommandError::RetryTooOld => of(Reason::RetryTooOld),
+            CommandError::IdempotencyKeyExpired { now } => {
+                of(Reason::IdempotencyKeyExpired).with("server_time_ms", now)
+            }
+            CommandError::AlreadyApplied { .. } => of(Reason::AlreadyApplied),
+            CommandError::AlreadyRejected => of(Reason::AlreadyRejected),
             CommandError::ReservedKind => of(Reason::NotAllowed),
             CommandError::FirstMessage | CommandError::CopiesUnpaid { .. } => of(Reason::Internal),
             CommandError::InvitationsLimit { max } => full("invitations_max", max),

@@ -3,7 +3,7 @@
 //! Only this function writes the state. The time comes with the command's batch, and message ids
 //! come from the shard's clock. Batch boundaries have no influence: the same commands with the same
 //! times leave the same bytes on every replica. A rejected command changes nothing but the last
-//! number of its router.
+//! number of its router, and the record of its step.
 //!
 //! Replicas of two releases must write the same bytes, too. So each change of what a command writes,
 //! also a bug fix, depends on [`ApplyContext::cluster_version`]. The logs in `tests/baseline` check
@@ -35,6 +35,7 @@ mod group_count;
 mod group_moderation;
 mod group_rules;
 mod groups;
+mod idempotency;
 mod importing;
 mod inbox;
 mod invitations;

@@ -14,6 +14,7 @@ mod feeds;
 mod files;
 mod filters;
 mod groups;
+mod idempotency;
 mod ledger;
 mod messages;
 mod moderation;
@@ -39,6 +40,7 @@ pub use self::groups::{
     AddMembers, ChangeGroup, ChangeSupport, CreateGroup, DeclineInvitation, EndGrants, JoinGroup,
     ModerateGroup, RejectJoinRequests, RemoveMembers, SetInviteCode,
 };
+pub use self::idempotency::CloseIdempotencyKey;
 pub use self::ledger::{ApplyLedgerEntry, FinishLedgerEntry};
 pub use self::messages::{
     AnnotateMessage, BeginThread, ChangeMessage, EraseMessage, EraseTexts, HideMessages,
@@ -397,6 +399,7 @@ commands! {
         102 BeginThread(conversation) -> (), IS_REPEATABLE;
         144 ApplyLedgerEntry(entry) -> (), IS_REPEATABLE, MAY_USE_RESERVE;
         145 FinishLedgerEntry(entry) -> (), IS_REPEATABLE, MAY_USE_RESERVE;
+        103 CloseIdempotencyKey() -> ();
     }
     since ClusterVersion::MAX.next() => {
         40 NextVersion() -> ();
@@ -411,8 +414,11 @@ pub fn required_version(command: &[u8]) -> ClusterVersion {
 /// The later of a known version and the [`required_version`] of a command. It decodes the command
 /// only during an upgrade: an older command may then have an id or a field of the newer version.
 pub fn version_with(known: ClusterVersion, command: &[u8]) -> ClusterVersion {
-    let (_, command) = Numbered::split(command);
-    let version = known.max(version_of_row(command));
+    let (attempt, command) = Numbered::split(command);
+    let mut version = known.max(version_of_row(command));
+    if attempt.is_some_and(|attempt| attempt.step.is_some()) {
+        version = version.max(ClusterVersion::V2);
+    }
     if version >= ClusterVersion::MAX {
         return version;
     }

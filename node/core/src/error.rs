@@ -5,6 +5,7 @@ use thiserror::Error;
 
 use crate::files::MediaId;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
+use crate::numbering::CommandId;
 use crate::offloading::SegmentId;
 use crate::users::{Account, BanReason, ProfileField};
 
@@ -377,6 +378,31 @@ pub enum CommandError {
         /// The segment.
         segment: SegmentId,
     },
+    /// The time of the call's idempotency key is too far from the cluster time.
+    #[error(
+        "the time of the idempotency key is too far from the cluster's time, {now}; an earlier \
+         attempt may have taken effect, so read the state before you call with a new key"
+    )]
+    #[codec(tag = 101)]
+    IdempotencyKeyExpired {
+        /// The cluster time.
+        now: TimestampMs,
+    },
+    /// Another attempt of the call has taken effect. The leader answers with the first reply
+    /// instead, if it has that.
+    #[error(
+        "another attempt with this idempotency key has taken effect, and its response is no longer \
+         known; read the state"
+    )]
+    #[codec(tag = 102)]
+    AlreadyApplied {
+        /// The command of that attempt, if this is the same step.
+        first: Option<CommandId>,
+    },
+    /// A node has rejected another attempt of the call.
+    #[error("another attempt with this idempotency key was rejected; call with a new key")]
+    #[codec(tag = 103)]
+    AlreadyRejected,
 }
 
 /// The suffix of the error text with the reason, if there is one.

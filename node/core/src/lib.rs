@@ -13,6 +13,8 @@
 //! - [`records`]: all values of the state.
 //! - [`command`]: the commands, and the batch of them in a Raft log entry.
 //! - [`numbering`]: the numbers with which a resent command takes effect once.
+//! - [`idempotency`]: the keys with which a call that its client repeats takes effect once.
+//! - [`steps`]: which commands of such a call a slot stores.
 //! - [`mod@apply`]: `apply(view, context, command) -> Effects`.
 //! - [`reply`]: replies to commands, in a form that other nodes can read.
 //! - [`version`]: the cluster version, which defines the commands that nodes may write.
@@ -84,6 +86,7 @@ pub mod explain;
 pub mod explanation;
 pub mod feeds;
 pub mod files;
+pub mod idempotency;
 pub mod ids;
 pub mod inbox;
 pub mod jobs;
@@ -106,6 +109,7 @@ pub mod reply;
 pub mod reports;
 pub mod settings;
 pub mod slots;
+pub mod steps;
 pub mod support;
 pub mod system_message;
 pub mod tenants;

@@ -9,6 +9,7 @@
 
 use carillon_codec::{Decode, Encode};
 
+use crate::idempotency::Step;
 use crate::ids::{Slot, TimestampMs};
 
 /// The time for which a slot keeps a router's last number, in milliseconds. It is as long as the
@@ -53,6 +54,8 @@ pub struct CommandAttempt {
     pub slot: Slot,
     /// Whether an earlier attempt may have been applied.
     pub is_resent: bool,
+    /// Identifies the command in the attempts of its client, too, if its call has a key.
+    pub step: Option<Step>,
 }
 
 /// The last command of each router that has recently written to a slot, or to the meta group.

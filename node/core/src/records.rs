@@ -16,6 +16,7 @@ mod erasure;
 mod feeds;
 mod files;
 mod filters;
+mod idempotency;
 mod inbox;
 mod invitations;
 mod joining;
@@ -49,6 +50,7 @@ pub use self::erasure::{ERASURE_SLOT, ErasureRecord};
 pub use self::feeds::{FollowCounts, FollowRecord, FollowState};
 pub use self::files::{FileRecord, FileState, ReferenceRecord};
 pub use self::filters::{FILTERS_SLOT, FiltersRecord};
+pub use self::idempotency::ExpiredSteps;
 pub use self::inbox::{
     ALL_TIMELINE_ONLY, ConversationPreferences, ConversationRow, CursorRecord, DRAFT_BYTES_MAX,
     Draft, DraftRecord, InboxEntry, InboxHead, InboxRecord, SEQ_BLOCK, SKIP_STRIDES, SeqBlock,
@@ -112,6 +114,7 @@ records! {
     DraftRecord: "draft";
     EditRecord: "edit record";
     ErasureRecord: "last erasure";
+    ExpiredSteps: "expired steps", plain: true;
     FileRecord: "file";
     FiltersRecord: "filters";
     FollowCounts: "follow counts", plain: true;

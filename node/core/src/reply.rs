@@ -11,7 +11,7 @@ use crate::ids::{ConversationId, ConversationName, MessageId, Seq, TimestampMs, 
 use crate::push::TokenOwner;
 use crate::records::{
     BlockedUsers, ContactRecord, ConversationHead, ConversationInfo, ConversationKind,
-    ScheduledRecord, ShardClock, SupportRecord, UserRecord,
+    ScheduledRecord, ShardClock, Stored, SupportRecord, UserRecord,
 };
 use crate::reports::Resolution;
 use crate::settings::{GroupRules, Profile};
@@ -289,6 +289,21 @@ pub enum Reply {
 
 impl Record for Reply {
     const NAME: &'static str = "reply";
+}
+
+/// A [step](crate::idempotency) that its slot has answered.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct StepRecord {
+    /// The reply to its later attempts. It has no text of a user, so an erasure need not find it.
+    pub reply: Reply,
+}
+
+impl Record for StepRecord {
+    const NAME: &'static str = "step";
+}
+
+impl Stored for StepRecord {
+    const IS_PLAIN: bool = false;
 }
 
 /// Converts the reply to each kind of command into a [`Reply`] and back. The error is the reply to

@@ -61,6 +61,9 @@ pub enum Timer {
     /// Deletes a record of the audit log.
     #[codec(tag = Timer::EXPIRE_AUDIT_RECORD)]
     ExpireAuditRecord(Slot, AuditId),
+    /// Deletes the steps of expired idempotency keys.
+    #[codec(tag = Timer::EXPIRE_STEPS)]
+    ExpireSteps(Slot),
     /// Sends a user's scheduled message.
     #[codec(tag = Timer::SEND)]
     Send(UserId, ClientMessageId),
@@ -95,6 +98,7 @@ impl Timer {
     pub(crate) const EXPIRE_JOIN_RECORD: u8 = 13;
     pub(crate) const DELETE_REPORT: u8 = 12;
     pub(crate) const EXPIRE_AUDIT_RECORD: u8 = 16;
+    pub(crate) const EXPIRE_STEPS: u8 = 20;
     pub(crate) const SEND: u8 = 3;
     pub(crate) const EXPIRE_INBOX: u8 = 4;
     pub(crate) const PRUNE_DEDUPS: u8 = 8;
@@ -107,7 +111,7 @@ impl Timer {
     /// The slot of the timer's conversation, user, file or report.
     pub fn slot(&self) -> Slot {
         match self {
-            Timer::ExpireAuditRecord(slot, _) => *slot,
+            Timer::ExpireAuditRecord(slot, _) | Timer::ExpireSteps(slot) => *slot,
             Timer::Expire(conversation, _)
             | Timer::PruneDedups(conversation, _)
             | Timer::PurgeGroup(conversation)

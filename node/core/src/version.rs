@@ -24,7 +24,7 @@ pub struct ClusterVersion(pub u32);
 impl ClusterVersion {
     /// The first version.
     pub const V1: ClusterVersion = ClusterVersion(1);
-    /// Threads, and the social rules of posts.
+    /// Threads, the social rules of posts, and idempotency keys.
     pub const V2: ClusterVersion = ClusterVersion(2);
     /// The oldest version that this release supports.
     pub const MIN: ClusterVersion = ClusterVersion::V1;

@@ -3,6 +3,7 @@
 
 use carillon_config::{Config, ReviewKind};
 use carillon_core::version::ClusterVersion;
+use carillon_proto::IDEMPOTENCY_KEYS_FEATURE;
 
 /// The release of this node, which also says if the build is not optimized.
 pub fn version() -> String {
@@ -25,6 +26,7 @@ static FEATURES: &[Feature] = &[
     ("feeds", ClusterVersion::V1, |_| true),
     ("filters", ClusterVersion::V1, |_| true),
     ("history_generation", ClusterVersion::V1, |_| true),
+    (IDEMPOTENCY_KEYS_FEATURE, ClusterVersion::V2, |_| true),
     ("image_previews", ClusterVersion::V1, |_| true),
     ("live_messages", ClusterVersion::V1, |_| true),
     ("mark_read_frame", ClusterVersion::V1, |_| true),

@@ -10,6 +10,7 @@
 //! - [`service`]: the dispatcher of all calls. It passes `Connect` to [`connect`], which reads a
 //!   stream's frames, other calls of `Chat` to [`unary`], and those of the application backend to
 //!   [`backend`].
+//! - [`idempotency`]: makes a change take effect once although its client repeats it.
 //! - [`intake`]: checks and reviews content before it becomes a command.
 //! - [`read_marks`]: stores read positions and receipts, for the call and the frame.
 //! - [`live`]: passes what happens in the cluster to the streams.
@@ -39,6 +40,7 @@ mod connect;
 mod features;
 pub mod fuzzing;
 mod history;
+mod idempotency;
 mod intake;
 mod live;
 mod metrics;

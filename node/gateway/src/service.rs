@@ -34,6 +34,7 @@ use crate::admission::budget::UNCHARGED_BYTES;
 use crate::admission::guard;
 use crate::admission::work::{self, FIELD_PRICE, Meter, REQUEST_KIB_PRICE, STREAM_PRICE};
 use crate::audit::named_user;
+use crate::idempotency::KeyHeaders;
 use crate::intake::request_size;
 use crate::rejections::{self, RequestIds};
 pub use crate::service::grpc::AuthenticatedService;
@@ -45,6 +46,8 @@ use crate::{Gateway, backend, history, tenants};
 fn class(method: Option<&Method>) -> CallClass {
     match method {
         Some(method) if method.descriptor().is_server_streaming() => CallClass::Stream,
+        // SDKs make this call before a change.
+        Some(method) if method.name() == "GetServerInfo" => CallClass::Write,
         Some(method) if method.is_read() => CallClass::Read,
         _ => CallClass::Write,
     }
@@ -185,25 +188,33 @@ impl Dispatcher {
             };
         }
         let gateway = self.gateway.clone();
+        let key = KeyHeaders::of(&gateway, method, head.headers());
         if !method.is_of(CHAT) {
-            if let Err(why) = tenants::check_backend_call(gateway.limits.tenancy, method, &request)
-            {
-                return Box::pin(ready(Err(why.into())));
-            }
-            let call = backend::Call {
-                deadline: deadline(timeout, gateway.limits.op_timeout),
-                gateway,
-                by: caller,
-            };
-            return call.start(method, request);
+            return Box::pin(async move {
+                tenants::check_backend_call(gateway.limits.tenancy, method, &request)?;
+                let keyed = key.map(|key| key.bind(&caller, method, &request));
+                let call = backend::Call {
+                    deadline: deadline(timeout, gateway.limits.op_timeout),
+                    gateway,
+                    by: caller,
+                };
+                match keyed.transpose()? {
+                    Some(keyed) => keyed.run(call.start(method, request)).await,
+                    None => call.start(method, request).await,
+                }
+            });
         }
         let user = unary::user_of(head.headers());
         Box::pin(async move {
             pay_request(meter.as_ref(), method, &request)?;
+            let keyed = key.map(|key| key.bind(&caller, method, &request));
             // Boxed, because the meter would hold it twice.
-            let call = Box::pin(unary::answer(
+            let mut call: BoxFuture<'_, _> = Box::pin(unary::answer(
                 gateway, method, caller, user, timeout, request,
             ));
+            if let Some(keyed) = keyed.transpose()? {
+                call = Box::pin(keyed.run_for_user(timeout, call));
+            }
             let answer = match meter {
                 Some(meter) => meter.run(method, call).await??,
                 None => call.await?,

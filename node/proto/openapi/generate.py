@@ -25,6 +25,9 @@ from rules import HERE, RuleError, is_map, short_name
 ROOT = HERE.parents[2]
 OUTPUT = ROOT / "docs/reference/openapi.json"
 USER_HEADER = "carillon-user"
+KEY_HEADER = "idempotency-key"
+# Reads, sends and read marks: see docs/sdks/protocol/idempotency.md.
+TAKES_NO_KEY = re.compile(r"Check|Explain|Get|Inspect|List|Search|Sync|MarkRead|Send(Partial)?Message")
 TIMEOUT_HEADER = "connect-timeout-ms"
 EXAMPLE_USER = "alice"
 INTRODUCTION = """\
@@ -177,6 +180,8 @@ def read_examples(contract: Contract) -> dict[str, dict]:
 def operation(contract: Contract, call: MethodDescriptor, examples: dict | None) -> dict:
     service = call.containing_service.name
     headers = [USER_HEADER, TIMEOUT_HEADER] if service == "Chat" else [TIMEOUT_HEADER]
+    if not TAKES_NO_KEY.match(call.name):
+        headers.append(KEY_HEADER)
     request = json_body(contract.link(call.input_type), examples=examples)
     return {
         "operationId": call.name,
@@ -216,6 +221,13 @@ def components(contract: Contract) -> dict:
                 "description": "The calling user. Not needed with a user's token.",
                 "schema": {"type": "string", "pattern": f"^{rules.pattern('user_id')}$"},
                 "example": EXAMPLE_USER,
+            },
+            KEY_HEADER: {
+                "name": KEY_HEADER,
+                "in": "header",
+                "description": "Makes all attempts of a change take effect once: the cluster's time "
+                "in milliseconds since 1970, a hyphen, and 16 to 64 random characters.",
+                "schema": {"type": "string", "pattern": "^[0-9]{13}-[!-~]{16,64}$"},
             },
             TIMEOUT_HEADER: {
                 "name": TIMEOUT_HEADER,

@@ -157,6 +157,9 @@ reasons! {
 
         ConversationExists = "CONVERSATION_EXISTS": AlreadyExists, No,
             "the id is taken by another request";
+        AlreadyApplied = "ALREADY_APPLIED": AlreadyExists, No,
+            "another attempt with this [idempotency key](../sdks/protocol/idempotency.md) has taken \
+             effect, and its response is no longer known";
 
         NotAGroup = "NOT_A_GROUP": FailedPrecondition, No,
             "the call does not apply to this kind of conversation: for example, a direct \
@@ -174,6 +177,12 @@ reasons! {
         RetryTooOld = "RETRY_TOO_OLD": FailedPrecondition, No,
             "the message was first sent so long ago that the cluster may no longer recognise it \
              ([retries](../chat/sending.md)): look for it in the conversation";
+        IdempotencyKeyExpired = "IDEMPOTENCY_KEY_EXPIRED": FailedPrecondition, No,
+            "the time of the [idempotency key](../sdks/protocol/idempotency.md) is over 10 minutes \
+             before or after the cluster's (`server_time_ms`)";
+        AlreadyRejected = "ALREADY_REJECTED": FailedPrecondition, No,
+            "another attempt with this [idempotency key](../sdks/protocol/idempotency.md) was \
+             rejected";
         AlreadySending = "ALREADY_SENDING": FailedPrecondition, No,
             "the scheduled message is being sent: delete it afterwards";
         ImportOutOfOrder = "IMPORT_OUT_OF_ORDER": FailedPrecondition, No,

@@ -80,6 +80,11 @@ pub const USER_METADATA_KEY: &str = "carillon-user";
 /// with another one rejects the call.
 pub const HISTORY_GENERATION_METADATA_KEY: &str = "carillon-history-generation";
 
+/// The metadata key with which all attempts of a change take effect once.
+pub const IDEMPOTENCY_KEY_METADATA_KEY: &str = "idempotency-key";
+/// The feature of a cluster that accepts [`IDEMPOTENCY_KEY_METADATA_KEY`].
+pub const IDEMPOTENCY_KEYS_FEATURE: &str = "idempotency_keys";
+
 /// The metadata key with the name of the person who makes a call. It is used only for records.
 pub const ACTOR_METADATA_KEY: &str = "carillon-actor";
 /// The Kubernetes operator manages the cluster settings under this name, followed by

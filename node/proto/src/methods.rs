@@ -110,9 +110,29 @@ impl Method {
     }
 }
 
+/// Whether a method of `carillon.v1` takes an idempotency key. Reads need none, messages have their
+/// own id, and a read position only grows. All SDKs decide this by the name.
+pub fn takes_idempotency_key(name: &str) -> bool {
+    const READS: [&str; 7] = [
+        "Check", "Explain", "Get", "Inspect", "List", "Search", "Sync",
+    ];
+    !READS.iter().any(|verb| name.starts_with(verb))
+        && !matches!(name, "MarkRead" | "SendMessage" | "SendPartialMessage")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn all_changes_take_an_idempotency_key_except_sends_and_read_marks() {
+        let methods = Method::all().filter(|method| !method.is_of(ADMIN));
+        let unexpected = methods.filter(|one| takes_idempotency_key(one.name()) == one.is_read());
+        assert_eq!(
+            unexpected.map(Method::name).collect::<Vec<_>>(),
+            ["SendMessage", "SendPartialMessage", "MarkRead"]
+        );
+    }
 
     /// Methods whose names sound like reads, but that viewers may not call.
     const FOR_ADMINS: [&str; 3] = ["GetJoinToken", "ListAuditRecords", "ListBackups"];

@@ -10,6 +10,7 @@
 //!
 //! The router also resends operations with an unknown outcome. A command has a number for that
 //! (`numbering`), so its shard applies it once, and answers with the first reply.
+//! If a client repeats its call, the command's step does the same (`idempotency`).
 //!
 //! When a split or merge moves slots to another shard, their operations change lanes (`handover`):
 //! the old lane stops until nothing is in flight, and the new lane waits for it. So the operations
@@ -20,6 +21,7 @@
 
 mod breaker;
 mod handover;
+mod idempotency;
 mod lane;
 mod numbering;
 mod send_limit;
@@ -34,6 +36,7 @@ use carillon_control::map::{
 };
 use carillon_core::command::{RoutedCommand, TypedCommand};
 use carillon_core::error::CommandError;
+use carillon_core::idempotency::Step;
 use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId, Slot, UserId};
 use carillon_core::records::Record as _;
 use carillon_core::reply::Reply;
@@ -49,6 +52,8 @@ use crate::operation::{
     OperationError, Payload, RequestContext, Response, typed_meta_reply, typed_reply,
 };
 use crate::query::{self, QueryResult, QueryWork, Subject, TypedQuery, decode_answer};
+pub use crate::router::idempotency::with_key;
+use crate::router::idempotency::{begin_step, end_step};
 use crate::router::lane::{
     CompletedOperations, Lane, LaneState, Operation, OperationScope, RETRY_INTERVAL, Sink,
     acquire_share, expire_all, finish, retract, settle_one,
@@ -253,12 +258,15 @@ impl Router {
         command: Bytes,
         deadline: Instant,
     ) -> Result<Reply, OperationError> {
+        let step = begin_step(slot, &command).map(Box::new);
         loop {
-            let shard = self.shard_of(slot);
-            let done =
-                self.command_to(shard, OperationScope::Slot(slot), command.clone(), deadline);
+            let (shard, scope) = (self.shard_of(slot), OperationScope::Slot(slot));
+            let done = self.command_to(shard, scope, command.clone(), step.clone(), deadline);
             let reply = done.await?;
             let Reply::Rejected(CommandError::Offloaded { conversation, last }) = &reply else {
+                if step.is_some() {
+                    end_step(slot, &command, &reply);
+                }
                 return Ok(reply);
             };
             if let Err(rejection) = self.rehydrate(conversation, *last, deadline).await? {
@@ -290,9 +298,10 @@ impl Router {
         shard: ShardId,
         scope: OperationScope,
         command: Bytes,
+        step: Option<Box<Step>>,
         deadline: Instant,
     ) -> Result<Reply, OperationError> {
-        let response = self.call(shard, scope, Payload::Command(command), deadline);
+        let response = self.call(shard, scope, Payload::Command(command), step, deadline);
         response.await?.into_reply()
     }
 
@@ -326,7 +335,7 @@ impl Router {
         let command: MetaCommand = command.into();
         self.check_version(VersionedRequest::Meta(&command))?;
         let command = command.encoded();
-        let reply = self.command_to(META_SHARD, OperationScope::Meta, command, deadline);
+        let reply = self.command_to(META_SHARD, OperationScope::Meta, command, None, deadline);
         typed_meta_reply::<C>(reply.await?)
     }
 
@@ -368,7 +377,7 @@ impl Router {
         } else {
             OperationScope::Slot(slot)
         };
-        self.call(shard, scope, Payload::Query(query), deadline)
+        self.call(shard, scope, Payload::Query(query), None, deadline)
             .await?
             .into_answer()
     }
@@ -378,10 +387,12 @@ impl Router {
         shard: ShardId,
         scope: OperationScope,
         payload: Payload,
+        step: Option<Box<Step>>,
         deadline: Instant,
     ) -> Result<Response, OperationError> {
         let (sender, receiver) = oneshot::channel();
-        let operation = Operation::new(payload, Some(deadline), Sink::Call(sender), scope);
+        let mut operation = Operation::new(payload, Some(deadline), Sink::Call(sender), scope);
+        operation.step = step;
         self.enter(shard, operation);
         receiver.await.unwrap_or(Err(OperationError::ShuttingDown))
     }

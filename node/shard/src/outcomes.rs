@@ -1,4 +1,5 @@
-//! The replies to recent numbered commands. The caller of a resent command gets the first one.
+//! The replies to recent numbered commands. The caller of a resent command gets the first one, and so
+//! does a client that repeats its call with an idempotency key.
 //!
 //! Every replica keeps them, because any can be the next leader. The replicas of a node share them,
 //! so they survive splits and merges. They are only in memory, because they contain users' data. A
@@ -9,6 +10,7 @@
 
 use std::sync::Arc;
 
+use carillon_core::error::CommandError;
 use carillon_core::numbering::CommandId;
 use carillon_core::records::Record as _;
 use carillon_core::reply::Reply;
@@ -43,8 +45,8 @@ impl Outcomes {
         Arc::new(Self { replies, metrics })
     }
 
-    /// Keeps the reply to an applied command. Replaces the reply to a skipped command with the first
-    /// one, if that is known.
+    /// Keeps the reply to an applied command. Replaces the reply to a skipped command or a repeated
+    /// step with the first one, if that is known.
     pub(crate) fn keep_or_restore(&self, id: CommandId, reply: &mut Reply) {
         match reply {
             // The shard has not looked at the number.
@@ -54,6 +56,12 @@ impl Outcomes {
                 if let Some(first) = self.first_reply(id) {
                     *reply = first;
                 }
+            }
+            Reply::Rejected(CommandError::AlreadyApplied { first: Some(first) }) => {
+                if let Some(first) = self.first_reply(*first) {
+                    *reply = first;
+                }
+                self.keep(id, &reply.encoded());
             }
             _ => self.keep(id, &reply.encoded()),
         }
@@ -86,6 +94,22 @@ mod tests {
     use carillon_core::numbering::{CommandNumber, RouterId};
 
     use super::*;
+
+    #[test]
+    fn repeated_step_gets_its_first_reply_if_that_is_known() {
+        let outcomes = Outcomes::default();
+        let id = |number| CommandId {
+            router: RouterId(number),
+            number: CommandNumber(1),
+        };
+        let repeat = |first| Reply::Rejected(CommandError::AlreadyApplied { first: Some(first) });
+        outcomes.keep_or_restore(id(1), &mut Reply::Done);
+        for (first, expected) in [(id(1), Reply::Done), (id(2), repeat(id(2)))] {
+            let mut reply = repeat(first);
+            outcomes.keep_or_restore(id(3), &mut reply);
+            assert_eq!(reply, expected);
+        }
+    }
 
     #[test]
     fn skipped_command_gets_its_first_reply_until_that_is_dropped() {

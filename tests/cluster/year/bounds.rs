@@ -67,6 +67,8 @@ fn key_bounds(live: &Ledger) -> Vec<(u8, &'static str, u64)> {
     let all = live.timelines.iter();
     let rows = all.map(|(id, of)| (1 - is_thread(id)) * (of.members + of.outsiders));
     let (ids, rows) = (live.timelines.len() as u64, rows.sum::<u64>() + thread_rows);
+    // Only the calls of the last day have any.
+    let steps = 10 * users;
     bounds! {
         // The id of a deleted group stays taken, and a former member's row rejects late deliveries.
         CONVERSATION_INFO | CONVERSATION_HEAD | OWNER | ACTIVE => ids,
@@ -107,10 +109,11 @@ fn key_bounds(live: &Ledger) -> Vec<(u8, &'static str, u64)> {
         FILE | FILE_AUDIENCE | FILE_REFERENCE | FILE_USE | UPLOAD => files,
         REPORT | REPORTED_MESSAGE | REPORTER | STATEMENT | REPORT_SUBJECT => reports,
         AUDIT => audited,
-        JOB => 2 * active + inbox_pages + ranges + 2 * files + reports + audited + thread_rows + threads,
+        JOB => 2 * active + inbox_pages + ranges + 2 * files + reports + audited + thread_rows + threads + steps,
         // One for each shard at most.
         ROLE | FILTERS | LAST_ERASURE => 2,
-        LAST_COMMANDS => u64::from(carillon_core::SLOTS),
+        LAST_COMMANDS | EXPIRED_STEPS => u64::from(carillon_core::SLOTS),
+        STEP => steps,
         // These users create none.
         CHANNEL | POPULAR | INVITATION | BLOCKER | BLOCKED | SUPPORT | QUEUED => 0,
         WEBHOOK | WEBHOOK_INBOX | WEBHOOK_REPORT | DEAD_LETTER => 0,

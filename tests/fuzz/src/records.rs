@@ -15,6 +15,7 @@ use carillon_core::notifications::{SourceQuery, SummaryQuery};
 use carillon_core::numbering::LastCommands;
 use carillon_core::read::LargeGroupSummary;
 use carillon_core::records::*;
+use carillon_core::reply::StepRecord;
 use carillon_core::user_settings::UserSettings;
 use carillon_core::{Command, ConversationId, Reply, Slot, TimestampMs, UserId, system_message};
 
@@ -37,7 +38,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     AnnotationRecord BlockedUsers BlockerRecord BudgetRecord ContactRecord ConversationHead
     ConversationInfo ConversationRow CursorRecord DeadLetterRecord DedupRecord DepartureRecord
     DeviceRecord DraftRecord EditRecord InboxEntry InboxHead InboxRecord InvitationRecord
-    ErasureRecord LedgerPosition FiltersRecord LastCommands
+    ErasureRecord LedgerPosition FiltersRecord LastCommands StepRecord ExpiredSteps
     JoinRecord MemberRecord MessageAnnotations MessageRecord OffloadedRangeRecord OutboxRecord
     InviteCodeRecord OwnerRecord
     OwnReactions ReaderRecord Relation RevisionRecord ScheduledRecord SeqBlock ShardClock

@@ -33,12 +33,24 @@ pub async fn post_json(
     (user, request): (&str, &serde_json::Value),
     limit: Duration,
 ) -> Result<(u16, String)> {
-    let body = request.to_string();
+    let headers = [("Carillon-User", user)];
+    post_json_with(address, path, &headers, &request.to_string(), limit).await
+}
+
+/// Posts JSON with these headers, and returns the status code and the body.
+pub async fn post_json_with(
+    address: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+    limit: Duration,
+) -> Result<(u16, String)> {
     let length = body.len();
-    let headers = format!(
-        "Carillon-User: {user}\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n"
-    );
-    ask(address, &format!("POST {path}"), &headers, &body, limit).await
+    let mut lines = format!("Content-Type: application/json\r\nContent-Length: {length}\r\n");
+    for (name, value) in headers {
+        lines.extend([name, ": ", value, "\r\n"]);
+    }
+    ask(address, &format!("POST {path}"), &lines, body, limit).await
 }
 
 async fn ask(

@@ -20640,8 +20640,11 @@ type GetServerInfoResponse struct {
 	// The names of the attributes that only an API key sets, in any ASCII case. A user cannot edit a
 	// message that has one. Empty without the feature `reserved_attributes`.
 	ReservedAttributes []string `protobuf:"bytes,7,rep,name=reserved_attributes,json=reservedAttributes,proto3" json:"reserved_attributes,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The cluster's time, milliseconds since the Unix epoch. An `Idempotency-Key` begins with it. 0 from
+	// nodes of release 0.4.
+	ServerTimeMs  int64 `protobuf:"varint,8,opt,name=server_time_ms,json=serverTimeMs,proto3" json:"server_time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetServerInfoResponse) Reset() {
@@ -20721,6 +20724,13 @@ func (x *GetServerInfoResponse) GetReservedAttributes() []string {
 		return x.ReservedAttributes
 	}
 	return nil
+}
+
+func (x *GetServerInfoResponse) GetServerTimeMs() int64 {
+	if x != nil {
+		return x.ServerTimeMs
+	}
+	return 0
 }
 
 var File_carillon_v1_chat_proto protoreflect.FileDescriptor
@@ -22134,7 +22144,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x14GetMediaUrlsResponse\x12\x12\n" +
 	"\x04urls\x18\x01 \x03(\tR\x04urls\x12\"\n" +
 	"\rexpires_at_ms\x18\x02 \x01(\x03R\vexpiresAtMs\"\x16\n" +
-	"\x14GetServerInfoRequest\"\xc7\x02\n" +
+	"\x14GetServerInfoRequest\"\xed\x02\n" +
 	"\x15GetServerInfoResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x1a\n" +
 	"\bfeatures\x18\x02 \x03(\tR\bfeatures\x12+\n" +
@@ -22142,7 +22152,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x13web_push_public_key\x18\x04 \x01(\fR\x10webPushPublicKey\x12%\n" +
 	"\x0ereserved_calls\x18\x05 \x03(\tR\rreservedCalls\x12D\n" +
 	"\x0ereserved_kinds\x18\x06 \x03(\x0e2\x1d.carillon.v1.ConversationKindR\rreservedKinds\x12/\n" +
-	"\x13reserved_attributes\x18\a \x03(\tR\x12reservedAttributes*\xca\x02\n" +
+	"\x13reserved_attributes\x18\a \x03(\tR\x12reservedAttributes\x12$\n" +
+	"\x0eserver_time_ms\x18\b \x01(\x03R\fserverTimeMs*\xca\x02\n" +
 	"\x10ConversationKind\x12!\n" +
 	"\x1dCONVERSATION_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CONVERSATION_KIND_DIRECT\x10\x01\x12\x1b\n" +

@@ -3,9 +3,11 @@
 //! The numbers are in the slot, so they follow its data through splits, merges, snapshots and
 //! backups. A rejected command counts, too: its resend must not succeed.
 
+use super::idempotency::apply_step;
 use super::{ApplyContext, Effects, apply};
 use crate::command::Numbered;
 use crate::keys::SlotKeys;
+use crate::numbering::CommandAttempt;
 use crate::reply::Reply;
 use crate::view::View;
 
@@ -18,6 +20,10 @@ impl Numbered {
             return Effects::reply(Reply::Skipped);
         }
         cx.save(view, &key, &last);
-        apply(view, cx, *self.command)
+        let CommandAttempt { id, slot, step, .. } = self.attempt;
+        match step {
+            Some(step) => apply_step(view, cx, (slot, id), step, *self.command),
+            None => apply(view, cx, *self.command),
+        }
     }
 }

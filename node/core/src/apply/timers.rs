@@ -1,8 +1,8 @@
 //! Due timers.
 
 use super::{
-    Apply, ApplyContext, annotations, audit, dedup, ended_groups, expiry, files, joining, messages,
-    reports, schedule, thread_rows, thread_timers, trimming,
+    Apply, ApplyContext, annotations, audit, dedup, ended_groups, expiry, files, idempotency,
+    joining, messages, reports, schedule, thread_rows, thread_timers, trimming,
 };
 use crate::command::RunTimer;
 use crate::error::CommandError;
@@ -23,6 +23,7 @@ impl Apply for RunTimer {
         }
         match timer {
             Timer::ExpireAuditRecord(slot, id) => audit::expire(view, slot, id, at),
+            Timer::ExpireSteps(slot) => idempotency::expire(view, cx, slot, at),
             Timer::Expire(conversation, seq) => messages::expire(view, cx, conversation, seq, at),
             Timer::PurgeGroup(group) => ended_groups::purge(view, cx, &group, at),
             Timer::ExpireJoinRecord(of, user) => joining::expire(view, cx, &of, user, at),

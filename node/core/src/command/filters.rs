@@ -10,6 +10,6 @@ use crate::records::FiltersRecord;
 pub struct SaveFilters {
     /// The version that the proposer has read.
     pub replaces: u64,
-    /// The new filters, with a later version.
+    /// The new filters, with a later version. Or the present ones, if nothing changes.
     pub filters: FiltersRecord,
 }

@@ -7,7 +7,7 @@ use super::Command;
 use crate::numbering::CommandAttempt;
 
 /// The maximum length of the tag and the attempt, in bytes.
-const PREFIX_BYTES_MAX: usize = 24;
+const PREFIX_BYTES_MAX: usize = 60;
 
 /// A command that takes effect at most once, however often it is in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]

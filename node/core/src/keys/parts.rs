@@ -79,6 +79,7 @@ numbers! {
     u8: u8, u8::from, u8::from;
     u32: u32, u32::from, u32::from;
     u64: u64, u64::from, u64::from;
+    u128: u128, u128::from, u128::from;
     Seq: u64, Seq::get, Seq;
     InboxSeq: u64, InboxSeq::get, InboxSeq;
     Revision: u64, |revision| revision.0, Revision;

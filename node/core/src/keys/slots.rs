@@ -7,6 +7,7 @@ use carillon_codec::Reader;
 use super::{Key, KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
 use crate::audit::AuditId;
 use crate::files::{FileUse, Holder, MediaId};
+use crate::idempotency::{IdempotencyKey, Step};
 use crate::ids::{ConversationId, MessageId, SLOTS, Seq, Slot, TimestampMs, UserId};
 use crate::jobs::{Due, Job, Priority};
 use crate::ledger::LedgerEntry;
@@ -15,10 +16,11 @@ use crate::numbering::LastCommands;
 use crate::offloading::SegmentId;
 use crate::push::TokenHash;
 use crate::records::{
-    AuditRecord, ConversationKind, DeadLetterRecord, ErasureRecord, FileRecord, FiltersRecord,
-    ReferenceRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, RoleRecord, SegmentUse,
-    SourceShard, StatementRecord, TokenOwners, WebhookRecord,
+    AuditRecord, ConversationKind, DeadLetterRecord, ErasureRecord, ExpiredSteps, FileRecord,
+    FiltersRecord, ReferenceRecord, ReportRecord, ReportedMessageRecord, ReporterRecord,
+    RoleRecord, SegmentUse, SourceShard, StatementRecord, TokenOwners, WebhookRecord,
 };
+use crate::reply::StepRecord;
 use crate::reports::{ReportId, ReportState};
 use crate::tenants::Tenant;
 use crate::timers::Timer;
@@ -86,6 +88,10 @@ crate::kinds! {
     GROUP_TERM = 109: group_terms(tenant: Tenant<'_>) -> Table<(Term, ConversationId), ()>, erase: WithTexts;
     /// The last command of each router that has recently changed the slot.
     LAST_COMMANDS = 123: last_commands() -> Key<LastCommands>, cached: true, erase: Keep;
+    /// The answered steps of calls, by the time and the hash of their idempotency key, and their id.
+    STEP = 124: steps() -> Table<(TimestampMs, (u128, u64)), StepRecord>, erase: Keep;
+    /// How far the steps are deleted.
+    EXPIRED_STEPS = 125: expired_steps() -> Key<ExpiredSteps>, erase: Keep;
     /// The role of the shard.
     ROLE = 60: role() -> Key<RoleRecord>, cached: true, erase: Keep;
     /// On a standby: the role that the shard of the source has there.
@@ -119,6 +125,16 @@ impl SlotKeys {
     /// The key of a job. It equals the key in [`Self::jobs`], but needs no copy of the job.
     pub fn job(&self, due: Due, job: &Job) -> Key<()> {
         self.prefix(JOB).with(&(due.priority, (due.at, job))).into()
+    }
+
+    /// The key of a step.
+    pub fn step(&self, Step { key, id }: Step) -> Key<StepRecord> {
+        self.steps().key((key.at, (key.hash, id)))
+    }
+
+    /// The steps of one call, by their id.
+    pub fn steps_of(&self, key: IdempotencyKey) -> KeyRange<u64, StepRecord> {
+        Table::from(self.prefix(STEP).with(&(key.at, key.hash))).all()
     }
 
     /// The conversations that have changed in this week or later.
@@ -176,8 +192,9 @@ impl Part for Timer {
             Timer::ExpireJoinRecord(of, user) => (Timer::EXPIRE_JOIN_RECORD, (of, user)).write(key),
             Timer::DeleteReport(report) => (Timer::DELETE_REPORT, report).write(key),
             Timer::ExpireAuditRecord(slot, id) => {
-                (Timer::EXPIRE_AUDIT_RECORD, (u32::from(slot.0), id)).write(key)
+                (Timer::EXPIRE_AUDIT_RECORD, (slot, id)).write(key)
             }
+            Timer::ExpireSteps(slot) => (Timer::EXPIRE_STEPS, slot).write(key),
             Timer::Send(user, id) => (Timer::SEND, (user, id)).write(key),
             Timer::ExpireInbox(user, before) => (Timer::EXPIRE_INBOX, (user, before)).write(key),
             Timer::PruneDedups(of, seq) => (Timer::PRUNE_DEDUPS, (of, seq)).write(key),
@@ -204,10 +221,9 @@ impl ParsePart for Timer {
             }
             Timer::DELETE_REPORT => ParsePart::parse(rest).map(Timer::DeleteReport),
             Timer::EXPIRE_AUDIT_RECORD => {
-                let (slot, id) = <(u32, AuditId)>::parse(rest)?;
-                let slot = u16::try_from(slot).ok().filter(|slot| *slot < SLOTS)?;
-                Some(Timer::ExpireAuditRecord(Slot(slot), id))
+                ParsePart::parse(rest).map(|(slot, id)| Timer::ExpireAuditRecord(slot, id))
             }
+            Timer::EXPIRE_STEPS => ParsePart::parse(rest).map(Timer::ExpireSteps),
             Timer::SEND => ParsePart::parse(rest).map(|(user, id)| Timer::Send(user, id)),
             Timer::EXPIRE_INBOX => {
                 ParsePart::parse(rest).map(|(user, before)| Timer::ExpireInbox(user, before))
@@ -246,6 +262,21 @@ impl Part for LedgerEntry {
         let mut bytes = BytesMut::new();
         carillon_codec::Encode::write(self, &mut bytes);
         key.push(&bytes);
+    }
+}
+
+impl Part for Slot {
+    const BYTES: Option<usize> = u32::BYTES;
+
+    fn write(&self, key: &mut RawKey) {
+        u32::from(self.0).write(key);
+    }
+}
+
+impl ParsePart for Slot {
+    fn parse(bytes: &[u8]) -> Option<Slot> {
+        let slot = u16::try_from(u32::parse(bytes)?).ok()?;
+        (slot < SLOTS).then_some(Slot(slot))
     }
 }
 

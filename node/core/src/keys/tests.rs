@@ -123,6 +123,9 @@ fn conversation_keys_keep_their_stored_bytes() {
     check(&slot.active().key((7, team.clone())), 120, "\0\0\0\x07team");
     check(&slot.last_erasure(), 121, "");
     check(&slot.last_commands(), 123, "");
+    let step = slot.steps().key((TimestampMs(9), (7_u128, 8_u64)));
+    check(&step, 124, "#\x09#\0#\x07#\x08");
+    check(&slot.expired_steps(), 125, "");
 }
 
 #[test]
@@ -228,6 +231,11 @@ fn shard_keys_keep_their_stored_bytes() {
         keys.jobs(Priority::Timer).parse(&key),
         Ok((at, Job::Timer(timer)))
     );
+    let timer = Timer::ExpireSteps(Slot(300));
+    let key = timer.clone().key(at);
+    check(&key, 55, "\x04#\x09\x05\x14\0\0\x01\x2c");
+    let parsed = keys.jobs(Priority::Timer).parse(&key);
+    assert_eq!(parsed, Ok((at, Job::Timer(timer))));
     check(&keys.role(), 60, "");
     check(&keys.source_role(), 61, "");
     check(&keys.filters(), 80, "");

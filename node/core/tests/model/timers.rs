@@ -37,6 +37,7 @@ impl Driver {
                     | Timer::CheckThreads(..)
                     | Timer::AddMentioned(_)
                     | Timer::ExpireRow(..)
+                    | Timer::ExpireSteps(_)
                     | Timer::File(_) => {
                         panic!("no operation sets this timer: {command:?}")
                     }

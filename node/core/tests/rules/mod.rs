@@ -17,6 +17,7 @@ mod explanations;
 mod files;
 mod filters;
 mod groups;
+mod idempotency;
 mod imports;
 mod joining;
 mod large_groups;

@@ -25,6 +25,7 @@ fn attempt(router: u64, at: TimestampMs) -> CommandAttempt {
         },
         slot: conversation("team").slot(),
         is_resent: false,
+        step: None,
     }
 }
 

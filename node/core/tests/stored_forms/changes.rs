@@ -242,6 +242,7 @@ fn add_states(forms: &mut Forms) {
         Timer::DeleteReport(crate::stored_forms::reports::REPORT),
         Timer::File(FileTimer::Delete(MediaId(300))),
         crate::stored_forms::audit::timer(),
+        Timer::ExpireSteps(carillon_core::Slot(300)),
         Timer::Send(id("ann"), id("m-1")),
         Timer::ExpireInbox(id("ann"), InboxSeq(300)),
         Timer::PruneDedups(id("team"), Seq(300)),

@@ -44,6 +44,7 @@ pub fn add(forms: &mut Forms) {
         crate::stored_forms::push::commands(),
         crate::stored_forms::threads::commands(),
         crate::stored_forms::ledger::commands(),
+        crate::stored_forms::idempotency::commands(),
     ];
     forms.add_variants(&commands.concat());
     let from = || "key".into();
@@ -486,6 +487,7 @@ fn shard_commands() -> Vec<Command> {
                 },
                 slot: Slot(302),
                 is_resent: true,
+                step: None,
             },
             command: Box::new(Command::from(NextVersion)),
         }),

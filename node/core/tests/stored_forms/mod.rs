@@ -10,6 +10,7 @@ mod consent;
 mod feeds;
 mod files;
 mod fixture;
+mod idempotency;
 mod ledger;
 mod push;
 mod records;
@@ -56,6 +57,7 @@ fn binary_forms_are_unchanged() {
     push::add(&mut forms);
     threads::add(&mut forms);
     ledger::add(&mut forms);
+    idempotency::add(&mut forms);
     forms.compare();
 }
 

@@ -128,6 +128,11 @@ fn errors() -> Vec<CommandError> {
         CommandError::MembersLimit { max, actual },
         CommandError::NotAGroup,
         CommandError::NoThreads,
+        CommandError::IdempotencyKeyExpired { now: until },
+        CommandError::AlreadyApplied {
+            first: Some(crate::stored_forms::idempotency::COMMAND),
+        },
+        CommandError::AlreadyRejected,
         CommandError::SeqBeyondEnd { end: Seq(300) },
         CommandError::NotDeliveredYet,
         CommandError::AttributesLimit { max, actual },

@@ -82,7 +82,13 @@ impl Call {
         self.gateway.accounts.cache.invalidate(&user);
         let account = changed?;
         let accounts = &self.gateway.accounts;
-        accounts.announce_account(&account, self.deadline).await?;
+        // A repeated call gets the first reply, and must not announce a ban that has ended since.
+        for present in accounts
+            .users(std::slice::from_ref(&user), self.deadline)
+            .await?
+        {
+            accounts.announce_account(&present, self.deadline).await?;
+        }
         if changes_posts {
             accounts.announce_to_followers(&user, self.deadline).await?;
         }

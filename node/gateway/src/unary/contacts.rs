@@ -123,7 +123,10 @@ impl Call {
         let other = UserId::parse(request.user_id)?;
         let change = RelationChange::Block(Some(block_mode));
         let (contact, _) = self.relate(&other, change).await?;
-        self.decline_invitations_from(&other).await?;
+        // The block may have ended since the first attempt of this call.
+        if contact.block_mode() != v1::BlockMode::Unspecified {
+            self.decline_invitations_from(&other).await?;
+        }
         Ok(v1::BlockUserResponse {
             contact: Some(contact),
         })

@@ -192,7 +192,11 @@ fn first_settings(
 }
 
 /// Generates the id of a group whose creator did not choose one. A retry gets the same id.
-fn generated_id(tenant: Tenant<'_>, creator: &UserId, request_id: &RequestId) -> ConversationId {
+pub(crate) fn generated_id(
+    tenant: Tenant<'_>,
+    creator: &UserId,
+    request_id: &RequestId,
+) -> ConversationId {
     let seed = [creator.as_bytes(), request_id.as_bytes()].join(&0);
     let hash = xxh3_128(&seed) >> (u128::BITS - GENERATED_ID_BITS);
     let digits = GENERATED_ID_BITS as usize / 4;

@@ -119,7 +119,10 @@ impl Call {
             reply_permission,
         };
         let mut reply = self.change_followers(change).await?;
-        if join_rule == Some(JoinRule::Public) {
+        // The rule may have changed again since the first attempt of this call.
+        if join_rule == Some(JoinRule::Public)
+            && self.author(&author).await?.author.join_rule() == v1::JoinRule::Public
+        {
             reply = self.approve_all().await?.unwrap_or(reply);
         }
         Ok(conversation(&reply.summary))

@@ -53,9 +53,15 @@ impl Call {
         request: v1::CreateInviteCodeRequest,
     ) -> Result<v1::CreateInviteCodeResponse, Failure> {
         // The generator is cryptographically secure.
-        let invite_code = format!("{:032x}", rand::random::<u128>());
+        let mut invite_code = format!("{:032x}", rand::random::<u128>());
+        let conversation = ConversationId::copied(&request.conversation_id)?;
         self.set_invite_code(request.conversation_id, invite_code.clone())
             .await?;
+        // If the call is repeated, the group has the code of its first attempt.
+        let stored = self.query(query::GroupInviteCode { conversation }).await?;
+        if let Some(stored) = stored.filter(|stored| stored.creator == self.user) {
+            stored.code.as_str().clone_into(&mut invite_code);
+        }
         Ok(v1::CreateInviteCodeResponse { invite_code })
     }
 

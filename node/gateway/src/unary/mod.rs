@@ -8,7 +8,7 @@ mod annotations;
 mod changes;
 mod contacts;
 mod conversation_list;
-mod conversations;
+pub(crate) mod conversations;
 mod devices;
 mod feed;
 mod followers;
@@ -150,6 +150,7 @@ fn server_info(gateway: &Gateway) -> v1::GetServerInfoResponse {
             .map(|kind| i32::from(conversation_kind(*kind)))
             .collect(),
         web_push_public_key: key.unwrap_or_default(),
+        server_time_ms: carillon_clock::now().0,
     }
 }
 

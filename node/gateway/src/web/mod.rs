@@ -28,7 +28,8 @@ use axum::response::Html;
 use axum::routing::{get, post};
 use carillon_ports::listen::GuardedListener;
 use carillon_proto::{
-    HISTORY_GENERATION_METADATA_KEY, REQUEST_ID_METADATA_KEY, USER_METADATA_KEY, methods,
+    HISTORY_GENERATION_METADATA_KEY, IDEMPOTENCY_KEY_METADATA_KEY, REQUEST_ID_METADATA_KEY,
+    USER_METADATA_KEY, methods,
 };
 use http::{HeaderName, Method, header};
 use tokio::sync::watch;
@@ -49,12 +50,13 @@ const JAVASCRIPT: (HeaderName, &str) = (header::CONTENT_TYPE, "text/javascript; 
 /// How long browsers may cache the answer to a preflight request.
 const ALLOWED_FOR: Duration = Duration::from_secs(60 * 60);
 /// Headers that pages may send in addition to the CORS-safelisted ones.
-const HEADERS: [HeaderName; 10] = [
+const HEADERS: [HeaderName; 11] = [
     header::CONTENT_ENCODING,
     header::CONTENT_TYPE,
     header::AUTHORIZATION,
     HeaderName::from_static(USER_METADATA_KEY),
     HeaderName::from_static(HISTORY_GENERATION_METADATA_KEY),
+    HeaderName::from_static(IDEMPOTENCY_KEY_METADATA_KEY),
     HeaderName::from_static(calls::TIMEOUT),
     HeaderName::from_static("connect-protocol-version"),
     // OpenTelemetry's instrumentation of a page sends all three.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use carillon_control::map::VersionedRequest;
 use carillon_core::command::{SendMessage, TypedCommand as _};
+use carillon_core::idempotency::Step;
 use carillon_core::ids::{ShardId, Slot};
 use carillon_core::numbering::CommandId;
 use carillon_core::reply::Reply;
@@ -51,6 +52,8 @@ pub(super) struct Operation {
     pub(super) waiters: Vec<mpsc::Sender<Infallible>>,
     /// The id of a numbered command, from its first attempt on.
     pub(super) id: Option<CommandId>,
+    /// The step of a command whose call has an idempotency key. Boxed, because no send has one.
+    pub(super) step: Option<Box<Step>>,
     /// Whether an attempt has ended with an unknown outcome.
     pub(super) may_be_applied: bool,
 }
@@ -70,6 +73,7 @@ impl Operation {
             lane_share: None,
             waiters: Vec::new(),
             id: None,
+            step: None,
             may_be_applied: false,
         }
     }

@@ -43,6 +43,7 @@ impl Numbering {
             id: *operation.id.get_or_insert_with(|| self.next_id(command)),
             slot,
             is_resent: operation.may_be_applied,
+            step: operation.step.as_deref().copied(),
         };
         Some(Payload::Command(Numbered::wrap(attempt, command)))
     }

@@ -448,10 +448,13 @@ async fn call_fails_at_deadline_without_leader() {
     fixture.third.lose();
     tokio::spawn(fixture.router.clone().run());
     let deadline = Instant::now() + Duration::from_millis(20);
-    let outcome =
-        fixture
-            .router
-            .command_to(SHARD, OperationScope::Slot(SLOT), Bytes::new(), deadline);
+    let outcome = fixture.router.command_to(
+        SHARD,
+        OperationScope::Slot(SLOT),
+        Bytes::new(),
+        None,
+        deadline,
+    );
     let outcome = tokio::time::timeout(PATIENCE, outcome).await;
     let expected = Err(OperationError::DeadlineExceeded { shard: SHARD.0 });
     assert_eq!(outcome.expect("a deadline"), expected);
@@ -591,6 +594,7 @@ async fn close_fails_each_operation_once() {
         SHARD,
         OperationScope::Slot(SLOT),
         Bytes::new(),
+        None,
         Instant::now() + LATE,
     );
     assert_eq!(late.await, Err(OperationError::ShuttingDown));
@@ -627,6 +631,7 @@ async fn loading_standby_rejects_reads_and_writes_with_their_own_errors() {
         SHARD,
         OperationScope::Slot(SLOT),
         query,
+        None,
         Instant::now() + LATE,
     );
     let mut read = std::pin::pin!(read);

@@ -152,25 +152,24 @@ impl Filters {
     ) -> Result<usize, Failure> {
         let change = Arc::new(change);
         for _ in 0..UPDATE_ATTEMPTS_MAX {
-            let (replaces, mut filters) = self.read(deadline).await?;
+            let (replaces, filters) = self.read(deadline).await?;
             let (known, change) = (filters.list.clone(), change.clone());
             let (list, count) =
                 blocking(move || FilterList::decode(known)?.changed(&change)).await?;
-            if list != filters.list || replaces != filters.version {
+            let mut version = filters.version;
+            if list != filters.list || replaces != version {
                 // With the time, no version repeats after a recovery has lost changes.
-                let version = (filters.version + 1).max(now().0.unsigned_abs());
-                let command = SaveFilters {
-                    replaces,
-                    filters: FiltersRecord { version, list },
-                };
-                let saved = self.shards.execute(&command, deadline).await?;
-                if saved.accepted != [true] {
-                    continue;
-                }
-                filters = command.filters;
+                version = (version + 1).max(now().0.unsigned_abs());
             }
-            self.publish(&filters, deadline).await?;
-            self.matcher(filters.version, deadline).await?;
+            // Also if nothing changes: the shard then stops a late attempt of this call.
+            let filters = FiltersRecord { version, list };
+            let command = SaveFilters { replaces, filters };
+            if self.shards.execute(&command, deadline).await?.accepted != [true] {
+                continue;
+            }
+            // If the call is repeated, the shard has not stored this list.
+            let stored = self.current(deadline).await?;
+            self.matcher(stored.version, deadline).await?;
             return Ok(count);
         }
         let (limit, max) = ("filter_update_attempts_max", UPDATE_ATTEMPTS_MAX);

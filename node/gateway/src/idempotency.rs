@@ -1,0 +1,174 @@
+//! The header `Idempotency-Key`, with which a change takes effect once although its client repeats it.
+//! `carillon_core::idempotency` describes what the shards do with it.
+//!
+//! Has no state.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use carillon_api::error::{Failure, Reason};
+use carillon_auth::caller::Caller;
+use carillon_core::command::CloseIdempotencyKey;
+use carillon_core::idempotency::IdempotencyKey;
+use carillon_core::tenants::Tenancy;
+use carillon_core::version::ClusterVersion;
+use carillon_core::{CommandError, ConversationId, RequestId, Slot, TimestampMs, UserId};
+use carillon_proto::IDEMPOTENCY_KEY_METADATA_KEY;
+use carillon_proto::errors::Retry;
+use carillon_proto::methods::{Method, takes_idempotency_key};
+use carillon_routing::router::with_key;
+use futures_util::future::try_join_all;
+use http::{HeaderMap, HeaderValue};
+use prost_reflect::DynamicMessage;
+use serde_json::{Value, json};
+use tonic::Code;
+
+use crate::Gateway;
+use crate::audit::named_user;
+use crate::intake::direct;
+use crate::unary::conversations::generated_id;
+use crate::unary::deadline;
+
+/// The minimum and the maximum length of the random part of a key, in bytes.
+const RANDOM_BYTES: RangeInclusive<usize> = 16..=64;
+
+/// The headers of a call that has a key.
+pub(crate) struct KeyHeaders {
+    gateway: Arc<Gateway>,
+    key: HeaderValue,
+    user: Option<UserId>,
+}
+
+impl KeyHeaders {
+    /// `None` if the call has no key or takes none. A cluster that may have nodes of release 0.4
+    /// ignores the key, as these do.
+    pub fn of(gateway: &Arc<Gateway>, method: &Method, headers: &HeaderMap) -> Option<Box<Self>> {
+        let key = headers.get(IDEMPOTENCY_KEY_METADATA_KEY)?;
+        gateway.router.require(ClusterVersion::V2).ok()?;
+        takes_idempotency_key(method.name()).then(|| {
+            Box::new(Self {
+                gateway: gateway.clone(),
+                key: key.clone(),
+                user: named_user(headers),
+            })
+        })
+    }
+
+    /// Binds the key to its caller and its request, so that it is another key for all others.
+    ///
+    /// # Errors
+    /// If the key is invalid or has expired.
+    pub fn bind(self, caller: &Caller, method: &Method, request: &[u8]) -> Result<Keyed, Failure> {
+        let text = self.key.to_str().unwrap_or_default();
+        let at = time_of(text).ok_or_else(|| {
+            let message = format!(
+                "the header {IDEMPOTENCY_KEY_METADATA_KEY} is invalid; use TIME-RANDOM, with the \
+                 cluster's time in milliseconds since 1970, and {} to {} random characters",
+                RANDOM_BYTES.start(),
+                RANDOM_BYTES.end()
+            );
+            Failure::new(Reason::InvalidRequest, message)
+        })?;
+        let request = canonical(method, request);
+        let user = self.user.as_ref();
+        let tenancy = self.gateway.limits.tenancy;
+        let slots = user.map_or_else(BTreeSet::new, |user| slots_of(tenancy, user, &request));
+        let (name, user) = (caller.name(), user.map(UserId::as_str));
+        let call = json!([text, name, user, method.name(), request]).to_string();
+        let mut hash = [0; 16];
+        hash.copy_from_slice(&digest(&SHA256, call.as_bytes()).as_ref()[..16]);
+        let hash = u128::from_be_bytes(hash);
+        let key = IdempotencyKey { at, hash };
+        let now = carillon_clock::now();
+        if !key.is_valid_at(now) {
+            return Err(CommandError::IdempotencyKeyExpired { now }.into());
+        }
+        let gateway = self.gateway;
+        Ok(Keyed {
+            gateway,
+            key,
+            slots,
+        })
+    }
+}
+
+/// One attempt of a call with a key.
+pub(crate) struct Keyed {
+    gateway: Arc<Gateway>,
+    key: IdempotencyKey,
+    /// The slots in which a user's call may begin its change.
+    slots: BTreeSet<Slot>,
+}
+
+impl Keyed {
+    /// Runs a call of `Backend` or `Moderation`. Only shards reject these for a cause that can end.
+    pub async fn run<F: Future>(self, call: F) -> F::Output {
+        with_key(self.key, call).await.0
+    }
+
+    /// Runs a call of `Chat`. If this node rejects it without a command, for example after a ban, the
+    /// key is closed first. Otherwise a late attempt could succeed when the cause has ended.
+    pub async fn run_for_user<T>(
+        self,
+        timeout: Option<Duration>,
+        call: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        let deadline = deadline(timeout, self.gateway.limits.op_timeout);
+        let (answer, has_no_step) = with_key(self.key, call).await;
+        if has_no_step && answer.as_ref().is_err_and(closes_key) {
+            let (router, key) = (&self.gateway.router, self.key);
+            let close = |slot| async move {
+                let command = CloseIdempotencyKey { slot, key };
+                Ok::<_, Failure>(router.command_at(slot, &command, deadline).await??)
+            };
+            try_join_all(self.slots.into_iter().map(close)).await?;
+        }
+        answer
+    }
+}
+
+/// Whether the client makes no retry after this error, although another attempt might succeed. An
+/// invalid request fails in all attempts, and a client retries with a new token.
+fn closes_key(failure: &Failure) -> bool {
+    let reason = failure.reason;
+    !matches!(reason.retry(), Retry::After(_))
+        && !matches!(reason.code(), Code::InvalidArgument | Code::Unauthenticated)
+}
+
+/// The time of a valid key.
+fn time_of(key: &str) -> Option<TimestampMs> {
+    let (time, random) = key.split_once('-')?;
+    let time = time.parse().ok().map(TimestampMs);
+    time.filter(|_| RANDOM_BYTES.contains(&random.len()))
+}
+
+/// A form of a request that is the same in all attempts. Its bytes are not: some libraries encode a
+/// map in a new order each time. It is null for a request that its handler cannot decode either.
+fn canonical(method: &Method, request: &[u8]) -> Value {
+    let request = DynamicMessage::decode(method.descriptor().input(), request).ok();
+    let json = request.and_then(|request| serde_json::to_value(request).ok());
+    let mut json = json.unwrap_or_default();
+    json.sort_all_objects();
+    json
+}
+
+/// The slots of the caller, and of the conversation or the other user that a request names.
+fn slots_of(tenancy: Tenancy, user: &UserId, request: &Value) -> BTreeSet<Slot> {
+    let text = |field: &str| request[field].as_str().unwrap_or_default();
+    let mut slots = BTreeSet::from([user.slot()]);
+    let mut conversation = text("conversationId").to_owned();
+    direct::resolve(user, &mut conversation);
+    if let Ok(conversation) = ConversationId::parse(conversation) {
+        slots.insert(conversation.slot());
+    } else if let Ok(other) = UserId::copied(text("userId")) {
+        slots.extend([other.slot(), ConversationId::direct(user, &other).slot()]);
+    } else if let Ok(request_id) = RequestId::copied(text("requestId"))
+        && let Some(tenant) = tenancy.tenant_of(user.as_str())
+    {
+        slots.insert(generated_id(tenant, user, &request_id).slot());
+    }
+    slots
+}
