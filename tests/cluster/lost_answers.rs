@@ -1,10 +1,13 @@
 //! A leader applies a change, and its answer to another node is lost. That node resends the command.
-//! The change takes effect once, and its caller gets the first outcome.
+//! Or the call times out at its node, and the client retries at another one. The change takes
+//! effect once, and its caller gets the first outcome.
 
 use std::cell::{Cell, RefCell};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
+use carillon_client::{Api, Client};
+use carillon_proto::IDEMPOTENCY_KEY_METADATA_KEY;
 use carillon_proto::admin::{GetJoinTokenRequest, RotateJoinTokenRequest, TransferLeaderRequest};
 use carillon_proto::v1::{self, MemberRole, update_member_request};
 use carillon_tests::harness::{Cluster, ClusterOptions, Network, require_simulation};
@@ -12,7 +15,7 @@ use carillon_tests::{eventually, rpc};
 use futures_util::future::{try_join, try_join_all};
 use todc_utils::{Action, History, Specification, WGLChecker};
 use tokio::time::sleep;
-use tonic::Request;
+use tonic::{Code, Request, Response};
 
 use super::counts::Scrape;
 
@@ -30,8 +33,15 @@ const LIMIT: Duration = Duration::from_secs(30);
 /// The pause between the calls of a client.
 const PAUSE: Duration = Duration::from_millis(200);
 
+/// The time after which a client that retries leaves a node.
+const PATIENCE: Duration = Duration::from_millis(300);
+
 /// Ann, who owns a group with Ben, as a client of one node.
-struct Ann(rpc::Chat);
+struct Ann {
+    chat: rpc::Chat,
+    /// With these endpoints she makes her changes through the SDK, which retries at the next one.
+    retries_at: Option<Vec<String>>,
+}
 
 fn as_ann<T>(message: T) -> Request<T> {
     let mut request = rpc::as_user("ann", message);
@@ -39,25 +49,51 @@ fn as_ann<T>(message: T) -> Request<T> {
     request
 }
 
+fn role_request(is_admin: bool) -> v1::UpdateMemberRequest {
+    let role = if is_admin {
+        MemberRole::Admin
+    } else {
+        MemberRole::Member
+    };
+    v1::UpdateMemberRequest {
+        conversation_id: GROUP.to_owned(),
+        member_id: "ben".to_owned(),
+        change: Some(update_member_request::Change::Role(role.into())),
+    }
+}
+
 impl Ann {
     fn at(cluster: &Cluster, node: u64) -> Result<Self> {
-        Ok(Self(rpc::chat(&cluster.node(node).addresses().client)?))
+        let chat = rpc::chat(&cluster.node(node).addresses().client)?;
+        let retries_at = None;
+        Ok(Self { chat, retries_at })
+    }
+
+    fn retrying_from(cluster: &Cluster, node: u64) -> Result<Self> {
+        let mut endpoints = cluster.client_addresses();
+        endpoints.rotate_left(node as usize - 1);
+        let retries_at = Some(endpoints);
+        let ann = Self::at(cluster, node)?;
+        Ok(Self { retries_at, ..ann })
+    }
+
+    /// A new client for each call, so that each call begins at her node.
+    fn sdk(&self) -> Result<Option<Api>> {
+        let api = self.retries_at.as_ref().map(|endpoints| {
+            let builder = Client::builder(endpoints).user("ann").prefer_first();
+            builder.attempt_timeout(PATIENCE).call_timeout(LIMIT).api()
+        });
+        Ok(api.transpose()?)
     }
 
     /// Sets Ben's role. Returns the group's last seq, as does [`Self::rename`].
     async fn set_admin(&self, is_admin: bool) -> Result<u64> {
-        let role = if is_admin {
-            MemberRole::Admin
-        } else {
-            MemberRole::Member
+        let request = role_request(is_admin);
+        let answer = match self.sdk()? {
+            Some(sdk) => sdk.call(request).await?,
+            None => (self.chat.clone().update_member(as_ann(request)).await?).into_inner(),
         };
-        let request = v1::UpdateMemberRequest {
-            conversation_id: GROUP.to_owned(),
-            member_id: "ben".to_owned(),
-            change: Some(update_member_request::Change::Role(role.into())),
-        };
-        let answer = self.0.clone().update_member(as_ann(request)).await?;
-        let group = answer.into_inner().conversation.context("no group")?;
+        let group = answer.conversation.context("no group")?;
         Ok(group.last_seq)
     }
 
@@ -69,8 +105,16 @@ impl Ann {
                 ..Default::default()
             }),
         };
-        let answer = self.0.clone().update_conversation(as_ann(request)).await?;
-        let group = answer.into_inner().conversation.context("no group")?;
+        let answer = match self.sdk()? {
+            Some(sdk) => sdk.call(request).await?,
+            None => (self
+                .chat
+                .clone()
+                .update_conversation(as_ann(request))
+                .await?)
+                .into_inner(),
+        };
+        let group = answer.conversation.context("no group")?;
         Ok(group.last_seq)
     }
 
@@ -79,7 +123,7 @@ impl Ann {
             conversation_id: GROUP.to_owned(),
             ..Default::default()
         };
-        let answer = self.0.clone().list_members(as_ann(request)).await?;
+        let answer = self.chat.clone().list_members(as_ann(request)).await?;
         let mut members = answer.into_inner().members.into_iter();
         let ben = members.find(|member| member.user_id == "ben");
         Ok(ben.context("Ben is no member")?.role() == MemberRole::Admin)
@@ -88,7 +132,7 @@ impl Ann {
     async fn group(&self) -> Result<v1::Conversation> {
         let conversation_id = GROUP.to_owned();
         let request = v1::GetConversationRequest { conversation_id };
-        let answer = self.0.clone().get_conversation(as_ann(request)).await?;
+        let answer = self.chat.clone().get_conversation(as_ann(request)).await?;
         answer.into_inner().conversation.context("no group")
     }
 }
@@ -108,7 +152,7 @@ async fn start() -> Result<Cluster> {
         request_id: "create".to_owned(),
         ..Default::default()
     };
-    let Ann(mut chat) = Ann::at(&cluster, LEADER)?;
+    let mut chat = Ann::at(&cluster, LEADER)?.chat;
     chat.create_conversation(as_ann(request)).await?;
     Ok(cluster)
 }
@@ -239,6 +283,50 @@ async fn resent_change_does_not_undo_a_later_one() -> Result<()> {
     cluster.check_checksums(LIMIT).await
 }
 
+/// Ann's node hangs with her call that makes Ben an admin. She repeats it at another node, and then
+/// demotes him. The first node goes on.
+#[tokio::test(flavor = "multi_thread")]
+async fn call_at_a_hung_node_does_not_undo_a_later_one() -> Result<()> {
+    if !require_simulation() {
+        return Ok(());
+    }
+    let mut cluster = start().await?;
+    lead(&cluster, SHARD, LEADER).await?;
+    let key = format!("{}-0123456789abcdef", UNIX_EPOCH.elapsed()?.as_millis());
+    let promote = async |ann: &Ann| {
+        let (mut request, mut chat) = (as_ann(role_request(true)), ann.chat.clone());
+        let metadata = request.metadata_mut();
+        metadata.insert(IDEMPOTENCY_KEY_METADATA_KEY, key.parse()?);
+        anyhow::Ok(chat.update_member(request).await.map(Response::into_inner))
+    };
+    let (at_leader, at_follower) = (Ann::at(&cluster, LEADER)?, Ann::at(&cluster, FOLLOWER)?);
+    ensure!(!at_follower.is_admin().await?, "Ben is an admin already");
+    cluster.pause(FOLLOWER)?;
+    let retry = async {
+        let retried = promote(&at_leader).await??;
+        at_leader.set_admin(false).await?;
+        cluster.resume(FOLLOWER)?;
+        anyhow::Ok(retried)
+    };
+    let (late, retried) = try_join(promote(&at_follower), retry).await?;
+    ensure!(!at_leader.is_admin().await?, "Ben is an admin again");
+    ensure!(late? == retried, "the attempts have different responses");
+
+    // The key outlasts the processes. The response may not.
+    cluster.kill_and_restart_all().await?;
+    let ann = Ann::at(&cluster, THIRD)?;
+    match promote(&ann).await? {
+        Ok(response) => ensure!(response == retried, "{response:?} is another response"),
+        rejected => drop(rpc::assert_rejected(
+            rejected,
+            Code::AlreadyExists,
+            "ALREADY_APPLIED",
+        )),
+    }
+    ensure!(!ann.is_admin().await?, "Ben is an admin after the restart");
+    cluster.check_checksums(LIMIT).await
+}
+
 /// A call with its result. A number counts the timeline entries since the group's creation.
 #[derive(Clone, Debug)]
 enum Step {
@@ -317,8 +405,16 @@ fn checker_rejects_a_change_that_takes_effect_twice() {
     assert!(!promotion_ends_with(3, false), "not the first outcome");
 }
 
-/// Each node has a client that changes the group, and one that reads it. No call may fail, because
-/// each leader has applied the first attempts and knows their replies.
+/// What a client of the next test does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Habit {
+    Reads,
+    Writes,
+    WritesAndRetries,
+}
+
+/// Each node has a client of each habit. No call may fail, because each leader has applied the first
+/// attempts and knows their replies.
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_are_linearizable_when_answers_are_lost() -> Result<()> {
     /// The last one ends with a reset link, and the others with a new leader.
@@ -332,8 +428,12 @@ async fn changes_are_linearizable_when_answers_are_lost() -> Result<()> {
     let (time, is_over) = (Cell::new(0_u64), Cell::new(false));
     let tick = || time.replace(time.get() + 1);
     let steps: RefCell<Vec<TimedStep>> = RefCell::default();
-    let client = async |(node, writes): (u64, bool)| {
-        let (ann, mut turn) = (Ann::at(&cluster, node)?, node);
+    let client = async |(node, habit): (u64, Habit)| {
+        let ann = match habit {
+            Habit::Reads | Habit::Writes => Ann::at(&cluster, node)?,
+            Habit::WritesAndRetries => Ann::retrying_from(&cluster, node)?,
+        };
+        let (writes, mut turn) = (habit != Habit::Reads, node);
         while !is_over.get() {
             turn += 1;
             let began = tick();
@@ -376,7 +476,8 @@ async fn changes_are_linearizable_when_answers_are_lost() -> Result<()> {
         is_over.set(true);
         anyhow::Ok(())
     };
-    let clients = (1..=3_u64).flat_map(|node| [(node, true), (node, false)]);
+    let habits = [Habit::Reads, Habit::Writes, Habit::WritesAndRetries];
+    let clients = (1..=3_u64).flat_map(|node| habits.map(|habit| (node, habit)));
     let mut running = Vec::new();
     for of in clients {
         running.push(client(of));

@@ -56,6 +56,8 @@ type Client struct {
 	apiKey  string
 	timeout time.Duration
 	closed  atomic.Bool
+	// The last answer of GetServerInfo, for idempotency keys.
+	serverInfo atomic.Pointer[serverInfo]
 }
 
 type node struct {
@@ -141,6 +143,7 @@ func (c caller) Invoke(ctx context.Context, method string, request, response any
 	headers, _ := metadata.FromOutgoingContext(ctx)
 	headers = metadata.Join(headers)
 	headers.Delete("authorization")
+	headers.Delete(idempotencyKeyHeader)
 	if c.client.apiKey != "" {
 		headers.Set("authorization", "Bearer "+c.client.apiKey)
 	}
@@ -152,14 +155,27 @@ func (c caller) Invoke(ctx context.Context, method string, request, response any
 	}
 	setAuditHeaders(ctx, headers)
 	request = withRetryID(request)
-	return c.client.retry(metadata.NewOutgoingContext(ctx, headers), func(ctx context.Context, n node) *Error {
-		var trailers metadata.MD
-		options := append([]grpc.CallOption{grpc.Trailer(&trailers)}, options...)
-		if err := n.connection.Invoke(ctx, method, request, response, options...); err != nil {
-			return newError(err, trailers, method, n.endpoint)
+	var key string
+	return c.client.retry(metadata.NewOutgoingContext(ctx, headers), func(ctx context.Context, n node) (err *Error) {
+		if key == "" && !takesNoKey.MatchString(method) {
+			if key, err = c.client.newIdempotencyKey(ctx, n); err != nil {
+				return err
+			}
 		}
-		return nil
+		if key != "" {
+			ctx = metadata.AppendToOutgoingContext(ctx, idempotencyKeyHeader, key)
+		}
+		return n.invoke(ctx, method, request, response, options...)
 	})
+}
+
+func (n node) invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) *Error {
+	var trailers metadata.MD
+	options = append([]grpc.CallOption{grpc.Trailer(&trailers)}, options...)
+	if err := n.connection.Invoke(ctx, method, request, response, options...); err != nil {
+		return newError(err, trailers, method, n.endpoint)
+	}
+	return nil
 }
 
 func (caller) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {

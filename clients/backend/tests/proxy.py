@@ -44,10 +44,14 @@ def abort(context: grpc.ServicerContext, code: grpc.StatusCode, *, retry: bool) 
 
 
 class Proxy(grpc.GenericRpcHandler):
-    """Applies one fault to each of the first attempts, and forwards the others unchanged."""
+    """Applies one fault to each of the first attempts, and forwards the others unchanged.
+
+    `GetServerInfo` is no attempt. If `server_info` is set, the proxy answers it with that.
+    """
 
     def __init__(self, secured: Secured, faults: tuple[Fault | None, ...]) -> None:
         self.attempts: list[Attempt] = []
+        self.server_info: bytes | None = None
         self._channel, self._faults = secured.channel, iter(faults)
         self._server = grpc.server(concurrent.futures.ThreadPoolExecutor(), handlers=[self])
         credentials = grpc.ssl_server_credentials([secured.identity])
@@ -65,6 +69,8 @@ class Proxy(grpc.GenericRpcHandler):
 
     def _handle(self, path: str, request: bytes, context: grpc.ServicerContext) -> bytes:
         attempt = Attempt(request, dict(context.invocation_metadata()), time.monotonic())
+        if path.endswith("/GetServerInfo"):
+            return self.server_info or self._forward(path, attempt, context)
         self.attempts.append(attempt)
         match fault := next(self._faults, None):
             case Fault.NEVER_ANSWER:
@@ -83,6 +89,7 @@ class Proxy(grpc.GenericRpcHandler):
 
     def _forward(self, path: str, attempt: Attempt, context: grpc.ServicerContext) -> bytes:
         names = ("authorization", "carillon-user", "carillon-reason", "carillon-actor")
+        names += ("idempotency-key",)
         headers = [(name, value) for name, value in context.invocation_metadata() if name in names]
         try:
             return self._channel.unary_unary(path)(

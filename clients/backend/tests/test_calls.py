@@ -108,6 +108,37 @@ def test_retry_keeps_its_id_and_next_call_gets_another(call, proxy, user, method
     assert own == ["own", "own"]
 
 
+def rename(user: str) -> dict:
+    attributes = {f"key{number}": "value" for number in range(8)}
+    return {"users": [{"user_id": user, "update": {"name": "Ann", "attributes": attributes}}]}
+
+
+def test_attempts_of_a_change_share_a_key(call, send, proxy, user):
+    first, second = proxy(Fault.LOSE_RESPONSE), proxy()
+    call("UpdateUsers", rename(user), endpoints=[first.endpoint, second.endpoint], times=2)
+    call("GetUsers", {"user_ids": [user]}, endpoints=[second.endpoint])
+    send(endpoints=[second.endpoint])
+    keys = [attempt.headers.get("idempotency-key") for attempt in first.attempts + second.attempts]
+    original, retry, next_change, *others = keys
+    assert original == retry != next_change
+    assert others == [None, None]
+
+
+def test_key_has_the_time_of_the_cluster(call, proxy, user):
+    node, hour_ago_ms = proxy(), int(time.time() - 3_600) * 1_000
+    info = v1.GetServerInfoResponse(features=["idempotency_keys"], server_time_ms=hour_ago_ms)
+    node.server_info = info.SerializeToString()
+    with fails("call", reason="IDEMPOTENCY_KEY_EXPIRED", retryable=False):
+        call("UpdateUsers", rename(user), endpoints=[node.endpoint])
+
+
+def test_cluster_without_the_feature_gets_no_key(call, proxy, user):
+    node = proxy()
+    node.server_info = v1.GetServerInfoResponse(version="0.4.0").SerializeToString()
+    call("UpdateUsers", rename(user), endpoints=[node.endpoint])
+    assert ["idempotency-key" in attempt.headers for attempt in node.attempts] == [False]
+
+
 def test_rate_limit_is_retried_after_its_delay(send, proxy, secured, client):
     # API keys have no rate limits, so the client gets a user's token in place of one.
     user, node = f"limited-{client}", proxy()

@@ -14,6 +14,7 @@ use crate::caller::Caller;
 use crate::connection::is_other_generation;
 use crate::diagnosis;
 use crate::error::ClientError;
+use crate::idempotency::IdempotencyKey;
 use crate::ids::{ClientMessageId, ConversationId};
 use crate::pending::SentMessage;
 use crate::range::Range;
@@ -56,6 +57,16 @@ impl Api {
     /// a [`v1::SyncRequest`] extends the time limits of its call.
     pub async fn call<R: ChatRequest>(&self, request: R) -> Result<R::Response, ClientError> {
         self.caller.call(request).await
+    }
+
+    /// Like [`Self::call`], for an application that repeats a change after a transient error. All
+    /// calls with the same key and request take effect once.
+    pub async fn call_with_key<R: ChatRequest>(
+        &self,
+        request: R,
+        key: IdempotencyKey,
+    ) -> Result<R::Response, ClientError> {
+        self.caller.clone().with_key(key).call(request).await
     }
 
     /// Like [`Self::call`], for a method that is known only at run time. `path` is an

@@ -1,8 +1,7 @@
 //! Unary calls with retries: one request, several endpoints, one deadline.
 //!
 //! An attempt with an unknown outcome is repeated on the next endpoint. Sends have a client message
-//! id, and creations have a request id, so they take effect once. Any other repeated change is a new
-//! change: it sets its values again, also over what another client has set meanwhile.
+//! id, and other changes have an idempotency key, so they take effect once.
 //!
 //! The time limits do not end a response that is still arriving. Otherwise a large page would never
 //! arrive over a slow network. For the same reason a large request extends each attempt.
@@ -13,10 +12,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use carillon_proto::HISTORY_GENERATION_METADATA_KEY;
 use carillon_proto::backoff::Backoff;
 use carillon_proto::client::{self, Rpc};
 use carillon_proto::errors::Reason;
+use carillon_proto::{
+    HISTORY_GENERATION_METADATA_KEY, IDEMPOTENCY_KEY_METADATA_KEY, USER_METADATA_KEY, v1,
+};
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::metadata::{Ascii, MetadataValue};
@@ -28,6 +29,7 @@ use crate::endpoints::Endpoints;
 use crate::error::{ClientError, retry_delay};
 use crate::extra_time::extra_time;
 use crate::history::{is_change_at_seq, without_reply};
+use crate::idempotency::{IdempotencyKey, KeySource, takes_key};
 use crate::transport::{Progress, Transport};
 
 /// Maximum time by which an arriving response extends its attempt.
@@ -41,6 +43,8 @@ pub(crate) struct Caller {
     identity: Option<(&'static str, MetadataValue<Ascii>)>,
     /// The cursor of the session, if there is one. It knows the application's history generation.
     cursor: Option<Arc<Cursor>>,
+    /// The key that the application keeps across calls. Without it, each call has its own.
+    key: Option<IdempotencyKey>,
     /// Time limit for all attempts of one call together.
     call_timeout: Duration,
     /// Time limit for one attempt. After it, the next endpoint is tried.
@@ -67,6 +71,7 @@ impl Caller {
             endpoints,
             identity,
             cursor: None,
+            key: None,
             call_timeout,
             attempt_timeout,
         })
@@ -84,6 +89,12 @@ impl Caller {
             cursor: Some(cursor),
             ..self
         }
+    }
+
+    /// Returns a caller whose changes have this key.
+    pub(crate) fn with_key(self, key: IdempotencyKey) -> Self {
+        let key = Some(key);
+        Self { key, ..self }
     }
 
     /// Returns the history generation of the application's positions, if it is known.
@@ -138,6 +149,7 @@ impl Caller {
         let names_seq = is_change_at_seq(path) || ordinary_message.is_some();
         let mut generation = if names_seq { self.generation() } else { None };
         let extra = extra_time(path, &request);
+        let key = takes_key(path).then(|| self.key.clone().unwrap_or_default());
         let attempt_timeout = self.attempt_timeout + extra;
         let began_at = Instant::now();
         let mut deadline = began_at + self.call_timeout + extra;
@@ -145,6 +157,7 @@ impl Caller {
         let first = self.endpoints.preferred();
         let mut index = first;
         let mut tries_in_round = 0;
+        let mut may_renew_key = true;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let due_at = Instant::now() + left.min(attempt_timeout);
@@ -158,7 +171,13 @@ impl Caller {
                     .metadata_mut()
                     .insert(HISTORY_GENERATION_METADATA_KEY, generation.clone());
             }
-            let response = pin!(rpc(transport, path, attempt));
+            let is_key_new = key.as_ref().is_some_and(|key| key.0.lock().is_none());
+            let response = pin!(async {
+                if let Some(key) = &key {
+                    self.add_key(key, &transport, &mut attempt).await?;
+                }
+                rpc(transport, path, attempt).await
+            });
             let answer = Self::receive(response, this_try, attempt_timeout, &progress).await;
             // The upload does not use up the time of later attempts.
             deadline += due_at.elapsed().min(upload_time);
@@ -179,6 +198,20 @@ impl Caller {
                             request = ordinary;
                             generation = None;
                             continue;
+                        }
+                        // The cluster answers this key with the same error from now on.
+                        if let Some(key) = key
+                            .as_ref()
+                            .filter(|_| status.code() != Code::Unauthenticated)
+                        {
+                            key.0.lock().take();
+                        }
+                        // The cluster's clock has jumped. Only an unused key is safe to replace.
+                        if error.reason() == Some(Reason::IdempotencyKeyExpired.name()) {
+                            self.endpoints.key_source.lock().take();
+                            if is_key_new && std::mem::take(&mut may_renew_key) {
+                                continue;
+                            }
                         }
                         return Err(error);
                     };
@@ -222,6 +255,48 @@ impl Caller {
             sleep(pause).await;
             index += 1;
         }
+    }
+
+    /// Adds the key of a change to an attempt. A new key may need the cluster's time first.
+    async fn add_key(
+        &self,
+        key: &IdempotencyKey,
+        transport: &Transport,
+        attempt: &mut Request<Bytes>,
+    ) -> Result<(), Status> {
+        if key.0.lock().is_none() {
+            let known = self
+                .endpoints
+                .key_source
+                .lock()
+                .filter(KeySource::is_current);
+            let source = match known {
+                Some(source) => source,
+                None => self.ask_for_key_source(transport, attempt).await?,
+            };
+            *key.0.lock() = source.new_key();
+        }
+        if let Some(key) = key.0.lock().clone() {
+            let metadata = attempt.metadata_mut();
+            metadata.insert(IDEMPOTENCY_KEY_METADATA_KEY, key);
+        }
+        Ok(())
+    }
+
+    /// Calls `GetServerInfo` with the credential and the time limit of an attempt.
+    async fn ask_for_key_source(
+        &self,
+        transport: &Transport,
+        attempt: &Request<Bytes>,
+    ) -> Result<KeySource, Status> {
+        let mut request = Request::new(Bytes::new());
+        *request.metadata_mut() = attempt.metadata().clone();
+        // Otherwise the audit log would record it as a call of the user.
+        request.metadata_mut().remove(USER_METADATA_KEY);
+        let info = client::unary(transport.clone(), v1::GetServerInfoRequest::PATH, request);
+        let source = KeySource::new(&client::decode::<v1::GetServerInfoRequest>(info.await?)?);
+        *self.endpoints.key_source.lock() = Some(source);
+        Ok(source)
     }
 
     /// Waits for `response`. Returns `None` if it does not begin within `time`, or stalls for the

@@ -19,9 +19,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::api::Api;
 use crate::caller::Caller;
-use crate::connection::{
-    Connection, Identity, SENDS_IN_FLIGHT_MAX, is_other_generation, now_ms, open,
-};
+use crate::clock::now_ms;
+use crate::connection::{Connection, Identity, SENDS_IN_FLIGHT_MAX, is_other_generation, open};
 use crate::credentials::Credentials;
 use crate::cursor::{Cursor, CursorStore, MemoryCursor};
 use crate::endpoints::Endpoints;

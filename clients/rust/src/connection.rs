@@ -6,7 +6,7 @@
 //! request may still be leaving.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use carillon_proto::client::RESPONSE_BYTES_MAX;
 use carillon_proto::v1::chat_client::ChatClient;
@@ -20,6 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming};
 
 use crate::caller::describe;
+use crate::clock::now_ms;
 use crate::endpoints::Endpoints;
 use crate::error::{ClientError, api_error_of, retry_delay};
 use crate::reconnect::OpenFailure;
@@ -339,14 +340,6 @@ impl Connection {
 /// Whether two history generations differ. An empty one is not known, and differs from none.
 pub(crate) fn is_other_generation(one: &str, other: &str) -> bool {
     !one.is_empty() && !other.is_empty() && one != other
-}
-
-/// Returns this device's clock, in milliseconds since the Unix epoch.
-pub(crate) fn now_ms() -> i64 {
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 fn client_frame(request_id: u64, frame: ClientFrame) -> v1::ClientFrame {

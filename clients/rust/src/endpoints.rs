@@ -12,6 +12,7 @@ use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 
 use crate::credentials::Credentials;
 use crate::error::ClientError;
+use crate::idempotency::KeySource;
 use crate::transport::{Progress, Transport, Uplink};
 
 /// Maximum number of endpoints of one client. More indicate an error in the configuration.
@@ -37,6 +38,8 @@ pub(crate) struct Endpoints {
     /// The endpoint that last responded.
     preferred: AtomicUsize,
     uplink: Uplink,
+    /// The last answer of `GetServerInfo`, for idempotency keys.
+    pub(crate) key_source: Mutex<Option<KeySource>>,
 }
 
 #[derive(Debug)]
@@ -74,6 +77,7 @@ impl Endpoints {
             entries: Mutex::new(entries),
             preferred: AtomicUsize::new(0),
             uplink: Uplink::default(),
+            key_source: Mutex::default(),
         })
     }
 

@@ -121,8 +121,8 @@ export class Device implements Context {
     if (before !== this.isActive) this.#postWatch();
   }
 
-  call: Context["call"] = (method, request, generation) =>
-    this.closing ? Promise.reject(closedError()) : this.#calls.call(method, request, generation);
+  call: Context["call"] = (...call) =>
+    this.closing ? Promise.reject(closedError()) : this.#calls.call(...call);
 
   async #run<Result>(mode: TransactionMode, work: (records: Records) => Promise<Result>) {
     if (this.closing) throw closedError();

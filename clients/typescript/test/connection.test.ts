@@ -196,6 +196,41 @@ test("a new history generation is reported, and saved with its cursor once it is
   chat.close();
 });
 
+/** Fails each first attempt of a change, and records the keys of all calls but `GetServerInfo`. */
+function recordKeys(features: string[]) {
+  const keys: (string | undefined)[] = [];
+  answer = (name, _, headers) => {
+    if (name === "GetServerInfo") return [200, { features, server_time_ms: 1_000_000_000_000 }];
+    return [keys.push(headers["idempotency-key"]) % 2 ? 503 : 200, {}];
+  };
+  return keys;
+}
+
+test("attempts of a change share a key with the cluster's time", async () => {
+  const keys = recordKeys(["idempotency_keys"]);
+  const chat = create({ stream: false });
+  for (const method of ["UpdateMember", "UpdateMember", "ListMembers", "MarkRead"] as const)
+    await chat.call(method, {});
+  const [first, retry, second, , ...others] = keys;
+  assert.match(first!, /^10000000\d{5}-[0-9a-f]{32}$/);
+  assert.ok(first === retry && first !== second);
+  assert.deepEqual(others, Array(4).fill(undefined));
+  chat.close();
+});
+
+test("change has no key until the cluster announces keys", async () => {
+  vi.useFakeTimers({ toFake: ["Date"] });
+  const keys = recordKeys([]);
+  const chat = create({ stream: false });
+  await chat.call("UpdateMember", {});
+  assert.deepEqual(keys, [undefined, undefined]);
+  const announced = recordKeys(["idempotency_keys"]);
+  vi.setSystemTime(Date.now() + 60_000);
+  await chat.call("UpdateMember", {});
+  assert.ok(announced[0]);
+  chat.close();
+});
+
 /** Responds as a cluster of the generation "new", with the request. */
 const restored: Answer = (_, request, headers) =>
   (headers["carillon-history-generation"] ?? "new") === "new"
@@ -328,6 +363,7 @@ test("a large call gets the time to leave on a slow uplink, also after unrespons
     (url: URL, { signal }: Request) =>
       new Promise((resolve, reject) => {
         signal.onabort = () => reject(signal.reason);
+        if (url.pathname.endsWith("/GetServerInfo")) resolve(respond({}));
         if (url.host === "c") setTimeout(resolve, 7_500, respond({}));
       }),
   );
@@ -693,6 +729,7 @@ test("upload returns the media of an attachment, or tells whether to retry", asy
   const file = new File(["12345"], "a.png", { type: "image/png" });
   const statuses = [200, 503, 403];
   answer = (name, request) => {
+    if (name === "GetServerInfo") return [200, {}];
     if (name === "CreateUpload")
       return [200, { url: "media:1", upload_url: "http://store/put", method: "PUT" }];
     assert.equal(request, file);

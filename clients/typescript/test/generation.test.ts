@@ -139,3 +139,27 @@ test("a message shows at a position that was hidden before the cluster lost it",
   receive({ inbox_entry: { inbox_seq: 3, message: conversation.append({ content: { text: "new 1" } }) } });
   await until(timeline, snapshot => texts(snapshot) === "new 1");
 });
+
+test("the outbox repeats a change with its key until the key expires", async () => {
+  const { timeline, errors } = await begin();
+  vi.useFakeTimers({ toFake: ["Date"] });
+  onTestFinished(() => void vi.useRealTimers());
+  const keys: string[] = [];
+  const fetchFromNode = fetch;
+  vi.stubGlobal("fetch", async (url: URL, init: { headers: Record<string, string> }) => {
+    if (url.pathname.endsWith("/GetServerInfo"))
+      return Response.json({ features: ["idempotency_keys"], server_time_ms: Date.now() });
+    const attempt = url.pathname.endsWith("/AddReaction") && keys.push(init.headers["idempotency-key"]!);
+    if (attempt === 1) {
+      // This ends the call, so the next attempt is the outbox's.
+      vi.setSystemTime(Date.now() + 20_000);
+      throw new Error("no network");
+    }
+    const details = [{ type: "google.rpc.ErrorInfo", debug: { reason: "IDEMPOTENCY_KEY_EXPIRED" } }];
+    return attempt === 2 ? Response.json({ details }, { status: 400 }) : fetchFromNode(url, init);
+  });
+  await timeline.react(1, "+1");
+  await vi.waitFor(() => expect(keys).toHaveLength(3), { timeout: 4_000 });
+  expect(keys.map(key => key === keys[0])).toEqual([true, true, false]);
+  expect(errors).toEqual([]);
+});

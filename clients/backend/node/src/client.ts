@@ -3,6 +3,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import * as connect from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import { CarillonError } from "./errors.js";
+import { KEY_HEADER, KeySource, TAKES_NO_KEY } from "./idempotency.js";
 import { checkUserId, withRetryId } from "./ids.js";
 import { Attempts } from "./retry.js";
 import * as v1 from "./v1.js";
@@ -64,6 +65,7 @@ export class Client {
   readonly #nodes: Node[];
   readonly #headers: Record<string, string> = {};
   readonly #timeoutMs: number;
+  readonly #keys = new KeySource();
   #closed = false;
   /** Calls stay with one node until it fails. */
   #current = 0;
@@ -126,20 +128,32 @@ export class Client {
         // A request that cannot be encoded must not look like a broken connection.
         toBinary(method.input, create(method.input, request));
         const path = `/${method.parent.typeName}/${method.name}`;
-        return this.#retry(path, new Attempts(timeoutMs ?? this.#timeoutMs), signal, (node, ms) =>
-          node.transport.unary(method, signal, ms, headers, request, values),
-        );
+        const attempts = new Attempts(timeoutMs ?? this.#timeoutMs);
+        return this.#retry(path, attempts, signal, async ({ transport }) => {
+          if (!headers.has(KEY_HEADER) && !TAKES_NO_KEY.test(method.name)) {
+            const key = await this.#newKey(transport, signal, attempts.timeoutMs());
+            if (key !== undefined) headers.set(KEY_HEADER, key);
+          }
+          return transport.unary(method, signal, attempts.timeoutMs(), headers, request, values);
+        });
       },
       stream: () =>
         Promise.reject(new Error("this package opens no streams; use webhooks or Sync")),
     };
   }
 
+  #newKey(transport: connect.Transport, signal: AbortSignal | undefined, timeoutMs: number) {
+    const options = { headers: this.#headers, timeoutMs, ...(signal && { signal }) };
+    return this.#keys.newKey(() =>
+      connect.createClient(v1.Chat, transport).getServerInfo({}, options),
+    );
+  }
+
   async #retry<Response>(
     path: string,
     attempts: Attempts,
     signal: AbortSignal | undefined,
-    attempt: (node: Node, timeoutMs: number) => Promise<Response>,
+    attempt: (node: Node) => Promise<Response>,
   ): Promise<Response> {
     for (;;) {
       signal?.throwIfAborted();
@@ -147,7 +161,7 @@ export class Client {
       const index = this.#current;
       const node = this.#nodes[index]!;
       try {
-        return await attempt(node, attempts.timeoutMs());
+        return await attempt(node);
       } catch (cause) {
         signal?.throwIfAborted();
         const error = new CarillonError(connect.ConnectError.from(cause), path, node.endpoint);

@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use crate::fake::FakeCluster;
-use carillon_client::{Api, Client, ClientError, ConversationId, Range, proto as v1, text};
+use crate::fake::{FakeCluster, SERVER_TIME_MS};
+use carillon_client::{
+    Api, Client, ClientError, ConversationId, IdempotencyKey, Range, proto as v1, text,
+};
 use futures_util::StreamExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -48,6 +50,53 @@ async fn call_is_retried_on_next_endpoint() {
         .await
         .expect("read");
     assert_eq!(page.messages.len(), 1);
+}
+
+#[tokio::test]
+async fn attempts_of_a_change_share_a_key_once_the_cluster_announces_keys() {
+    let cluster = FakeCluster::start(2).await;
+    let keys = || cluster.recorded(|calls| calls.idempotency_keys.clone());
+    let change = async |api: &Api| api.add_members("team", &["bob"]).await.expect_err("full");
+    change(&api(cluster.endpoints())).await;
+    assert!(keys().is_empty());
+
+    cluster.faults(|f| (f.added_features, f.calls_unavailable) = (vec!["idempotency_keys"], 1));
+    let api = api(cluster.endpoints());
+    change(&api).await;
+    change(&api).await;
+    api.send("direct:alice,bob", text("hi"))
+        .await
+        .expect("stored");
+    let [first, retry, second] = keys().try_into().expect("three keys");
+    assert!(first == retry && first != second);
+    let time_ms: i64 = first[..13].parse().expect("a time");
+    assert!(time_ms.abs_diff(SERVER_TIME_MS) < 60_000, "{first}");
+}
+
+#[tokio::test]
+async fn kept_key_lasts_until_the_cluster_rejects_the_change() {
+    let cluster = FakeCluster::start(1).await;
+    cluster.faults(|f| (f.added_features, f.calls_unavailable) = (vec!["idempotency_keys"], 1));
+    let builder = Client::builder(cluster.endpoints()).user("alice");
+    let api = builder.api().expect("configured");
+    let (request, key) = (v1::AddMembersRequest::default(), IdempotencyKey::default());
+    let keys = || cluster.recorded(|calls| calls.idempotency_keys.clone());
+    // The application cancels the first call during its pause.
+    let first_attempt = async {
+        while keys().is_empty() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::select! {
+        _ = api.call_with_key(request.clone(), key.clone()) => panic!("the call has ended"),
+        () = first_attempt => {}
+    }
+    for _ in 0..2 {
+        let call = api.call_with_key(request.clone(), key.clone());
+        call.await.expect_err("full");
+    }
+    let [first, retry, after_rejection] = keys().try_into().expect("three keys");
+    assert!(first == retry && first != after_rejection);
 }
 
 #[tokio::test]

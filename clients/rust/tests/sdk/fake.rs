@@ -24,6 +24,8 @@ use self::service::FakeNode;
 
 /// The heartbeat interval that the nodes request, in milliseconds.
 pub const HEARTBEAT_MS: u32 = 150;
+/// The time in `GetServerInfo`, which is years from the device's.
+pub const SERVER_TIME_MS: i64 = 1_000_000_000_000;
 
 type Frames = mpsc::UnboundedSender<Result<v1::ServerFrame, Status>>;
 
@@ -44,7 +46,7 @@ pub struct Faults {
     pub unresponsive_nodes: HashSet<usize>,
     /// Nodes that reject unary calls with STANDBY.
     pub demoted_nodes: HashSet<usize>,
-    /// The features that new streams announce besides `search`.
+    /// The features that the nodes announce. Streams also announce `search`.
     pub added_features: Vec<&'static str>,
     /// `mark_read` frames that are rejected with UNAVAILABLE.
     pub read_marks_deferred: usize,
@@ -102,6 +104,8 @@ pub struct RecordedCalls {
     pub cursors: Vec<u64>,
     /// The number of `Sync` calls.
     pub syncs: usize,
+    /// The keys of the unary calls that have one.
+    pub idempotency_keys: Vec<String>,
 }
 
 #[derive(Default)]

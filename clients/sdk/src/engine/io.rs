@@ -1,6 +1,6 @@
 //! What the engine asks of the network, and what it gets back.
 
-use carillon_client::Event;
+use carillon_client::{Event, IdempotencyKey};
 use carillon_proto::v1;
 
 use crate::error::{Error, Result};
@@ -50,6 +50,7 @@ pub(crate) enum Request {
     Outbox {
         conversation: String,
         action: Action,
+        key: IdempotencyKey,
     },
 }
 

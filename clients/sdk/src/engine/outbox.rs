@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use carillon_client::IdempotencyKey;
 use carillon_proto::limits::{CONTENT_BYTES_MAX, DRAFT_BYTES_MAX};
 use carillon_proto::v1;
 use carillon_proto::v1::attachment::Kind;
@@ -30,6 +31,8 @@ const ADDRESSES_BYTES_MAX: usize = 4_096;
 pub(super) struct Pending {
     pub(super) entry: OutboxEntry,
     pub(super) retry: Retry,
+    /// The same in all attempts.
+    pub(super) key: IdempotencyKey,
     pub(super) uploaded_bytes: u64,
     /// How often the cluster has lost the file.
     pub(super) lost_uploads: u32,
@@ -52,6 +55,7 @@ impl Pending {
             is_local,
             failed_uploads: 0,
             retry: Retry::default(),
+            key: IdempotencyKey::default(),
             uploaded_bytes: 0,
             lost_uploads: 0,
             searched_seq: None,

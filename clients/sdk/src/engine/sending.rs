@@ -147,10 +147,11 @@ impl Engine {
                     (outgoing.request.first_attempt_ms, outgoing.after_seq) = (now_ms, after_seq);
                 })?;
             }
-            let action = self.outbox[&position].entry.action.clone();
+            let Pending { entry, key, .. } = &self.outbox[&position];
             Request::Outbox {
                 conversation: conversation.clone(),
-                action,
+                action: entry.action.clone(),
+                key: key.clone(),
             }
         };
         self.outbox
@@ -289,7 +290,9 @@ impl Engine {
         } else {
             0
         };
-        if (error.is_transient || error.needs_token())
+        // The attempts with an expired key can no longer take effect, so the entry gets a new one.
+        let needs_key = error.reason == "IDEMPOTENCY_KEY_EXPIRED";
+        if (error.is_transient || error.needs_token() || needs_key)
             && pending.failed_uploads < FAILED_UPLOADS_MAX
         {
             tracing::debug!(%error, "outbox entry failed; will retry");

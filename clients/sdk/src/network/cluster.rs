@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use carillon_client::{Api, ChatRequest, Client, ClientBuilder, ClientError, Credentials};
+use carillon_client::{
+    Api, ChatRequest, Client, ClientBuilder, ClientError, Credentials, IdempotencyKey,
+};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -132,9 +134,17 @@ impl Cluster {
     }
 
     pub(crate) async fn call<R: ChatRequest>(&self, request: R) -> Result<R::Response> {
+        self.call_with_key(request, IdempotencyKey::default()).await
+    }
+
+    pub(super) async fn call_with_key<R: ChatRequest>(
+        &self,
+        request: R,
+        key: IdempotencyKey,
+    ) -> Result<R::Response> {
         let call = |api: Api| {
-            let request = request.clone();
-            async move { api.call(request).await }
+            let (request, key) = (request.clone(), key.clone());
+            async move { api.call_with_key(request, key).await }
         };
         self.with_api(call).await
     }

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use carillon_client::{Client, ClientError, Event, MemoryCursor};
+use carillon_client::{Client, ClientError, Event, IdempotencyKey, MemoryCursor};
 use carillon_proto::v1;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -244,11 +244,17 @@ impl Context {
             Request::Outbox {
                 conversation,
                 action,
-            } => self.act(conversation, action).await?,
+                key,
+            } => self.act(conversation, action, key).await?,
         })
     }
 
-    async fn act(&self, conversation_id: String, action: Action) -> Result<Response> {
+    async fn act(
+        &self,
+        conversation_id: String,
+        action: Action,
+        key: IdempotencyKey,
+    ) -> Result<Response> {
         let cluster = &self.cluster;
         let revision = match action {
             Action::Send(outgoing) => {
@@ -278,13 +284,12 @@ impl Context {
                     text,
                     ..Default::default()
                 });
-                cluster
-                    .call(v1::UpdateConversationStateRequest {
-                        conversation_id,
-                        draft,
-                        ..Default::default()
-                    })
-                    .await?;
+                let request = v1::UpdateConversationStateRequest {
+                    conversation_id,
+                    draft,
+                    ..Default::default()
+                };
+                cluster.call_with_key(request, key).await?;
                 return Ok(Response::Stored);
             }
             Action::Edit { seq, content } => {
@@ -293,14 +298,14 @@ impl Context {
                     seq,
                     content: Some(content),
                 };
-                cluster.call(request).await?.revision
+                cluster.call_with_key(request, key).await?.revision
             }
             Action::Delete { seq } => {
                 let request = v1::DeleteMessageRequest {
                     conversation_id,
                     seq,
                 };
-                cluster.call(request).await?.revision
+                cluster.call_with_key(request, key).await?.revision
             }
             Action::React { seq, reaction } => {
                 let request = v1::AddReactionRequest {
@@ -308,7 +313,7 @@ impl Context {
                     seq,
                     reaction,
                 };
-                cluster.call(request).await?.revision
+                cluster.call_with_key(request, key).await?.revision
             }
             Action::Unreact { seq, reaction } => {
                 let request = v1::DeleteReactionRequest {
@@ -317,7 +322,7 @@ impl Context {
                     reaction,
                     user_id: String::new(),
                 };
-                cluster.call(request).await?.revision
+                cluster.call_with_key(request, key).await?.revision
             }
         };
         Ok(Response::Changed { revision })

@@ -49,11 +49,15 @@ export interface SendOptions extends contract.SendMessageRequest {
   retriesErrors?: boolean;
 }
 
+/** Holds the idempotency key of a change, for a caller that repeats it after a transient error. */
+export type KeptKey = { key?: string | undefined };
+
 /** Makes a call. `generation` is the history generation to which a `seq` in the request belongs. */
 export type Call = <Method extends keyof contract.Calls>(
   method: Method,
   request: contract.Calls[Method]["request"],
   generation?: string,
+  kept?: KeptKey,
 ) => Promise<contract.Calls[Method]["response"]>;
 
 export interface Connected {

@@ -2,7 +2,7 @@ import type * as contract from "../contract.ts";
 import { closedError, lostRootError, reconnectMs, retryMs, type CarillonError } from "../errors.ts";
 import { randomId, threadRoot } from "../ids.ts";
 import { pause, type Timer } from "../tasks.ts";
-import type { ConnectionEvent, ConnectionOptions, SendOptions } from "./api.ts";
+import type { ConnectionEvent, ConnectionOptions, KeptKey, SendOptions } from "./api.ts";
 import { Endpoints } from "./endpoints.ts";
 import { HELD_MAX, ReorderBuffer } from "./reorder.ts";
 import { Sends } from "./sends.ts";
@@ -124,8 +124,9 @@ export class Connection {
     method: Method,
     request: contract.Calls[Method]["request"] = {},
     generation = this.#seenGeneration,
+    kept?: KeptKey,
   ): Promise<contract.Calls[Method]["response"]> {
-    return this.#endpoints.call(method, request as Reply, generation);
+    return this.#endpoints.call(method, request as Reply, generation, kept);
   }
 
   /**

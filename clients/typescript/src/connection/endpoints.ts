@@ -1,13 +1,18 @@
-import type { NodeAddress, RoundTrip } from "../contract.ts";
+import type { GetServerInfoResponse, NodeAddress, RoundTrip } from "../contract.ts";
 import { CarillonError, retryMs, transientError } from "../errors.ts";
+import { randomId } from "../ids.ts";
 import { pause, type Timer } from "../tasks.ts";
-import type { ConnectionOptions } from "./api.ts";
+import type { ConnectionOptions, KeptKey } from "./api.ts";
 import { ATTEMPT_MS, sizeOf, toJson, uploadMs, urlOf, urlOfNode, withoutReply, type Reply } from "./wire.ts";
 
 /** Each part of a response restarts the timeout of an attempt, for at most this long. */
 const TRANSFER_MS_MAX = 300_000;
 /** The calls that change something at a `seq`. */
 const CHANGES_AT_SEQ = /^((Edit|Delete|Pin|Unpin)Message|(Add|Delete)Reaction|HideMessages|MarkRead)$/;
+/** The calls without an idempotency key: reads, sends and read marks. */
+const TAKES_NO_KEY = /^(Get|List|Search|Sync|MarkRead|Send(Partial)?Message)/;
+/** How long an answer of `GetServerInfo` gives keys their time. After a larger jump of the clock it ends, too. */
+const SERVER_INFO_KEPT_MS = 60_000;
 /** The characters that a WebSocket protocol, and so a token, may have. */
 const TOKEN = /^[\w.~+-]+$/;
 
@@ -52,6 +57,8 @@ export class Endpoints {
   readonly #configured: string[] = [];
   /** Whether a call has timed out. The next ones then give one node all their time, which a slow network needs. */
   #isSlow = false;
+  #serverInfo: GetServerInfoResponse = {};
+  #serverInfoAt = -Infinity;
 
   constructor(urls: string[], options: ConnectionOptions) {
     // Each client has its own order. Otherwise all clients of a lost node would go to the same next one.
@@ -91,7 +98,7 @@ export class Endpoints {
     );
   }
 
-  async call(method: string, request: Reply, generation?: string): Promise<object> {
+  async call(method: string, request: Reply, generation?: string, kept: KeptKey = {}): Promise<object> {
     const isChange = CHANGES_AT_SEQ.test(method);
     const isReply = (request.draft ?? request.content)?.reply_to_seq;
     const headers =
@@ -108,14 +115,21 @@ export class Endpoints {
       // A late timer may have passed the deadline, and nodes reject a negative timeout.
       const timeoutMs = Math.max(1, Math.min(attemptMs, deadline - began));
       try {
-        const response = await this.#attempt(endpoint, method, request, timeoutMs + extraMs, headers);
+        const key = !TAKES_NO_KEY.test(method) && (kept.key ??= await this.#newKey(endpoint, timeoutMs));
+        const all = { ...headers, ...(key && { "idempotency-key": key }) };
+        const response = await this.#attempt(endpoint, method, request, timeoutMs + extraMs, all);
         if (Date.now() - began < ATTEMPT_MS) this.#isSlow = false;
         return response;
       } catch (error) {
         if (!(error instanceof CarillonError)) throw error;
         if (headers && !isChange && error.reason === "HISTORY_CHANGED")
           return this.call(method, withoutReply(request));
-        if (!error.isTransient) throw error;
+        if (!error.isTransient) {
+          // The cluster answers this key with the same error from now on.
+          delete kept.key;
+          if (error.reason === "IDEMPOTENCY_KEY_EXPIRED") this.#serverInfoAt = -Infinity;
+          throw error;
+        }
         // The upload does not use up the time of later attempts.
         deadline += Math.min(extraMs, Math.max(0, Date.now() - began - timeoutMs));
         // Without a stream, only calls find a node that responds.
@@ -129,6 +143,17 @@ export class Endpoints {
         await pause(waitMs);
       }
     }
+  }
+
+  /** A key with the cluster's time. Unset if the cluster accepts none: a browser could not send the call then. */
+  async #newKey(endpoint: string, timeoutMs: number) {
+    if (Math.abs(Date.now() - this.#serverInfoAt) >= SERVER_INFO_KEPT_MS) {
+      this.#serverInfo = (await this.#attempt(endpoint, "GetServerInfo", {}, timeoutMs)) as object;
+      this.#serverInfoAt = Date.now();
+    }
+    const { features, server_time_ms } = this.#serverInfo;
+    if (features?.includes("idempotency_keys"))
+      return `${server_time_ms! + Date.now() - this.#serverInfoAt}-${randomId()}`;
   }
 
   async #attempt(endpoint: string, method: string, request: object, timeoutMs: number, headers?: object) {

@@ -1,6 +1,6 @@
 // Sends the outbox. Each conversation has two queues: its messages, and its other entries. A queue sends one
 // entry at a time. Entries keep their order, except that a message waits for no read position and no draft.
-import type { Call } from "../connection/api.ts";
+import type { Call, KeptKey } from "../connection/api.ts";
 import type { Connection } from "../connection/connection.ts";
 import type { Context } from "../context.ts";
 import type * as contract from "../contract.ts";
@@ -42,6 +42,8 @@ export class Sender {
     string,
     { key: string; failed: number; created: contract.CreateUploadResponse }
   >();
+  /** The key of each conversation's unfinished change. All its attempts have it, also on a later stream. */
+  readonly #keys = new Map<string, KeptKey>();
   readonly #stopped = new AbortController();
 
   constructor(context: Context, connection: Connection) {
@@ -143,6 +145,7 @@ export class Sender {
   #finish(entry: OutboxEntry, work?: (records: Records) => unknown) {
     // Nothing is left to cancel, so `#wake` need not look for the entry.
     for (const running of this.#running.values()) if (running.entry === entry) delete running.entry;
+    if (entry.kind !== "send") this.#keys.delete(entry.conversation);
     return this.#ifQueued(entry, records => {
       records.deleteOutboxEntry(entry);
       return work?.(records);
@@ -158,6 +161,8 @@ export class Sender {
   async #onError(entry: OutboxEntry, error: unknown, tried: number) {
     if (!this.#isRejection(error)) throw error;
     const { reason, message, metadata } = error;
+    // The attempts with an expired key can no longer take effect, so the entry gets a new one.
+    if (reason === "IDEMPOTENCY_KEY_EXPIRED") throw error;
     if (reason === "HISTORY_CHANGED" && entry.kind !== "send") return void (await this.#finish(entry));
     // The user's list has a conversation only a moment after its first message.
     const isUnlisted = reason === "CONVERSATION_NOT_FOUND" && (entry.kind === "read" || "update" in entry);
@@ -190,9 +195,11 @@ export class Sender {
 
   async #attempt(entry: OutboxEntry, generation: string | undefined, signal: AbortSignal): Promise<void> {
     const { read } = this.#context;
-    const call: Call = (method, request) => this.#context.call(method, request, generation);
     const conversation_id = entry.conversation;
     if (entry.kind === "send") return this.#send(entry, signal);
+    const kept = this.#keys.get(conversation_id) ?? {};
+    this.#keys.set(conversation_id, kept);
+    const call: Call = (method, request) => this.#context.call(method, request, generation, kept);
     if (entry.kind === "read") {
       const request = { conversation_id, read_seq: entry.seq };
       const { read_seq = 0, unread = 0 } = await this.#connection.markRead(request, generation);

@@ -12,6 +12,7 @@ import grpc
 from google.protobuf.message import Message
 
 from ._errors import CarillonError, from_rpc_error
+from ._idempotency import SERVER_INFO_PATH, TAKES_NO_KEY, KeySource
 from ._ids import with_retry_id
 from ._retry import Attempts
 
@@ -19,6 +20,7 @@ ENDPOINT = re.compile(r"(https?)://([^/@?#\s]+:\d+)/?")
 # By default gRPC waits up to two minutes before it connects to a restarted node.
 CHANNEL_OPTIONS = [("grpc.max_reconnect_backoff_ms", 1_000)]
 
+Headers = tuple[tuple[str, str], ...]
 Response = TypeVar("Response", bound=Message)
 
 
@@ -38,6 +40,7 @@ class Channels:
             for match in parsed
         ]
         self.current = 0
+        self.key_source: KeySource | None = None
 
     def failed(self, index: int, path: str, cause: grpc.RpcError) -> CarillonError:
         """Returns the error of an attempt, and changes the node if another one may do better."""
@@ -50,12 +53,18 @@ class Channels:
 @dataclasses.dataclass(repr=False)
 class BaseCaller:
     channels: Channels
-    headers: tuple[tuple[str, str], ...]
+    headers: Headers
     timeout_s: float
 
-    def _attempt(self, index: int, path: str, request: bytes, attempts: Attempts) -> Any:
+    def _attempt(
+        self, index: int, path: str, request: bytes, headers: Headers, attempts: Attempts
+    ) -> Any:
         method = self.channels.all[index].unary_unary(path)
-        return method(request, timeout=attempts.timeout_s(), metadata=self.headers)
+        return method(request, timeout=attempts.timeout_s(), metadata=headers)
+
+    def _ask_for_server_info(self, index: int, attempts: Attempts) -> Any:
+        headers = tuple(header for header in self.headers if header[0] == "authorization")
+        return self._attempt(index, SERVER_INFO_PATH, b"", headers, attempts)
 
     def _prepare(
         self, path: str, request: Message, timeout_s: float | None
@@ -76,10 +85,18 @@ class Caller(BaseCaller):
         self, path: str, request: Message, response: type[Response], timeout_s: float | None
     ) -> Response:
         encoded, attempts = self._prepare(path, request, timeout_s)
+        key: Headers = ()
         while True:
             index = self.channels.current
             try:
-                return response.FromString(self._attempt(index, path, encoded, attempts))
+                if not key and not TAKES_NO_KEY.search(path):
+                    source = self.channels.key_source
+                    if source is None or not source.is_current():
+                        source = KeySource(self._ask_for_server_info(index, attempts))
+                        self.channels.key_source = source
+                    key = source.new_header()
+                answer = self._attempt(index, path, encoded, self.headers + key, attempts)
+                return response.FromString(answer)
             except grpc.RpcError as cause:
                 error = self.channels.failed(index, path, cause)
                 if (wait_s := attempts.wait_s(error)) is None:
@@ -92,10 +109,18 @@ class AsyncCaller(BaseCaller):
         self, path: str, request: Message, response: type[Response], timeout_s: float | None
     ) -> Response:
         encoded, attempts = self._prepare(path, request, timeout_s)
+        key: Headers = ()
         while True:
             index = self.channels.current
             try:
-                return response.FromString(await self._attempt(index, path, encoded, attempts))
+                if not key and not TAKES_NO_KEY.search(path):
+                    source = self.channels.key_source
+                    if source is None or not source.is_current():
+                        source = KeySource(await self._ask_for_server_info(index, attempts))
+                        self.channels.key_source = source
+                    key = source.new_header()
+                answer = await self._attempt(index, path, encoded, self.headers + key, attempts)
+                return response.FromString(answer)
             except grpc.RpcError as cause:
                 error = self.channels.failed(index, path, cause)
                 if (wait_s := attempts.wait_s(error)) is None:

@@ -42,6 +42,9 @@ impl FakeNode {
     /// Returns the calling user, unless the call must fail.
     fn user<T>(&self, request: &Request<T>) -> Result<String, Status> {
         self.check_up()?;
+        let key = request.metadata().get("idempotency-key");
+        let key = key.map(|key| key.to_str().expect("a text").to_owned());
+        self.state.lock().recorded.idempotency_keys.extend(key);
         if self.state.lock().faults.demoted_nodes.contains(&self.node) {
             let mut details = ErrorDetails::with_retry_info(None);
             details.set_error_info("STANDBY", ERROR_DOMAIN, HashMap::<String, String>::new());
@@ -124,6 +127,7 @@ impl Service<http::Request<Body>> for FakeNode {
             "ListEdits" => serve!(unary, list_edits),
             "ListConversations" => serve!(unary, list_conversations),
             "MarkRead" => serve!(unary, mark_read),
+            "GetServerInfo" => serve!(unary, get_server_info),
             _ => Box::pin(async { Ok(reject(Code::Unimplemented, "UNUSED_CALL").into_http()) }),
         }
     }
@@ -346,6 +350,19 @@ impl FakeNode {
                 member_count,
                 ..Default::default()
             }),
+        }))
+    }
+
+    async fn get_server_info(
+        &self,
+        _: Request<v1::GetServerInfoRequest>,
+    ) -> RpcResult<v1::GetServerInfoResponse> {
+        self.check_up()?;
+        let features = self.state.lock().faults.added_features.clone();
+        Ok(Response::new(v1::GetServerInfoResponse {
+            features: features.into_iter().map(str::to_owned).collect(),
+            server_time_ms: super::SERVER_TIME_MS,
+            ..Default::default()
         }))
     }
 

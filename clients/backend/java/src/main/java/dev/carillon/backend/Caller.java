@@ -1,6 +1,8 @@
 package dev.carillon.backend;
 
 import com.google.protobuf.Message;
+import dev.carillon.backend.v1.GetServerInfoRequest;
+import dev.carillon.backend.v1.GetServerInfoResponse;
 import io.grpc.CallOptions;
 import io.grpc.ClientInterceptors;
 import io.grpc.Context;
@@ -12,11 +14,13 @@ import io.grpc.protobuf.ProtoUtils;
 import io.grpc.stub.ClientCalls;
 import io.grpc.stub.MetadataUtils;
 import java.time.Duration;
+import java.util.Set;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 
 /** Makes calls, and retries them by the rule of "Errors" in docs/reference/errors.md. */
 record Caller(Channels channels, Metadata headers, Duration timeout) {
+  private static final String SERVER_INFO_PATH = "carillon.v1.Chat/GetServerInfo";
   private static final int ATTEMPTS_MAX = 20;
   private static final long BACKOFF_FIRST_NS = TimeUnit.MILLISECONDS.toNanos(100);
   private static final long BACKOFF_MAX_NS = TimeUnit.SECONDS.toNanos(5);
@@ -27,23 +31,17 @@ record Caller(Channels channels, Metadata headers, Duration timeout) {
 
   <R extends Message> R call(String path, Message original, R responseType) {
     Message request = Ids.withRetryId(original);
-    var method =
-        MethodDescriptor.newBuilder(
-                ProtoUtils.marshaller(request), ProtoUtils.marshaller(responseType))
-            .setType(MethodDescriptor.MethodType.UNARY)
-            .setFullMethodName(path)
-            .build();
+    var keyed = new Metadata();
+    keyed.merge(headers);
     long deadlineNs = System.nanoTime() + timeout.toNanos();
     for (int failures = 0; ; failures++) {
       Channels.Node node = channels.current();
       // A node that never answers must leave time for another node.
       long attemptNs = Math.min(timeout.toNanos() / 2, deadlineNs - System.nanoTime());
       var options = CallOptions.DEFAULT.withDeadlineAfter(attemptNs, TimeUnit.NANOSECONDS);
-      var channel =
-          ClientInterceptors.intercept(
-              node.channel(), MetadataUtils.newAttachHeadersInterceptor(headers));
       try {
-        return ClientCalls.blockingUnaryCall(channel, method, options, request);
+        channels.keys().addKey(path, keyed, () -> serverInfo(node, options));
+        return attempt(node, options, keyed, path, request, responseType);
       } catch (StatusRuntimeException cause) {
         var error = CarillonException.of(cause, path, node.endpoint());
         if (!error.retryable() || isCancelled(node)) {
@@ -57,6 +55,33 @@ record Caller(Channels channels, Metadata headers, Duration timeout) {
         sleep(waitNs, path, node);
       }
     }
+  }
+
+  private GetServerInfoResponse serverInfo(Channels.Node node, CallOptions options) {
+    var credential = new Metadata();
+    credential.merge(headers, Set.of(Client.AUTHORIZATION));
+    var request = GetServerInfoRequest.getDefaultInstance();
+    var responseType = GetServerInfoResponse.getDefaultInstance();
+    return attempt(node, options, credential, SERVER_INFO_PATH, request, responseType);
+  }
+
+  private static <R extends Message> R attempt(
+      Channels.Node node,
+      CallOptions options,
+      Metadata headers,
+      String path,
+      Message request,
+      R responseType) {
+    var method =
+        MethodDescriptor.newBuilder(
+                ProtoUtils.marshaller(request), ProtoUtils.marshaller(responseType))
+            .setType(MethodDescriptor.MethodType.UNARY)
+            .setFullMethodName(path)
+            .build();
+    var channel =
+        ClientInterceptors.intercept(
+            node.channel(), MetadataUtils.newAttachHeadersInterceptor(headers));
+    return ClientCalls.blockingUnaryCall(channel, method, options, request);
   }
 
   private static boolean isCancelled(Channels.Node node) {

@@ -21,6 +21,7 @@ final class Channels {
 
   private final List<Node> nodes;
   private final AtomicReference<Node> current;
+  private final KeySource keys = new KeySource();
 
   Channels(List<String> endpoints, byte[] ca) {
     if (endpoints.isEmpty() || !endpoints.stream().allMatch(ENDPOINT.asMatchPredicate())) {
@@ -30,6 +31,10 @@ final class Channels {
     SslContext tls = tls(ca);
     nodes = endpoints.stream().map(endpoint -> open(endpoint, tls)).toList();
     current = new AtomicReference<>(nodes.get(0));
+  }
+
+  KeySource keys() {
+    return keys;
   }
 
   Node current() {

@@ -10,7 +10,7 @@ import java.util.Objects;
 /** Calls a cluster, and retries on other nodes. Threads can share one client. */
 public final class Client implements AutoCloseable {
   private static final Duration TIMEOUT = Duration.ofSeconds(10);
-  private static final Metadata.Key<String> AUTHORIZATION =
+  static final Metadata.Key<String> AUTHORIZATION =
       Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
   private static final Metadata.Key<String> USER =
       Metadata.Key.of("carillon-user", Metadata.ASCII_STRING_MARSHALLER);

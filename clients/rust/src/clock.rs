@@ -1,0 +1,11 @@
+//! The device's clock.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Returns this device's clock, in milliseconds since the Unix epoch.
+pub(crate) fn now_ms() -> i64 {
+    let since = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
+    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+}
