@@ -70,6 +70,7 @@ nav:
       - Wire protocol:
           - sdks/protocol/stream.md
           - sdks/protocol/sync.md
+          - sdks/protocol/idempotency.md
           - sdks/protocol/history-generation.md
           - sdks/protocol/versions.md
           - sdks/protocol/grpcurl.md
