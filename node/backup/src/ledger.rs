@@ -98,7 +98,13 @@ impl Ledger {
     /// same number counts them as its own.
     pub async fn append(&self, entries: Vec<LedgerEntry>) -> anyhow::Result<()> {
         let previous = self.last_objects().await?;
-        let (name, bytes) = LedgerObject { previous, entries }.stored();
+        let nonce = rand::random();
+        let (name, bytes) = LedgerObject {
+            previous,
+            entries,
+            nonce,
+        }
+        .stored();
         let (path, once) = (self.path(&name), PutMode::Create.into());
         match self.store.store.put_opts(&path, bytes.into(), once).await {
             // An object with this name has the same bytes.

@@ -10,7 +10,7 @@ use std::fmt;
 
 use carillon_codec::{Decode, Encode};
 
-use crate::ids::{DeviceId, Slot, TimestampMs, UserId};
+use crate::ids::{Slot, TimestampMs, UserId};
 use crate::users::AccountChange;
 
 /// A change of an account. It has ids and times, and no text.
@@ -51,9 +51,6 @@ pub enum LedgerChange {
         /// The tokens that were issued before this time are revoked.
         issued_before: TimestampMs,
     },
-    /// A device was deleted.
-    #[codec(tag = 7)]
-    DeleteDevice(DeviceId),
 }
 
 impl LedgerEntry {
@@ -87,9 +84,6 @@ impl fmt::Display for LedgerEntry {
             LedgerChange::Erase => write!(f, "erasure of user {user}"),
             LedgerChange::RevokeTokens { .. } => {
                 write!(f, "revocation of the tokens of user {user}")
-            }
-            LedgerChange::DeleteDevice(device) => {
-                write!(f, "deletion of device {device} of user {user}")
             }
         }
     }

@@ -107,6 +107,8 @@ pub(crate) fn is_temporary(reply: &Reply, waits_for_row: bool) -> bool {
         Reply::Rejected(CommandError::ConversationNotFound) => waits_for_row,
         Reply::Rejected(
             CommandError::NotDeliveredYet
+            // The client repeats the call with a new token, and the old one stays revoked.
+            | CommandError::CredentialRevoked
             | CommandError::Offloaded { .. }
             | CommandError::CopiesUnpaid { .. },
         ) => true,

@@ -16,6 +16,7 @@ use carillon_core::idempotency::IdempotencyKey;
 use carillon_core::tenants::Tenancy;
 use carillon_core::version::ClusterVersion;
 use carillon_core::{CommandError, ConversationId, RequestId, Slot, TimestampMs, UserId};
+use carillon_process::disk;
 use carillon_proto::IDEMPOTENCY_KEY_METADATA_KEY;
 use carillon_proto::errors::Retry;
 use carillon_proto::methods::{Method, takes_idempotency_key};
@@ -124,7 +125,11 @@ impl Keyed {
                 let command = CloseIdempotencyKey { slot, key };
                 Ok::<_, Failure>(router.command_at(slot, &command, deadline).await??)
             };
-            try_join_all(self.slots.into_iter().map(close)).await?;
+            match try_join_all(self.slots.into_iter().map(close)).await {
+                // The client would retry until the disk has space, and never learn the cause.
+                Err(full) if full.value("limit") == Some(disk::RESERVE_LIMIT) => {}
+                closed => drop(closed?),
+            }
         }
         answer
     }

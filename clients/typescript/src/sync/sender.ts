@@ -43,7 +43,7 @@ export class Sender {
     { key: string; failed: number; created: contract.CreateUploadResponse }
   >();
   /** The key of each conversation's unfinished change. All its attempts have it, also on a later stream. */
-  readonly #keys = new Map<string, KeptKey>();
+  readonly #keys = new Map<string, KeptKey & { place: OutboxEntry["place"] }>();
   readonly #stopped = new AbortController();
 
   constructor(context: Context, connection: Connection) {
@@ -197,7 +197,8 @@ export class Sender {
     const { read } = this.#context;
     const conversation_id = entry.conversation;
     if (entry.kind === "send") return this.#send(entry, signal);
-    const kept = this.#keys.get(conversation_id) ?? {};
+    let kept = this.#keys.get(conversation_id);
+    if (kept?.place !== entry.place) kept = { place: entry.place };
     this.#keys.set(conversation_id, kept);
     const call: Call = (method, request) => this.#context.call(method, request, generation, kept);
     if (entry.kind === "read") {

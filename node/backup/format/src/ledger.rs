@@ -44,6 +44,8 @@ pub struct LedgerObject {
     pub previous: Vec<LedgerObjectName>,
     /// The entries.
     pub entries: Vec<LedgerEntry>,
+    /// Random bits. A ledger that begins again must not get the first object that a backup names.
+    pub nonce: u64,
 }
 
 impl Record for LedgerObject {

@@ -59,6 +59,16 @@ async fn reader_begins_after_the_object_that_the_backup_names() -> Result<()> {
 }
 
 #[tokio::test]
+async fn ledger_that_has_begun_again_lacks_the_start_of_an_earlier_backup() -> Result<()> {
+    let ((_lost, first), (_new, second)) = (new_ledger()?, new_ledger()?);
+    first.append(Vec::new()).await?;
+    second.append(Vec::new()).await?;
+    let named = first.last_objects().await?.pop();
+    assert_eq!(second.read(named.as_ref()).await?, content(&[], false));
+    Ok(())
+}
+
+#[tokio::test]
 async fn two_writers_with_one_number_keep_both_objects() -> Result<()> {
     let (directory, ledger) = new_ledger()?;
     let ours = append(&ledger, 1).await?;
@@ -66,6 +76,7 @@ async fn two_writers_with_one_number_keep_both_objects() -> Result<()> {
     let of_copy = LedgerObject {
         previous: Vec::new(),
         entries: vec![ban(2)],
+        nonce: 0,
     };
     let (name, bytes) = of_copy.stored();
     assert_eq!(name.number, ours.number);

@@ -156,10 +156,8 @@ impl MetaState {
     /// The id of the ledger that the cluster writes. A cluster shares it with its standbys, and with
     /// the clusters that are restored from its backups.
     pub fn ledger_id(&self) -> &str {
-        match (&self.source_ledger, &self.promotion) {
-            (Some(ledger), _) if ledger.step != LedgerStep::Omitted => &ledger.id,
-            // The standby was created before cluster version 2.
-            (None, Some(promotion)) => &promotion.source_cluster_id,
+        match &self.source_ledger {
+            Some(ledger) if ledger.step != LedgerStep::Omitted => &ledger.id,
             _ => &self.cluster_id,
         }
     }

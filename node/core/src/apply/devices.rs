@@ -2,13 +2,12 @@
 //!
 //! Invariant: a user has at most [`DEVICES_MAX`] stored devices.
 
-use super::{Apply, ApplyContext, SideEffect, ledger, push_deletion};
+use super::{Apply, ApplyContext, SideEffect, push_deletion};
 use crate::command::{DeleteDevice, UpdateDevice};
 use crate::devices::{ConcurrentDevices, DEVICES_MAX, DeviceEvent};
 use crate::error::CommandError;
 use crate::ids::{DeviceId, NodeId, TimestampMs, UserId};
 use crate::keys::UserKeys;
-use crate::ledger::LedgerChange;
 use crate::read;
 use crate::records::{DeviceRecord, UserRecord};
 use crate::view::View;
@@ -157,12 +156,7 @@ pub(super) fn ensure_device(
 }
 
 /// Deletes a device with its cursor and its push target.
-pub(super) fn delete(
-    view: &mut impl View,
-    cx: &mut ApplyContext<'_>,
-    user: &UserId,
-    device: &DeviceId,
-) {
+fn delete(view: &mut impl View, cx: &mut ApplyContext<'_>, user: &UserId, device: &DeviceId) {
     let keys = UserKeys::new(user);
     view.delete(&keys.devices().key(device));
     view.delete(&keys.cursors().key(device));
@@ -177,11 +171,6 @@ pub(super) fn delete(
 
 impl Apply for DeleteDevice {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
-        let key = UserKeys::new(&self.user).devices().key(&self.device);
-        if view.get(&key).is_some() {
-            let change = LedgerChange::DeleteDevice(self.device.clone());
-            ledger::record(view, cx, &self.user, change);
-        }
         delete(view, cx, &self.user, &self.device);
         report_disconnected(cx, self.user, vec![self.device]);
         Ok(())

@@ -59,6 +59,7 @@ fn later_reply(reply: &Reply, first: CommandId) -> Reply {
         | Reply::ItemsAccepted(_)
         | Reply::MessagesHidden(_)
         | Reply::PushTargetSet(_)
+        | Reply::TokenClaimed(_)
         | Reply::RelationChanged(_)
         | Reply::Scheduled(None) => reply.clone(),
         // The others may have texts of users, so the replicas keep them only in memory.

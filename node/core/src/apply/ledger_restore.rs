@@ -1,6 +1,6 @@
 //! Applies an entry of the [ledger](crate::ledger) to a restored state.
 
-use super::{Apply, ApplyContext, devices, ledger, users};
+use super::{Apply, ApplyContext, ledger, users};
 use crate::command::{ApplyLedgerEntry, ChangeFollowers};
 use crate::error::CommandError;
 use crate::feeds::FollowersChange;
@@ -29,10 +29,6 @@ impl Apply for ApplyLedgerEntry {
             LedgerChange::Erase => AccountChange::Erase,
             LedgerChange::RevokeTokens { issued_before } => {
                 AccountChange::RevokeTokens { issued_before }
-            }
-            LedgerChange::DeleteDevice(device) => {
-                devices::delete(view, cx, &user, &device);
-                return Ok(());
             }
         };
         let changes_posts = change.changes_posts();

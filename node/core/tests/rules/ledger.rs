@@ -1,9 +1,7 @@
 //! The entries of the ledger: each change of an account has one, and they bring an older state up to
 //! date.
 
-use carillon_core::command::{
-    ApplyLedgerEntry, ChangeAccount, DeleteDevice, FinishLedgerEntry, UpdateDevice,
-};
+use carillon_core::command::{ApplyLedgerEntry, ChangeAccount, FinishLedgerEntry, UpdateDevice};
 use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
 use carillon_core::jobs::{Job, Priority};
 use carillon_core::ledger::LedgerEntry;
@@ -39,16 +37,11 @@ fn changes() -> Vec<Command> {
         AccountChange::Erase,
         AccountChange::RevokeTokens { issued_before },
     ];
-    let (eve, device) = (|| user("eve"), phone());
-    let mut all = Vec::from(of_account.map(|change| {
-        let user = eve();
+    let command = |change| {
+        let user = user("eve");
         Command::from(ChangeAccount { user, change })
-    }));
-    all.push(Command::from(DeleteDevice {
-        user: eve(),
-        device,
-    }));
-    all
+    };
+    Vec::from(of_account.map(command))
 }
 
 fn with_device() -> Chat {

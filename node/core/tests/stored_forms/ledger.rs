@@ -34,6 +34,5 @@ pub fn add(forms: &mut Forms) {
         LedgerChange::SignOut,
         LedgerChange::Erase,
         LedgerChange::RevokeTokens { issued_before: AT },
-        LedgerChange::DeleteDevice(id("phone")),
     ]);
 }

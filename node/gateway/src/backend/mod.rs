@@ -80,19 +80,21 @@ impl Call {
         let changed = self.execute(&user, &command).await;
         // After an error the account may be changed nevertheless.
         self.gateway.accounts.cache.invalidate(&user);
-        let account = changed?;
+        let first_reply = match changed {
+            // The earlier attempt may have ended before its announcements.
+            Err(failure) if failure.reason == Reason::AlreadyApplied => None,
+            changed => Some(changed?),
+        };
         let accounts = &self.gateway.accounts;
         // A repeated call gets the first reply, and must not announce a ban that has ended since.
-        for present in accounts
-            .users(std::slice::from_ref(&user), self.deadline)
-            .await?
-        {
-            accounts.announce_account(&present, self.deadline).await?;
-        }
+        let present = accounts.users(std::slice::from_ref(&user), self.deadline);
+        let present = present.await?.pop();
+        let present = present.ok_or_else(|| Failure::internal("a shard has left out a user"))?;
+        accounts.announce_account(&present, self.deadline).await?;
         if changes_posts {
             accounts.announce_to_followers(&user, self.deadline).await?;
         }
-        Ok(account)
+        Ok(first_reply.unwrap_or(present))
     }
 
     async fn ban_user(&self, request: v1::BanUserRequest) -> Result<v1::BanUserResponse, Failure> {

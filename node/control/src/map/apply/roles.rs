@@ -9,12 +9,14 @@ use crate::map::command::{
 };
 use crate::map::error::MetaCommandError;
 use crate::map::events::ClusterEventKind;
+use crate::map::ledger::{LedgerStep, SourceLedger};
 use crate::map::reply::MetaStateUpdated;
 use crate::map::roles::{
     Demotion, DemotionStep, Promotion, PromotionMode, RoleError, SourceCheckpoint, Standby,
     StandbyStep,
 };
 use crate::map::state::MetaState;
+use crate::map::versions::ClusterVersion;
 
 type Updated = Result<MetaStateUpdated, MetaCommandError>;
 
@@ -136,6 +138,16 @@ fn finish_promotion(state: &mut MetaState, standby: Standby, at: TimestampMs) ->
     };
     let is_lossless = is_lossless && standby.rewound_at == state.rewound_at;
     state.standby = None;
+    // A standby from before cluster version 2 has read no ledger's id. Its source writes its own.
+    if state.cluster_version >= ClusterVersion::V2 && state.source_ledger.is_none() {
+        state.source_ledger = Some(Box::new(SourceLedger {
+            id: standby.source_cluster_id.clone(),
+            stores: Vec::new(),
+            last_object: None,
+            is_missing: false,
+            step: LedgerStep::Done,
+        }));
+    }
     state.promotion = Some(Promotion {
         store: standby.store,
         source_cluster_id: standby.source_cluster_id,
