@@ -60,11 +60,11 @@ fn with_device() -> Chat {
 }
 
 /// The entries that wait for their upload, oldest first.
-fn waiting(chat: &Chat) -> Vec<Box<LedgerEntry>> {
+fn waiting(chat: &Chat) -> Vec<LedgerEntry> {
     let jobs = keys::SlotKeys(user("eve").slot()).jobs(Priority::Ledger);
     let jobs = jobs.all().ids(&chat.view, usize::MAX).into_iter();
     let entries = jobs.map(|(_, job)| match job {
-        Job::Ledger(entry) => entry,
+        Job::Ledger(entry) => *entry,
         other => panic!("{other:?} has the priority of the ledger"),
     });
     entries.collect()
@@ -89,7 +89,9 @@ fn each_change_waits_as_one_entry_without_text_until_its_upload() {
         chat.apply(change.clone());
         let [entry] = <[_; 1]>::try_from(waiting(&chat)).expect("one entry");
         assert!(!format!("{entry:?}").contains(REASON), "{change:?}");
-        chat.apply(FinishLedgerEntry { entry });
+        chat.apply(FinishLedgerEntry {
+            entry: entry.into(),
+        });
         assert_eq!(waiting(&chat), []);
     }
 }
@@ -120,7 +122,7 @@ proptest! {
             }
         }
         for entry in waiting(&source) {
-            restored.apply(ApplyLedgerEntry { entry });
+            restored.apply(ApplyLedgerEntry { entry: entry.into() });
         }
         prop_assert_eq!(restrictions(&restored), restrictions(&source));
         prop_assert_eq!(waiting(&restored), waiting(&source));
@@ -128,7 +130,7 @@ proptest! {
         // A restore that begins again changes nothing.
         let applied = restored.view.clone();
         for entry in waiting(&source) {
-            restored.apply(ApplyLedgerEntry { entry });
+            restored.apply(ApplyLedgerEntry { entry: entry.into() });
         }
         prop_assert_eq!(restored.view, applied);
     }
