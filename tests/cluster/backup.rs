@@ -419,6 +419,7 @@ async fn incremental_backup_survives_deletion_of_earlier_backup() -> Result<()> 
         delete(&admin, &store, backup).await?;
     }
     let mut left = files_in(store.path())?;
+    left.retain(|file| !file.starts_with(store.path().join("_markers")));
     left.retain(|file| {
         !file
             .parent()

@@ -40,8 +40,9 @@ class Minio:
     client: object
 
     def keys(self, prefix: str) -> list[str]:
+        """Returns the objects with this prefix, without the markers of the cluster."""
         listed = self.client.list_objects_v2(Bucket="chat", Prefix=prefix)
-        return [entry["Key"] for entry in listed.get("Contents", [])]
+        return [entry["Key"] for entry in listed.get("Contents", []) if "/_markers/" not in entry["Key"]]
 
     def keys_with(self, marker: bytes) -> list[str]:
         """Returns the objects of the whole bucket whose decrypted body has the marker."""

@@ -10,10 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_clock::{grid, now};
-use carillon_control::map::{
-    DeletionBlocked, FoundClaim, MetaState, RecordClaim, Standby, StandbyStep,
-};
-use carillon_objects::DeletionError;
+use carillon_control::map::{FoundClaim, MetaState, RecordClaim, Standby, StandbyStep};
 use tokio::time::{sleep, timeout};
 
 use crate::demotion::archive_store;
@@ -146,14 +143,8 @@ async fn read_own(context: &NodeContext, meta: &MetaState) -> anyhow::Result<()>
 /// When this node has no log archive, or its store does not answer.
 pub async fn delete_claims(context: &NodeContext) -> anyhow::Result<()> {
     let (store, meta) = (archive_store(context)?, context.cluster.meta());
-    let checked = async {
-        match store.check_deletion(context).await {
-            // An admin has chosen this cluster, and it cannot serve while the claim exists.
-            Err(DeletionError::Blocked(DeletionBlocked::Waiting { .. })) => Ok(()),
-            checked => Ok(checked?),
-        }
-    };
-    in_time(checked).await?;
+    // The cluster cannot serve while the claim exists, so it does not wait for `orphan_ttl`.
+    in_time(store.check_sole_writer(context)).await?;
     for subject in [Subject::Primary, Subject::Standby] {
         let path = store.claim_path(&meta.cluster_id, subject);
         in_time(store.remove(&path)).await?;

@@ -156,13 +156,15 @@ impl LogArchiver {
         let last = match &self.last {
             Some(last) => last,
             None => {
-                let (router, meta) = (&self.context.router, self.context.cluster.meta());
+                let meta = self.context.cluster.meta();
                 ensure!(
                     meta.ownership.fork == self.fork,
                     "the directory has changed"
                 );
                 self.reserved_number = meta.ownership.reserved.number;
-                let last = backup_store.own_last_checkpoint(router, &meta).await?;
+                let last = backup_store
+                    .own_last_checkpoint(&self.context, &meta)
+                    .await?;
                 self.last.insert(last)
             }
         };

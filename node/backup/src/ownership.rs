@@ -9,7 +9,8 @@ use anyhow::{bail, ensure};
 use carillon_backup_format::Checkpoint;
 use carillon_clock::now;
 use carillon_control::map::{
-    ClusterVersion, FoundCheckpoint, MetaState, OwnershipChange, UpdateOwnership, Verdict,
+    ClusterVersion, DeletionBlocked, FoundCheckpoint, MetaState, OwnershipChange, UpdateOwnership,
+    Verdict,
 };
 use carillon_objects::{DeletionError, Markers};
 use carillon_routing::router::Router;
@@ -52,6 +53,14 @@ impl BackupStore {
         self.markers().check_deletion(meta).await
     }
 
+    /// Like [`Self::check_deletion`], but passes as soon as an admin has chosen this cluster.
+    pub(super) async fn check_sole_writer(&self, context: &NodeContext) -> anyhow::Result<()> {
+        match self.check_deletion(context).await {
+            Err(DeletionError::Blocked(DeletionBlocked::Waiting { .. })) => Ok(()),
+            checked => Ok(checked?),
+        }
+    }
+
     /// Lets the cluster write its markers to this store, whose URL is `url`. Returns the directory for
     /// a new backup.
     ///
@@ -82,7 +91,7 @@ impl BackupStore {
     /// the cluster another directory.
     pub(super) async fn own_last_checkpoint(
         &self,
-        router: &Router,
+        context: &NodeContext,
         meta: &MetaState,
     ) -> anyhow::Result<Checkpoint> {
         let last = self.last_checkpoint(&meta.backup_directory()).await?;
@@ -93,12 +102,18 @@ impl BackupStore {
             generation: last.ownership_generation,
         };
         match meta.ownership.judge_checkpoint(&checkpoint) {
-            Verdict::Own => Ok(last),
+            Verdict::Own => {
+                // The meta group no longer has the hash of so old a checkpoint.
+                if last.number > 0 && last.number + 1 < meta.ownership.reserved.number {
+                    self.check_sole_writer(context).await?;
+                }
+                Ok(last)
+            }
             Verdict::Old => Ok(crate::chain::unusable(last.number, 0)),
             Verdict::Contested | Verdict::Foreign | Verdict::Taken => {
                 let fork = meta.ownership.fork;
                 let report = OwnershipChange::ReportCheckpoint { fork, checkpoint };
-                update_ownership(router, report).await?;
+                update_ownership(&context.router, report).await?;
                 bail!("another writer has continued the archive");
             }
         }

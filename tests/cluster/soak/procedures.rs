@@ -23,8 +23,9 @@ use crate::repairs::{BUG, flip_bit, skip_failed_entry, spawn_accepting_data_loss
 const FIND_LIMIT: Duration = Duration::from_secs(10);
 /// The interval between the markers in the stores.
 const MARKER_INTERVAL: Duration = Duration::from_secs(30);
-/// How far the clocks jump ahead.
-const JUMP_MS: i64 = 2 * 24 * 3_600_000;
+/// How far the clocks jump ahead. The cluster time follows, so a longer jump would end the time for
+/// edits, and the lifetime of idempotency keys.
+const JUMP_MS: i64 = 5 * 60_000;
 
 /// Runs a procedure with its fault, and waits until the cluster is healthy.
 pub async fn run(cluster: &mut Cluster, load: &Load, repair: &Repair) -> Result<()> {

@@ -12,6 +12,9 @@ use super::work::sum;
 use super::{BACKUPS_KEPT, MONTH_DAYS, Year};
 use crate::backup::files_in;
 
+/// A round deletes the old markers of a store that has more than 64.
+const MARKERS_MAX: u64 = 65;
+
 /// The fewest messages of a range of the cold tier.
 const RANGE_MESSAGES: u64 = 64;
 /// The entries of a bitmap.
@@ -179,6 +182,9 @@ impl Year {
         let mut uploads = files_in(&media)?;
         // Only the hourly sweep deletes claims, and its clock does not jump.
         uploads.retain(|file| !file.starts_with(media.join("claims")));
+        let markers = files_in(&media.join("_markers"))?.len();
+        self.at_most("markers", markers as u64, MARKERS_MAX);
+        uploads.retain(|file| !file.starts_with(media.join("_markers")));
         self.at_most("objects of uploads", uploads.len() as u64, files);
         let mut indexed = 0;
         for id in self.cluster.node_ids() {

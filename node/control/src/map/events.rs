@@ -208,7 +208,7 @@ pub enum ClusterEventKind {
     /// The restore has applied them.
     #[codec(tag = 62)]
     LedgerApplied,
-    /// The files of the restored cluster have no erased data.
+    /// The disks of the restored cluster have no erased data.
     #[codec(tag = 63)]
     LedgerFilesRewritten,
     /// No store has the ledger from the time of the backup on.
@@ -419,7 +419,7 @@ impl fmt::Display for ClusterEventKind {
             }
             ClusterEventKind::LedgerApplied => f.write_str("the restore has applied the ledger"),
             ClusterEventKind::LedgerFilesRewritten => {
-                f.write_str("the files of the restored cluster have no erased data")
+                f.write_str("the disks of the restored cluster have no erased data")
             }
             ClusterEventKind::LedgerMissing => f.write_str(
                 "warning: the ledger of the backup is missing, so the restore may undo later \

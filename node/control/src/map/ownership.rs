@@ -298,8 +298,9 @@ impl Ownership {
             Some(_) if last.hash.is_empty() || last.number == 0 => true,
             Some(0) => reserved.hashes.contains(&last.hash),
             Some(1) => reserved.previous_hash == last.hash,
-            // The store has lost the later ones.
-            Some(_) => true,
+            // The store has lost the later ones, or it is that of a copy which is behind. Then the
+            // markers show that.
+            Some(_) => self.contest.is_none() && last.generation == self.generation,
         };
         let mut displaced = self
             .displaced
