@@ -53,8 +53,8 @@ async fn cluster_survives_random_combinations_of_faults() -> Result<()> {
     let plan = Plan::new(scenario.load.seed);
     let procedures = Vec::from_iter(plan.repairs.iter().map(|repair| repair.procedure));
     println!(
-        "{} nodes, {} shards, {procedures:?}",
-        plan.nodes, plan.shards
+        "{} nodes, {} shards, {procedures:?}, clock jump: {}",
+        plan.nodes, plan.shards, plan.has_clock_jump
     );
     plan.possible.iter().for_each(|name| count(name, 0));
     run(scenario, &plan).await
@@ -145,7 +145,11 @@ async fn run(mut scenario: Scenario, plan: &Plan) -> Result<()> {
         features.check_pushes(plan.may_change_history()).await?;
         features.check_webhooks(&mut events).await?;
         features.notifications.check().await?;
-        features.check(cluster).await
+        features.check(cluster).await?;
+        if plan.has_clock_jump {
+            procedures::jump_clocks(cluster, load).await?;
+        }
+        Ok(())
     });
     let (cluster, history) = rounds.await;
     if let Some((standby, features)) = standby.zip(features) {

@@ -224,8 +224,11 @@ impl Machine for MetaMachine {
 }
 
 fn apply_and_log(state: &mut MetaState, command: MetaCommand) -> Reply {
-    // A standby sends this command for each checkpoint, so it is not logged.
-    let is_news = !matches!(command, MetaCommand::UpdateStandby(_));
+    // Each checkpoint needs one of these commands, so they are not logged.
+    let is_news = !matches!(
+        command,
+        MetaCommand::UpdateStandby(_) | MetaCommand::UpdateOwnership(_)
+    );
     let reply = apply_meta(state, command);
     if is_news {
         let epoch = state.map.epoch.0;

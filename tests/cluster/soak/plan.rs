@@ -54,6 +54,8 @@ const CROWD_PROBABILITY: f64 = 0.15;
 const CROWD_DEVICES: RangeInclusive<usize> = 300..=2_000;
 /// The name under which a run counts its crowds.
 pub const CROWD: &str = "Crowd";
+/// The name under which a run counts the jump of all clocks.
+pub const CLOCK_JUMP: &str = "ClockJump";
 
 /// The probability that a run without such a last fault ends with two procedures.
 const PROCEDURES_PROBABILITY: f64 = 0.9;
@@ -81,12 +83,10 @@ pub enum Procedure {
     ReplaceNode,
     /// A snapshot of all disks starts as another cluster with the same stores.
     CopiedCluster,
-    /// The clocks of all nodes jump ahead, and return.
-    ClockJump,
 }
 
 /// The last ones can only come first, because they need the first ids and addresses.
-const PROCEDURES: [Procedure; 10] = [
+const PROCEDURES: [Procedure; 9] = [
     Procedure::EmptyDisk,
     Procedure::MistakenInit,
     Procedure::BadBlock,
@@ -94,7 +94,6 @@ const PROCEDURES: [Procedure; 10] = [
     Procedure::MistakenMarkLost,
     Procedure::MistakenAcceptDataLoss,
     Procedure::ReplaceNode,
-    Procedure::ClockJump,
     Procedure::CopiedCluster,
     Procedure::MistakenRecovery,
 ];
@@ -150,6 +149,8 @@ pub struct Plan {
     pub has_standby: bool,
     /// The cluster still runs at that promotion. Otherwise it starts again afterwards.
     pub has_mistaken_failover: bool,
+    /// At the end, the clocks of all nodes jump ahead and return. The standby must lose nothing.
+    pub has_clock_jump: bool,
     /// The devices send ten times as often.
     pub has_heavy_load: bool,
     /// A segment of the cold tier is missing or zeroed during the first round.
@@ -173,6 +174,7 @@ impl Plan {
             has_standby: rng.random_bool(0.3),
             has_heavy_load: rng.random_bool(0.1),
             has_mistaken_failover: false,
+            has_clock_jump: false,
             lost_segment: None,
             rounds: Vec::new(),
             repairs: Vec::new(),
@@ -197,7 +199,7 @@ impl Plan {
         plan.possible = faults
             .map(name_of)
             .chain(PROCEDURES.map(name_of))
-            .chain([lost_segment::NAME, CROWD].map(str::to_owned))
+            .chain([lost_segment::NAME, CROWD, CLOCK_JUMP].map(str::to_owned))
             .chain(points.map(|crash| crash.point.to_owned()))
             .collect();
         if !has_last_fault && rng.random_bool(PROCEDURES_PROBABILITY) {
@@ -209,6 +211,7 @@ impl Plan {
             let has_crowd = rng.random_bool(CROWD_PROBABILITY);
             round.crowd = has_crowd.then(|| rng.random_range(CROWD_DEVICES));
         }
+        plan.has_clock_jump = plan.has_standby && rng.random_bool(0.5);
         plan
     }
 

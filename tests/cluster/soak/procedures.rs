@@ -10,7 +10,7 @@ use carillon_tests::load::Load;
 use carillon_tests::{eventually, rpc};
 use tokio::time::sleep;
 
-use super::plan::{Procedure, Repair};
+use super::plan::{CLOCK_JUMP, Procedure, Repair};
 use super::{SETTLE_LIMIT, count, name_of};
 use crate::copies::{take_stores, wait_contested};
 use crate::crash_points::activate;
@@ -26,6 +26,8 @@ const MARKER_INTERVAL: Duration = Duration::from_secs(30);
 /// How far the clocks jump ahead. The cluster time follows, so a longer jump would end the time for
 /// edits, and the lifetime of idempotency keys.
 const JUMP_MS: i64 = 5 * 60_000;
+/// How long the clocks stay wrong: for some checkpoints.
+const JUMP_DURATION: Duration = Duration::from_secs(10);
 
 /// Runs a procedure with its fault, and waits until the cluster is healthy.
 pub async fn run(cluster: &mut Cluster, load: &Load, repair: &Repair) -> Result<()> {
@@ -98,11 +100,6 @@ pub async fn run(cluster: &mut Cluster, load: &Load, repair: &Repair) -> Result<
             eventually(SETTLE_LIMIT, async || take_stores(cluster).await).await?;
             wait_contested(&copy, "an admin has chosen").await?;
         }
-        Procedure::ClockJump => {
-            shift_clocks(cluster, JUMP_MS)?;
-            interrupt(cluster).await?;
-            shift_clocks(cluster, 0)?;
-        }
         Procedure::ReplaceNode => {
             cluster.join().await?;
             let state = NodeState::Decommissioning;
@@ -137,9 +134,18 @@ async fn interrupt(cluster: &mut Cluster, node: u64, repair: &Repair) -> Result<
     repair.fault.heal(cluster, node).await
 }
 
-fn shift_clocks(cluster: &Cluster, shift_ms: i64) -> Result<()> {
-    let mut nodes = cluster.node_ids().into_iter();
-    nodes.try_for_each(|node| cluster.set_clock(node, ClockFault::shifted(shift_ms)))
+/// Sets the clocks of all nodes ahead, and corrects them. Timers then wait for the wrong time, so no
+/// check of notifications or webhook events may follow.
+pub async fn jump_clocks(cluster: &Cluster, load: &Load) -> Result<()> {
+    for shift_ms in [JUMP_MS, 0] {
+        for node in cluster.node_ids() {
+            cluster.set_clock(node, ClockFault::shifted(shift_ms))?;
+        }
+        sleep(JUMP_DURATION).await;
+        load.wait_progress().await?;
+    }
+    count(CLOCK_JUMP, 1);
+    Ok(())
 }
 
 async fn empty_disk(cluster: &mut Cluster, node: u64) -> Result<()> {
