@@ -23,9 +23,9 @@ use crate::repairs::{BUG, flip_bit, skip_failed_entry, spawn_accepting_data_loss
 const FIND_LIMIT: Duration = Duration::from_secs(10);
 /// The interval between the markers in the stores.
 const MARKER_INTERVAL: Duration = Duration::from_secs(30);
-/// How far the clocks jump ahead. The cluster time follows, so a longer jump would end the time for
-/// edits, and the lifetime of idempotency keys.
-const JUMP_MS: i64 = 5 * 60_000;
+/// How far the clocks jump ahead. The cluster time follows, and the test's backend rejects a webhook
+/// event that is a minute off. `archive/chain.rs` has a jump of two days.
+const JUMP_MS: i64 = 50_000;
 /// How long the clocks stay wrong: for some checkpoints.
 const JUMP_DURATION: Duration = Duration::from_secs(10);
 

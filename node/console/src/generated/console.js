@@ -1253,8 +1253,9 @@ var uU=Object.create;var dv=Object.defineProperty;var dU=Object.getOwnPropertyDe
 <li>Run <code>carillon admin take-stores --confirm</code> on the original. The problem ends there at once. A copy that still runs deletes nothing from then on.</li>
 <li>Wait for the longer <code>orphan_ttl</code> of <code>[cold]</code> and <code>[media]</code>, by default a day. Then the original deletes again. Repeat the erasures that have failed.</li>
 <li>Run <code>carillon admin backup list --store URL</code>, and delete the backups that you do not need: <code>carillon admin backup delete NAME --cluster CLUSTER-SUFFIX --store URL</code>. <code>prune</code> and the archive&#39;s retention leave them, also with the data of erased users. Until then a restore needs <code>restore.backup</code>.</li>
+<li>Run <code>carillon-node --check-restore</code> for a backup from before the contest. It lists the later entries of the ledger (<code>docs/operate/ledger.md</code>). If the other writer was this cluster&#39;s past, repeat these erasures and bans. If a copy has added some, make a backup now, and restore only that or later ones.</li>
 </ol>
-<p>If the status of the original names a directory, note it before step 2. The original returns to <code>CLUSTER</code> with a new base backup, which a standby loads. The times of the contest then restore the copy&#39;s history from <code>CLUSTER</code>, and the original&#39;s from <code>CLUSTER-SUFFIX</code>.</p>
+<p>If the status of the original names a directory, note it before step 2. The original returns to <code>CLUSTER</code> with a new base backup, which a standby loads. <strong>The times of the contest then restore the copy&#39;s history</strong> from <code>CLUSTER</code>, and the original&#39;s from <code>CLUSTER-SUFFIX</code>.</p>
 <p>If you have chosen the wrong cluster, stop it, and run the command on the right one before <code>orphan_ttl</code> has passed. If the wrong one still runs, it contests the stores once more.</p>
 <h2>Escalate when</h2>
 <p>The problem returns after you have taken the stores, and you cannot find the other cluster.</p>
