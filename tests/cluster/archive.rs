@@ -138,6 +138,8 @@ pub(super) async fn window(admin: &AdminClient, store: &str) -> Result<proto::Lo
         store: store.to_owned(),
     };
     let mut found = admin.call(request).await?.log_archives;
+    // A copy of the cluster may have left a fork.
+    found.retain(|archive| !archive.cluster_id.contains('-'));
     found.pop().context("the store has no archive")
 }
 
