@@ -38,6 +38,16 @@ pub fn because(
     })
 }
 
+/// The error of a command that continues where it has stopped. The message advises a repeat, unless
+/// the state of the cluster forbids the call: then the cause says what to do.
+pub fn interrupted(cause: ClientError, message: &str) -> anyhow::Error {
+    let message = match cause {
+        ClientError::FailedPrecondition(_) => message.to_owned(),
+        _ => format!("{message}; run the command again"),
+    };
+    anyhow::Error::new(cause).context(message)
+}
+
 /// Writes the error to stderr.
 pub fn explain(error: &anyhow::Error, output: Output) {
     let mut causes: Vec<String> = Vec::new();
@@ -191,6 +201,25 @@ mod tests {
         }));
         let advice = advice_on(&anyhow::Error::new(error));
         assert!(advice.is_some_and(|advice| advice.contains("backup repair")));
+    }
+
+    #[test]
+    fn repeat_is_advised_only_if_it_can_help() {
+        let contested = ClientError::FailedPrecondition(Box::new(carillon_client::ApiError {
+            code: Reason::StoreContested.code(),
+            reason: Reason::StoreContested.name().to_owned(),
+            message: String::new(),
+            metadata: Default::default(),
+            retry_delay: None,
+            request_id: None,
+        }));
+        let down = ClientError::Unavailable {
+            what: "delete_backups",
+            endpoint: String::new(),
+            message: String::new(),
+        };
+        assert_eq!(interrupted(contested, "failed").to_string(), "failed");
+        assert!(interrupted(down, "failed").to_string().ends_with("again"));
     }
 
     #[test]

@@ -316,6 +316,8 @@ fn commands_work(place: &Place) {
         &["admin", "settings"],
         &["admin", "settings", "--shards-min", "12", "--dry-run"],
         &["admin", "join-token"],
+        &["admin", "take-stores"],
+        &["admin", "take-stores", "--confirm"],
         &["admin", "shards", "--long"],
         &["conversation", "list", "--as", "bob"],
         &["history", "--as", "bob", "-c", "weekend-trip"],

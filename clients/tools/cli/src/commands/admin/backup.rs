@@ -15,6 +15,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::arguments::{Output, length};
+use crate::failure::interrupted;
 use crate::format;
 use crate::output;
 
@@ -399,15 +400,15 @@ async fn verify(
 }
 
 async fn repair(admin: &AdminClient, store: &str, output: Output) -> anyhow::Result<ExitCode> {
-    let doing = "cannot check the whole cold tier; run the command again";
+    let failed = |error| interrupted(error, "cannot check the whole cold tier");
     let request = proto::RepairSegmentsRequest {
         store: store.to_owned(),
     };
-    let mut progress = admin.start(request).await.context(doing)?;
+    let mut progress = admin.start(request).await.map_err(failed)?;
     let bar = output::progress_bar(output, 0, "{bar:32} {pos}/{len} segments  {eta}");
     // Each response has the numbers so far, but only new names.
     let mut all = proto::RepairSegmentsResponse::default();
-    while let Some(now) = progress.next().await.context(doing)? {
+    while let Some(now) = progress.next().await.map_err(failed)? {
         bar.set_length(now.segments_total);
         bar.set_position(now.segments);
         all.segments = now.segments;
@@ -483,7 +484,7 @@ async fn delete(
         names: names.clone(),
     };
     let deleted = admin.call(request).await;
-    let deleted = deleted.context("cannot delete all backups; run the command again")?;
+    let deleted = deleted.map_err(|error| interrupted(error, "cannot delete all backups"))?;
     if output == Output::Json {
         let mut value = to_value(&deleted);
         value["names"] = names.into();
@@ -525,6 +526,12 @@ async fn prune(
     let all = all.context("cannot list the backups")?;
     let keep_within = arguments.keep_within.unwrap_or_default();
     let names = old(&all, arguments.keep_last, keep_within, format::now_ms());
+    if !names.is_empty()
+        && arguments.dry_run
+        && let Some(contest) = super::stores::contest(admin).await?
+    {
+        output::note(&format!("no backup can be deleted now: {contest}"))?;
+    }
     if names.is_empty() || arguments.dry_run {
         return match output {
             Output::Json => Ok(output::json(&json!({ "names": names }))?),

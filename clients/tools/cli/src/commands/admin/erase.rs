@@ -1,6 +1,5 @@
 //! `carillon admin erase-user`: erases users after a confirmation, and says what remains.
 
-use anyhow::Context;
 use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
 use carillon_core::slots::SLOTS;
@@ -52,16 +51,12 @@ pub async fn run(
         dry_run,
         skip_compaction,
     };
-    let doing = || {
-        format!(
-            "cannot erase all data of {}; run the command again",
-            printable(&ids)
-        )
-    };
-    let mut progress = admin.start(request).await.with_context(doing)?;
+    let doing = format!("cannot erase all data of {}", printable(&ids));
+    let failed = |error| failure::interrupted(error, &doing);
+    let mut progress = admin.start(request).await.map_err(failed)?;
     let bar = output::progress_bar(output, SLOTS.into(), "{bar:32} {percent}%  {msg}");
     let mut last = proto::EraseUserResponse::default();
-    while let Some(now) = progress.next().await.with_context(doing)? {
+    while let Some(now) = progress.next().await.map_err(failed)? {
         last = now;
         bar.set_position(now.slots.into());
         if now.shards_rewriting > 0 {
@@ -86,7 +81,7 @@ pub async fn run(
         bar.set_message(format!("{what}: {} messages found", now.messages));
     }
     bar.finish_and_clear();
-    anyhow::ensure!(last.done, "{}", doing());
+    anyhow::ensure!(last.done, "{doing}; run the command again");
     if output == Output::Json {
         output::json(&to_value(&last))?;
         return check_segments(&last);

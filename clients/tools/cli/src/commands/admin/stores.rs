@@ -20,18 +20,24 @@ pub struct TakeArguments {
     confirm: bool,
 }
 
+/// The message of the cluster's problem, if a copy contests its stores.
+pub(super) async fn contest(admin: &AdminClient) -> anyhow::Result<Option<String>> {
+    let found = admin.call(proto::ListProblemsRequest {}).await;
+    let mut problems = found.context("cannot read the status")?.problems;
+    problems.retain(|problem| problem.kind() == proto::ProblemKind::StoreContested);
+    Ok(problems.pop().map(|problem| problem.message))
+}
+
+/// Takes the stores if that is confirmed. Otherwise only shows the contest.
 pub async fn take(
     admin: &AdminClient,
     TakeArguments { confirm }: TakeArguments,
     output: Output,
 ) -> anyhow::Result<()> {
     if !confirm {
-        let found = admin.call(proto::ListProblemsRequest {}).await;
-        let mut problems = found.context("cannot read the status")?.problems;
-        problems.retain(|problem| problem.kind() == proto::ProblemKind::StoreContested);
-        if let Some(problem) = problems.pop() {
+        if let Some(contest) = contest(admin).await? {
             return Err(advised(
-                format!("nothing was changed: {}", problem.message),
+                format!("nothing was changed: {contest}"),
                 "both clusters have one name and one ID, so check --endpoint; if this is the original, add --confirm",
             ));
         }

@@ -8,7 +8,7 @@ use carillon_proto::json::to_value;
 use clap::Args;
 
 use crate::arguments::Output;
-use crate::failure::advised;
+use crate::failure::{advised, interrupted};
 use crate::format;
 use crate::output;
 
@@ -44,7 +44,8 @@ pub async fn abandon(
         dry_run: confirm.is_none(),
     };
     let lost = admin.call(request).await;
-    let lost = lost.context("cannot handle all messages of the segment; run the command again")?;
+    let lost =
+        lost.map_err(|error| interrupted(error, "cannot handle all messages of the segment"))?;
     if output == Output::Json {
         return Ok(output::json(&to_value(&lost))?);
     }
