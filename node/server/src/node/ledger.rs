@@ -86,11 +86,15 @@ impl Node {
 
     pub(super) fn ledger_problems(&self) -> impl Iterator<Item = Problem> {
         let uploads = self.problems.ledger_uploads.error().map(|error| {
+            let action = match self.cluster().meta().ownership.contest {
+                Some(_) => "end the contest for the stores first; the entries then follow",
+                None => "check the address and the keys of the object store: carillon-node --check-stores",
+            };
             Problem::new(
                 ProblemKind::LedgerBacklog,
                 Warning,
                 format!("the ledger cannot be written, so a restore would undo the latest erasures and bans: {error}"),
-                "check the address and the keys of the object store: carillon-node --check-stores",
+                action,
             )
         });
         let steps = self.problems.ledger_steps.error().map(|error| {
