@@ -58,7 +58,7 @@ impl ColdTier {
     /// age. Returns the number of offloaded messages.
     ///
     /// # Errors
-    /// When the object store rejects the upload.
+    /// When the object store rejects the upload, or the shard accepts no range of a segment.
     pub async fn offload(
         &self,
         reader: &ShardReader,
@@ -92,8 +92,15 @@ impl ColdTier {
             if ranges.is_empty() {
                 return Ok(offloaded);
             }
+            let due: u64 = ranges.iter().map(messages_of).sum();
             let gathered = BTreeMap::from([(conversation.clone(), ranges)]);
-            offloaded += self.upload_and_offload(reader, gathered, router).await?;
+            let moved = self.upload_and_offload(reader, gathered, router).await?;
+            // For example, the followers' disks are full. A count of 0 would say that nothing is due.
+            ensure!(
+                moved > 0 || due == 0,
+                "the shard has accepted none of the ranges"
+            );
+            offloaded += moved;
             drop(alone);
             after = through;
         }
