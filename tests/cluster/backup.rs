@@ -414,6 +414,9 @@ async fn incremental_backup_survives_deletion_of_earlier_backup() -> Result<()> 
         unfinished.map(|backup| &*backup.name).eq(["fourth"]),
         "{list:?}"
     );
+    // But it may be the newest one, so a restore must name another one.
+    let newest = one_restored_node(&store, &new_cold);
+    check_restore_fails(newest, "fourth has a damaged manifest").await?;
 
     for backup in later.iter().chain([&second]) {
         delete(&admin, &store, backup).await?;

@@ -232,8 +232,7 @@ async fn copy_of_a_cluster_with_only_backups_leaves_them_alone() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn store_that_ignores_conditional_writes_is_a_problem_and_none_prevents_a_start() -> Result<()>
-{
+async fn unsafe_store_is_a_problem_and_an_unreachable_one_prevents_no_start() -> Result<()> {
     let bucket = Bucket::start().await?;
     bucket.ignore_conditions(true);
     let mut cluster = Cluster::start(ClusterOptions {
@@ -247,9 +246,20 @@ async fn store_that_ignores_conditional_writes_is_a_problem_and_none_prevents_a_
         ..ClusterOptions::default()
     })
     .await?;
-    let is_unsafe = |problem: &Problem| problem.kind() == ProblemKind::StoreUnsafe;
-    cluster.wait_problem(is_unsafe).await?;
+    let is_unsafe = |words: &'static str| {
+        move |problem: &Problem| {
+            problem.kind() == ProblemKind::StoreUnsafe && problem.message.contains(words)
+        }
+    };
+    cluster
+        .wait_problem(is_unsafe("conditional writes"))
+        .await?;
     bucket.ignore_conditions(false);
+    cluster.wait_no_problems().await?;
+
+    bucket.deny(Some("_markers"));
+    cluster.wait_problem(is_unsafe("denies access")).await?;
+    bucket.deny(None);
     cluster.wait_no_problems().await?;
 
     drop(bucket);

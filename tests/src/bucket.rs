@@ -54,6 +54,8 @@ struct Inner {
     /// The source of random faults; `None` if the store does not fail.
     faults: Mutex<Option<StdRng>>,
     ignores_conditions: Mutex<bool>,
+    /// Requests for objects whose names have this part are denied.
+    denied: Mutex<Option<&'static str>>,
     /// Delay of every answer.
     delay: Duration,
     traffic: Mutex<Traffic>,
@@ -108,6 +110,7 @@ impl Bucket {
             objects,
             faults: Mutex::default(),
             ignores_conditions: Mutex::default(),
+            denied: Mutex::default(),
             delay,
             traffic: Mutex::default(),
         });
@@ -170,6 +173,11 @@ impl Bucket {
     /// Says whether a write with `If-None-Match` replaces an object, as in older stores.
     pub fn ignore_conditions(&self, ignores: bool) {
         *lock(&self.state.ignores_conditions) = ignores;
+    }
+
+    /// Denies the access to the objects whose names have this part, as a narrow policy does.
+    pub fn deny(&self, part: Option<&'static str>) {
+        *lock(&self.state.denied) = part;
     }
 
     /// Stops the faults.
@@ -386,6 +394,9 @@ async fn answer(State(state): State<Arc<Inner>>, request: Request) -> Response {
     let path = head.uri.path().trim_matches('/');
     let key = path.strip_prefix(BUCKET).unwrap_or_default();
     let key = key.trim_start_matches('/');
+    if lock(&state.denied).is_some_and(|part| key.contains(part)) {
+        return respond(StatusCode::FORBIDDEN, "AccessDenied".into());
+    }
     let query = head.uri.query().unwrap_or_default();
     let query: BTreeMap<String, String> = query
         .split('&')

@@ -9,8 +9,9 @@ use carillon_crds::backup::{BackupPhase, ImBackupStatus};
 use carillon_crds::{ImBackup, ImBackupSchedule, ImCluster};
 use carillon_e2e::chat::{ChatCluster, NAME, READY_LIMIT, message, reason};
 use carillon_e2e::{Bed, Cluster, Order, turn, until, until_gone};
+use carillon_proto::v1::BanUserRequest;
 use carillon_tests::harness::skip;
-use carillon_tests::rpc;
+use carillon_tests::{eventually, rpc};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
@@ -21,6 +22,7 @@ use crate::disks::empty_volume;
 use crate::standby::{ANN, backups, client, credentials, reads, said};
 
 const SCHEDULE: &str = "minutely";
+const SPAMMER: &str = "backups-spammer";
 /// Time limit for a backup: a minute until it is due, and operators that are killed meanwhile.
 const BACKUP_LIMIT: Duration = Duration::from_secs(180);
 
@@ -98,6 +100,7 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
     };
     let prefix = format!("{:08x}", rand::random::<u32>());
     let (store, mut spec) = (format!("s3://chat/{prefix}"), one_node(&endpoint));
+    spec["backups"]["ledger"] = json!({"store": store});
     let chat = ChatCluster::create_with(&cluster, "backups", &spec, vec![credentials()]).await?;
     chat.ready().await?;
     client(&chat)
@@ -203,12 +206,14 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
         "{objects}"
     );
 
+    ban_spammer(&chat, &endpoint, &prefix).await?;
     spec["restore"] = json!({"store": store, "backup": last.backup});
     let restored =
         ChatCluster::create_with(&cluster, "restored", &spec, vec![credentials()]).await?;
     let elsewhere = async {
         restored.ready().await?;
         reads(&restored, "kept").await?;
+        check_spammer_is_banned(&restored).await?;
         restore_after_data_loss(&restored).await
     };
     let in_place = async {
@@ -222,6 +227,33 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
     tenant.remove().await?;
     restored.remove().await?;
     chat.remove().await
+}
+
+/// Bans a user after the backups, and waits until the ledger has that.
+async fn ban_spammer(chat: &ChatCluster, endpoint: &str, prefix: &str) -> anyhow::Result<()> {
+    let ledger = format!("{prefix}/_ledger/");
+    let objects = async || anyhow::Ok(listing(endpoint, &ledger).await?.matches("<Key>").count());
+    let before = objects().await?;
+    let ban = BanUserRequest {
+        user_id: SPAMMER.to_owned(),
+        ..BanUserRequest::default()
+    };
+    let target = chat.access().await?.target(&chat.address().await?)?;
+    target.backend().ban_user(ban).await?;
+    eventually(BACKUP_LIMIT, async || {
+        ensure!(objects().await? > before, "the ledger lacks the ban");
+        Ok(())
+    })
+    .await
+}
+
+async fn check_spammer_is_banned(chat: &ChatCluster) -> anyhow::Result<()> {
+    let spam = rpc::send_request(&rpc::direct_id(SPAMMER, ANN), "spam", rpc::text("spam"));
+    let mut client = client(chat).await?;
+    let sent = client.send_message(rpc::as_user(SPAMMER, spam)).await;
+    let status = sent.err().context("the restore has undone the ban")?;
+    ensure!(status.message().contains("banned"), "{status}");
+    Ok(())
 }
 
 /// A restored cluster loses its only volume, and restores the same backup again.
@@ -355,6 +387,7 @@ async fn restore_in_place(chat: &ChatCluster, backup: &str) -> anyhow::Result<()
         String::from_utf8_lossy(&status.stdout).contains("has taken over from cluster");
     ensure!(is_promoted, "{status:?}");
     reads(chat, "kept").await?;
+    check_spammer_is_banned(chat).await?;
     let claims = chat.namespace.api::<PersistentVolumeClaim>();
     until_gone(&claims, "data-chat-0", READY_LIMIT).await?;
     let later = rpc::as_user(ANN, said("later"));
