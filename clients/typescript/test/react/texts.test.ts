@@ -16,8 +16,6 @@ const NOT_FOR_USERS = `
   REPORT_NOT_FOUND IMPORT_OUT_OF_ORDER CONVERSATION_NOT_EMPTY ATTRIBUTE_NOT_DECLARED HELLO_EXPECTED
   HELLO_REPEATED CURSOR_BEYOND_HEAD SEQ_BEYOND_END REASON_UNSPECIFIED REASON_REQUIRED WEBHOOK_NOT_CONFIGURED
   STORE_OF_OTHER_USER FLUSH_TIMEOUT TOO_MANY_UNACKNOWLEDGED`.split(/\s+/);
-/** The outcome of a repeated call that is not known in detail. The general text fits these. */
-const OF_REPEATED_CALLS = ["ALREADY_APPLIED", "ALREADY_REJECTED", "IDEMPOTENCY_KEY_EXPIRED"];
 
 function allReasons() {
   const table = read("../../node/proto/src/errors.rs");
@@ -33,7 +31,7 @@ function allReasons() {
 test("each error that a user can meet has a text", () => {
   const general = ENGLISH.error({});
   const without = allReasons().filter(reason => ENGLISH.error({ reason }) === general);
-  expect(without.sort()).toEqual([...NOT_FOR_USERS.filter(Boolean), ...OF_REPEATED_CALLS].sort());
+  expect(without.sort()).toEqual(NOT_FOR_USERS.filter(Boolean).sort());
 });
 
 test("no text of an error repeats its message", () => {
