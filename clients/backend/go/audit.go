@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// More than the audit log keeps, and too few for a node to reject the headers.
+// Longer texts are cut. This is more than the audit log keeps, and less than a node rejects.
 const auditTextBytesMax = 1024
 
 // Audit is what the audit log records with a call. Both texts may be empty.

@@ -77,6 +77,7 @@ func NewClient(options Options) (*Client, error) {
 	if len(options.Endpoints) == 0 {
 		return nil, errors.New("there is no endpoint; list https://HOST:PORT")
 	}
+
 	config := &tls.Config{}
 	if options.CA != nil {
 		config.RootCAs = x509.NewCertPool()
@@ -84,6 +85,7 @@ func NewClient(options Options) (*Client, error) {
 			return nil, errors.New("the option CA has no certificate; pass the text of a PEM file")
 		}
 	}
+
 	for _, endpoint := range options.Endpoints {
 		connection, err := newConnection(endpoint, config)
 		if err != nil {
@@ -154,6 +156,8 @@ func (c caller) Invoke(ctx context.Context, method string, request, response any
 		headers.Set("carillon-user", *c.userID)
 	}
 	setAuditHeaders(ctx, headers)
+
+	// All attempts have the same id and the same idempotency key, so the call takes effect once.
 	request = withRetryID(request)
 	var key string
 	return c.client.retry(metadata.NewOutgoingContext(ctx, headers), func(ctx context.Context, n node) (err *Error) {

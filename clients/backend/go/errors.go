@@ -37,6 +37,8 @@ func (e *Error) Unwrap() error { return e.cause }
 func newError(cause error, trailers metadata.MD, method, endpoint string) *Error {
 	answer := status.Convert(cause)
 	details := answer.Details()
+
+	// An error without details does not come from a node, so another attempt may succeed.
 	err := &Error{Code: answer.Code(), Retryable: len(details) == 0, cause: cause}
 	if ids := trailers.Get("x-request-id"); len(ids) > 0 {
 		err.RequestID = ids[0]

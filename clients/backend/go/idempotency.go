@@ -39,7 +39,7 @@ func (c *Client) newIdempotencyKey(ctx context.Context, n node) (string, *Error)
 		if err := n.invoke(ctx, carillonv1.Chat_GetServerInfo_FullMethodName, request, response); err != nil {
 			return "", err
 		}
-		// The monotonic clock would stand still while the machine sleeps.
+		// Round(0) removes the monotonic clock, which would stand still while the machine sleeps.
 		info = &serverInfo{response, time.Now().Round(0)}
 		c.serverInfo.Store(info)
 	}

@@ -21,6 +21,7 @@ func (c *Client) retry(parent context.Context, attempt func(context.Context, nod
 	}
 	// A node that never answers must leave time for another node.
 	attemptMax := time.Until(deadline) / 2
+
 	for failures := 0; ; failures++ {
 		index := c.current.Load()
 		ctx, cancel := context.WithTimeout(parent, min(attemptMax, time.Until(deadline)))
@@ -35,6 +36,8 @@ func (c *Client) retry(parent context.Context, attempt func(context.Context, nod
 		if !err.Retryable || c.closed.Load() {
 			return err
 		}
+
+		// Change to the next node, unless another call has done so.
 		c.current.CompareAndSwap(index, (index+1)%int64(len(c.nodes)))
 		wait := err.RetryDelay
 		if wait == 0 {
@@ -44,6 +47,7 @@ func (c *Client) retry(parent context.Context, attempt func(context.Context, nod
 		if failures+1 == attemptsMax || wait >= time.Until(deadline) {
 			return err
 		}
+
 		select {
 		case <-time.After(wait):
 		case <-parent.Done():

@@ -35,7 +35,7 @@ type Chunk struct{ Text, Status string }
 type Stream struct {
 	// Chunks runs in another goroutine. A stop cancels its context.
 	Chunks func(context.Context) iter.Seq2[Chunk, error]
-	// MayStop decides whose stop counts. If it is nil, everybody's does.
+	// MayStop decides whose stop counts. If it is nil, each user's does.
 	MayStop func(userID string) bool
 }
 
@@ -57,6 +57,7 @@ func StreamMessage(ctx context.Context, chat v1.ChatClient, request *v1.SendMess
 	chunks, ended := make(chan Chunk), make(chan error, 1)
 	go func() { ended <- stream.read(reading, chunks) }()
 	mayStop := func(id string) bool { return stream.MayStop == nil || stream.MayStop(id) }
+
 	timer := time.NewTimer(0)
 	for {
 		var stoppedBy []string
@@ -76,6 +77,7 @@ func StreamMessage(ctx context.Context, chat v1.ChatClient, request *v1.SendMess
 		if err != nil {
 			return Streamed{Sent: w.sent}, err
 		}
+
 		if slices.ContainsFunc(stoppedBy, mayStop) {
 			cancel()
 			err = w.send(ctx, len(w.text))
@@ -99,6 +101,8 @@ func (s Stream) read(ctx context.Context, chunks chan<- Chunk) error {
 }
 
 // writer has the text that is in no message yet, and how much of it the readers have.
+// While the text grows, readers get pieces with the new text, which the cluster does not store.
+// A piece may be lost, so the whole text is repeated at intervals.
 type writer struct {
 	chat             v1.ChatClient
 	request          *v1.SendMessageRequest
@@ -117,6 +121,7 @@ func (w *writer) add(ctx context.Context, chunk Chunk) error {
 	}
 	bytesMax := max(textBytesMax-proto.Size(w.request.Content), textBytesMin)
 	for len(w.text) > bytesMax {
+		// End the message after a line in its second half, or else between two characters.
 		end := strings.LastIndexByte(w.text[:bytesMax], '\n') + 1
 		if end <= bytesMax/2 {
 			for end = bytesMax; end > bytesMax-utf8.UTFMax && !utf8.RuneStart(w.text[end]); {
@@ -137,6 +142,7 @@ func (w *writer) show(ctx context.Context) ([]string, error) {
 	} else if !w.changed {
 		return nil, nil
 	}
+
 	text := wholeCharacters(w.text)
 	request := &v1.SendPartialMessageRequest{ConversationId: w.request.ConversationId, Partial: &v1.PartialMessage{
 		ClientMessageId: w.id,
@@ -146,6 +152,7 @@ func (w *writer) show(ctx context.Context) ([]string, error) {
 		Markdown:        w.request.Content.GetMarkdown(),
 	}}
 	w.shownBytes, w.changed = len(text), false
+
 	ctx, cancel := context.WithTimeout(ctx, repeatInterval)
 	defer cancel()
 	response, err := w.chat.SendPartialMessage(ctx, request)

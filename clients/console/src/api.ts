@@ -68,8 +68,9 @@ function onError({ code }: CallError) {
   if (code === "unauthenticated") checkSession();
 }
 
-// A failed read shows its error at once, and a live one repeats anyway. Each reading of content is recorded,
-// so none repeats by itself. A forwarded port works while the browser has no network.
+// A failed read shows its error at once, and a live one repeats anyway. The audit log records each read
+// of content, so none repeats automatically. Calls go out also if the browser reports no network, because a
+// forwarded port still works then.
 export const queries = new QueryClient({
   queryCache: new QueryCache({ onError }),
   mutationCache: new MutationCache({ onError }),

@@ -235,7 +235,7 @@ export interface TimelineSnapshot {
   readonly draft: contract.Draft | undefined;
   /** The conversation's row, if the user's list has it. */
   readonly row: ConversationRow | undefined;
-  /** True until the store is read, and while the first page of an empty window is on its way. */
+  /** True until the store is read, and while the first page of an empty window is in flight. */
   readonly loading: boolean;
   /** Why the last page could not be read, such as `CONVERSATION_NOT_FOUND`. Transient errors are retried. */
   readonly error: CarillonError | undefined;

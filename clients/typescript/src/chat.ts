@@ -29,6 +29,7 @@ function isInOrder(id: string) {
   return one <= other;
 }
 
+/** Returns the id, or throws `INVALID_ID`. */
 function checked(id: string, form: RegExp) {
   if (typeof id === "string" && form.test(id) && isInOrder(id)) return id;
   throw new CarillonError(
@@ -60,12 +61,15 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
   }
   if (!(options.endpoints ? areEndpoints(options.endpoints) : globalThis.location))
     throw new TypeError("cannot open the chat: set `endpoints` to http:// or https:// URLs");
+
   const store = options.store ?? indexedDbStore(`carillon/${user}`);
   const device = await Device.open(options, store, limits).catch(async error => {
     await store.close().catch(() => {});
     throw error;
   });
+
   const { call, suspend, resume, setActive, close } = device;
+  /** Expands `@bob`, and checks the id. An id from the list needs no check: it may be of a newer kind. */
   function fullId(id: string) {
     if (device.listedIds.has(id)) return id;
     const expand = (short: string) => (short.startsWith("@") ? direct(user, short.slice(1)) : short);
@@ -73,6 +77,7 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
     if (root) return threadId(checked(expand(root.conversation), PARENT_ID), root.seq);
     return checked(expand(id), CONVERSATION_ID);
   }
+
   return {
     user,
     device: device.id,
@@ -93,6 +98,8 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
       const response = await call(method, request, generation);
       // The cluster announces no changes of profiles, so the views would keep the old one.
       if (method === "UpdateProfile") await device.fetchProfile(user);
+
+      // Not each change causes an event, so the views of all tabs learn of the call, and read again.
       if (/^(Get|List|Search|Sync)/.test(method)) return response;
       const { user_id, member_id, member_ids }: Record<string, string | string[]> = Object(request);
       const named = user_id ?? member_id ?? member_ids;

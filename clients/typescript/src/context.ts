@@ -38,7 +38,7 @@ export type Signal =
   | { type: "event"; event: ConnectionEvent }
   /** The application has made a call that changes something, for these users if it names any. */
   | { type: "called"; method: string; users: string[] | undefined }
-  /** To the leading tab, which answers with the status unless it is frozen. */
+  /** To the leading tab, which answers with the status unless the browser has paused it. */
   | { type: "ping" }
   /** What the store does not tell about a message in flight: its upload's progress, or that it waits. */
   | { type: "delivery"; conversation: string; id: string; delivery: Delivery }

@@ -1,4 +1,6 @@
-// One tab's part of a device: its store, its status, and its turn to lead.
+// One tab's part of a device. All tabs with the same store are one device, and one leads: it holds the
+// stream, and stores the events. The others read the store, and get signals. A tab's turn lasts from when it
+// asks to lead until it is suspended, closes, or loses the lock to another tab.
 import { watchActivity } from "./activity.ts";
 import type { ChatOptions, Limits, Status, Unsent } from "./api.ts";
 import type { ConnectionOptions } from "./connection/api.ts";
@@ -17,7 +19,7 @@ import { isEqual } from "./views/view.ts";
 
 const PROFILES_BATCH_MAX = 100;
 const TOKEN_TIMEOUT_MS = 10_000;
-/** A waiting tab pings the leading one this often. After some pings without an answer it takes the lead. */
+/** A waiting tab pings the leading one this often. After some pings without an answer it takes over. */
 const PING_MS = 1_000;
 const UNANSWERED_PINGS_MAX = 3;
 
@@ -61,6 +63,7 @@ export class Device implements Context {
   closing: Promise<Unsent[]> | undefined;
   /** Aborts when the status becomes `closed`. */
   readonly ended = new AbortController();
+  /** Whether the page is in use, and the value with which the application has replaced that. */
   #isInUse = true;
   #chosenActive: boolean | undefined;
 
@@ -75,6 +78,8 @@ export class Device implements Context {
         const work = async ({ device }: Records) => (isWriting ? migrate(transaction, device) : device);
         return Records.run(transaction, initial, work, isWriting);
       });
+
+    // Only a new or an older store needs a write.
     let [record] = await load("read");
     if (record.device === initial.device || record.version !== initial.version)
       [record] = await load("durable");
@@ -82,6 +87,7 @@ export class Device implements Context {
       const message = `cannot open the chat of ${user}: the store belongs to ${record.user}; use one store for each user`;
       throw new CarillonError("failed_precondition", message, "STORE_OF_OTHER_USER");
     }
+
     const device = new Device(options, store, limits, { ...initial, device: record.device });
     await device.#tabs.ready;
     if (globalThis.document)
@@ -131,7 +137,7 @@ export class Device implements Context {
         Records.run(transaction, this.#record, work, mode !== "read"),
       );
     } catch (error) {
-      // The tab with the newer SDK must get the lead.
+      // The tab with the newer SDK must become the leading one.
       if (error instanceof CarillonError && error.reason === "STORE_TOO_NEW") this.#stop("closed", error);
       throw error;
     }
@@ -147,8 +153,8 @@ export class Device implements Context {
 
   inOrder: Context["inOrder"] = (id, write) => {
     const done = Promise.resolve(this.#writes.get(id)).then(write);
-    const forget = (): unknown => this.#writes.get(id) === last && this.#writes.delete(id);
-    const last = done.then(forget, forget);
+    const remove = (): unknown => this.#writes.get(id) === last && this.#writes.delete(id);
+    const last = done.then(remove, remove);
     this.#writes.set(id, last);
     return done;
   };
@@ -251,7 +257,10 @@ export class Device implements Context {
     });
   }
 
-  /** Waits for this tab's turn, and leads. With `steal` it takes the turn of a frozen tab. */
+  /**
+   * Waits for this tab's turn, and leads. With `steal` it takes the turn of a tab that the browser has
+   * paused.
+   */
   #start(steal = false) {
     const turn = (this.#turn = new AbortController());
     const { signal } = turn;
@@ -259,6 +268,7 @@ export class Device implements Context {
     const onTabClosed = (tab: string, callback: () => void) => this.#tabs.onClosed(tab, signal, callback);
     const ping = () =>
       this.#unansweredPings++ < UNANSWERED_PINGS_MAX ? this.#tabs.post({ type: "ping" }) : restart(true);
+
     let hasWritten = false;
     // A tab that wakes gets the frames of its old stream, maybe before it learns that it no longer leads.
     const write: Context["write"] = async (work, mode) => {
@@ -270,6 +280,7 @@ export class Device implements Context {
       hasWritten = true;
       return result;
     };
+
     this.#setStatus({ state: "connecting", features: this.status.features });
     this.#postWatch();
     this.#turnEnded = this.#turnEnded

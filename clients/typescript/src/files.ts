@@ -61,6 +61,7 @@ export async function transfer(
     const code = controller.signal.aborted ? "deadline_exceeded" : "unavailable";
     return new CarillonError(code, `cannot upload the file: ${why}`, "UPLOAD_FAILED", {}, retryDelayMs);
   };
+
   if (signal?.aborted) throw failed("it was canceled", 0);
   const abort = () => controller.abort();
   signal?.addEventListener("abort", abort);
@@ -79,6 +80,7 @@ export async function transfer(
   })
     .catch(error => Promise.reject(failed(error.message, 0)))
     .finally(() => clearTimeout(timer));
+
   if (status < 300) return created.url!;
   const isTransient = status >= 500 || status === 408 || status === 429;
   throw failed(`the media store responds with status ${status}`, isTransient ? 0 : undefined);

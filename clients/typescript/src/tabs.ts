@@ -43,8 +43,8 @@ export class Tabs {
   }
 
   /**
-   * Runs `work` once no other tab leads, unless `signal` aborts before. With `steal` it ends the lead of the
-   * other tab. Resolves also when another tab steals the lead.
+   * Runs `work` once no other tab leads, unless `signal` aborts before. With `steal` it takes the lock from
+   * the other tab. Resolves also when another tab steals the lock.
    */
   async lead(signal: AbortSignal, steal: boolean, work: () => Promise<void>) {
     if (!this.#locks) return work();

@@ -19,6 +19,7 @@ export function App({ chat }: { chat: Chat }) {
   const { state, error } = useStatus(chat);
   // A sign-out in any tab closes the chat in all of them.
   if (state === "closed") return <SignIn user={chat.user} error={error} />;
+
   return (
     <ChatProvider chat={chat} texts={texts} mediaHosts={[location.host]}>
       <main className="carillon app" data-open={id !== undefined}>

@@ -22,6 +22,7 @@ import { useTexts } from "./language.ts";
 import { navigate, open } from "./route.ts";
 import { describeStatus } from "./status.ts";
 
+/** The bar above the open conversation, with its name and the buttons for its dialogs. */
 export function Header({
   timeline: { id, row },
   scrollTo,
@@ -38,6 +39,7 @@ export function Header({
   const other = useProfile(chat, otherId);
   const presence = usePresence(chat, otherId);
   const group = useConversation(chat, otherId ? undefined : id).value;
+
   const [dialog, setDialog] = useState<"details" | "pins">();
   const close = () => setDialog(undefined);
   const known = other?.name || row?.title || otherId || group?.name || id;

@@ -35,7 +35,7 @@ async function start(user: string) {
   );
 }
 
-// No top-level await: a language's chunk imports this one, and would wait for it forever.
+// No top-level await: a language's chunk imports this one, and would wait for it without end.
 async function main() {
   applyTheme();
   // If a language cannot load, English stays.

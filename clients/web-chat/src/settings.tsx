@@ -17,10 +17,12 @@ export function applyTheme(theme?: string) {
 export function Settings({ onClose }: { onClose(): void }) {
   const chat = useChat();
   const texts = useTexts();
+
   function leave() {
     writeSetting(LAST_USER_KEY, "");
     signOut(chat).then(() => switchUser(), reportError);
   }
+
   return (
     <SettingsDialog onClose={onClose}>
       <div className="carillon-section">

@@ -23,6 +23,7 @@ import { describeStatus } from "./status.ts";
 /** The contract's limit for a query. */
 const QUERY_LENGTH_MAX = 500;
 
+/** The side with the conversation list: the user's bar, the search, and the state of the connection. */
 export function Sidebar({ selectedId }: { selectedId: string | undefined }) {
   const chat = useChat();
   const texts = useTexts();
@@ -36,6 +37,7 @@ export function Sidebar({ selectedId }: { selectedId: string | undefined }) {
   const [dialog, setDialog] = useState<"new" | "settings" | "contacts" | "scheduled">();
   const name = profile?.name || chat.user;
   const close = () => setDialog(undefined);
+
   return (
     <nav aria-label={texts.chats}>
       <div className="bar">

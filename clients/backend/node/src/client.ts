@@ -9,7 +9,7 @@ import { Attempts } from "./retry.js";
 import * as v1 from "./v1.js";
 
 const TIMEOUT_MS = 10_000;
-/** More than the audit log keeps, and too few for a node to reject the headers. */
+/** Longer texts are cut. This is more than the audit log keeps, and less than a node rejects. */
 const AUDIT_TEXT_BYTES_MAX = 1_024;
 const ENDPOINT = /^https?:\/\/[^/@?#\s]+:\d+\/?$/;
 

@@ -26,6 +26,8 @@ export class CarillonError extends Error {
     this.code = cause.code;
     this.reason = info?.reason ?? "";
     this.metadata = info?.metadata ?? {};
+
+    // An error without details does not come from a node, so another attempt may succeed.
     this.retryable = cause.details.length === 0 || retry !== undefined;
     this.retryDelayMs = retry?.retryDelay && durationMs(retry.retryDelay);
     this.requestId = cause.metadata.get("x-request-id") ?? "";

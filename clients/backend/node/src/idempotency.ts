@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import type * as v1 from "./v1.js";
 
 export const KEY_HEADER = "idempotency-key";
-/** Reads, sends and read marks. */
+/** Reads, sends and read marks need no key, because a repetition changes nothing. */
 export const TAKES_NO_KEY =
   /^((Check|Explain|Get|Inspect|List|Search|Sync)\w*|MarkRead|Send(Partial)?Message)$/;
 /** How long a client uses an answer of `GetServerInfo`. */

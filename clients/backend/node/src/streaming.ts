@@ -18,7 +18,7 @@ const STATUS_CHARACTERS_MAX = 64;
 export type Chunk = string | { status: string };
 
 export interface StreamOptions {
-  /** Decides whose stop counts. Default: everybody's. */
+  /** Decides whose stop counts. Default: each user's. */
   mayStop?: ((userId: string) => boolean) | undefined;
 }
 
@@ -45,14 +45,17 @@ export async function streamMessage(
   const ended = new AbortController();
   const source = typeof chunks === "function" ? chunks(ended.signal) : chunks;
   const iterator = source[Symbol.asyncIterator]();
+
   let next: PromiseSettledResult<IteratorResult<Chunk>> | undefined;
   let wake = () => {};
+  // The next chunk and the timer both wake the loop below.
   // `Promise.race` would keep a reaction for each interval of a long wait.
   async function read() {
     next = undefined;
     [next] = await Promise.allSettled([(async () => iterator.next())()]);
     wake();
   }
+
   const timer = setInterval(() => wake(), PIECE_INTERVAL_MS);
   let stopped = false;
   try {
@@ -69,12 +72,17 @@ export async function streamMessage(
     ended.abort();
     void Promise.allSettled([iterator.return?.()]);
   }
+
   const sent = await writer.finish();
   if (!stopped && next?.status === "rejected") throw next.reason;
   return { sent, stopped };
 }
 
-/** The text that is in no message yet, and how much of it the readers have. */
+/**
+ * The text that is in no message yet, and how much of it the readers have.
+ * While the text grows, readers get pieces with the new text, which the cluster does not store.
+ * A piece may be lost, so the whole text is repeated at intervals.
+ */
 class Writer {
   readonly #chat: ChatCalls;
   readonly #request: v1.SendMessageRequest;
@@ -104,6 +112,8 @@ class Writer {
     this.#text += text;
     this.#status = [...status].slice(0, STATUS_CHARACTERS_MAX).join("");
     this.#changed = true;
+
+    // A full message ends after a line in its second half, or else between two characters.
     while (Buffer.byteLength(this.#text) > this.#bytesMax) {
       const { read } = new TextEncoder().encodeInto(this.#text, new Uint8Array(this.#bytesMax));
       const lineEnd = this.#text.lastIndexOf("\n", read - 1) + 1;
@@ -119,12 +129,14 @@ class Writer {
     if (nowMs < this.#pieceAtMs || (nowMs < this.#repeatAtMs && !this.#changed)) return [];
     if (nowMs >= this.#repeatAtMs)
       [this.#offset, this.#repeatAtMs] = [0, nowMs + REPEAT_INTERVAL_MS];
+
     const { conversationId, clientMessageId } = this.#request;
     const { markdown } = this.#content;
     const text = wholeCharacters(this.#text.slice(this.#offset));
     const partial = { clientMessageId, offset: this.#offset, text, status: this.#status, markdown };
     this.#offset += text.length;
     this.#changed = false;
+
     try {
       const options = { timeoutMs: REPEAT_INTERVAL_MS };
       const response = await this.#chat.sendPartialMessage({ conversationId, partial }, options);

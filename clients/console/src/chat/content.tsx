@@ -56,6 +56,7 @@ export function MessageView(props: { message: Message; actions?: ReactNode; chil
   const [kind, details] = Object.entries(change)[0] ?? [];
   // The names of a system message's fields say enough, and a new kind needs no code here.
   const { actor_id: __, ...fields } = (details ?? {}) as Record<string, unknown>;
+
   return (
     <div className="entry" data-system={!content}>
       <div className="row">
@@ -95,6 +96,7 @@ export function ContentView({ content }: { content: Content }) {
   const styles = spans
     .filter(span => span.emphasis !== "EMPHASIS_SPOILER")
     .map(({ link_url, ...span }) => (link_url ? { ...span, emphasis: "EMPHASIS_UNDERLINE" as const } : span));
+
   return (
     <>
       {reply_to_seq && <small className="muted">In reply to seq {reply_to_seq}</small>}
@@ -135,6 +137,7 @@ export function AttachmentView({ attachment: { fallback, ...one } }: { attachmen
   texts.push(link?.site_name, contact?.name, contact?.user_id, forwarded?.title, media?.name);
   if (!isUpload(media?.url)) texts.push(media?.url);
   if (!isUpload(preview)) texts.push(preview);
+
   return (
     <div className="attachment">
       <small className="row muted">
@@ -174,6 +177,7 @@ export function Upload({
   const urls = [...new Set([media.url ?? "", preview ?? ""])].filter(isUpload);
   const thumbnail = thumbnailOf(media);
   if (!urls.length && !thumbnail) return null;
+
   return (
     <div className="row">
       {urls.map(url => (
@@ -197,6 +201,7 @@ function Version(props: { address?: string; inline?: string; name: string; isPic
   const [[isShown, setShown], [brokenUrl, setBrokenUrl]] = [useState(false), useState<string>()];
   const { url = inline, hasFailed } = useUrl(isPicture || isShown ? address : undefined);
   const isBroken = url && url === brokenUrl;
+
   return (
     <div className="row">
       {hasFailed && <span className="muted">The file is not available.</span>}

@@ -4,7 +4,7 @@ import { conversationId } from "../location.ts";
 
 const PAGES_MAX = 5;
 const CHOICES_MAX = 20;
-/** An id must also work while shards are down, so the search gives up soon. */
+/** An id must also work while shards are down, so the search has a short timeout. */
 const SEARCH_MS = 3_000;
 
 export interface Meaning {
@@ -33,7 +33,10 @@ async function search(method: (typeof SEARCHES)[string], query: string) {
   return found;
 }
 
-/** What the text of an input can mean. A name never replaces a possible id unasked: anybody can take it. */
+/**
+ * The users or groups that the text in an input can mean. With several, the caller asks the person. A text
+ * that can be an id always stays a choice, because any user can take another's id as a name.
+ */
 export async function meaningsOf(
   input: string,
   text: string,

@@ -51,14 +51,19 @@ const refresh = () => queries.invalidateQueries({ predicate: isRecorded });
 export function UrlForm({ submit, children }: { submit: string; children: ReactNode }) {
   const [values, change] = useUrlQuery();
   const form = useRef<HTMLFormElement>(null);
+
   useLayoutEffect(() => {
     for (const input of form.current!.querySelectorAll<HTMLInputElement>("[name]")) {
       input.value = values[input.name] ?? "";
     }
   }, [JSON.stringify(values)]);
+
   const may = useMay();
   const [question, setQuestion] = useState<{ text: string; meanings: Meaning[]; choose(id: string): void }>();
-  /** `chosen` has the ids of the inputs that are clear. */
+
+  /**
+   * Turns each changed input into an id, and asks if it has several meanings. `chosen` has the ids so far.
+   */
   async function apply(chosen: Record<string, string> = {}) {
     const typed = JSON.stringify(valuesOf(form.current!));
     setQuestion(undefined);
@@ -74,6 +79,7 @@ export function UrlForm({ submit, children }: { submit: string; children: ReactN
     if (Object.entries(chosen).every(([name, id]) => id === values[name])) void refresh();
     else change(chosen);
   }
+
   return (
     <form
       ref={form}
@@ -130,8 +136,8 @@ export const flags = (values: Record<string, string | number | undefined>) =>
     .map(([name, value]) => (value ? sh` --${name} ${value}` : ""))
     .join("");
 
-/** An enum value without its prefix, which has `prefixWords` words. */
-export const named = (value: string | undefined, prefixWords: number) =>
+/** An enum value in words, without its prefix: `enumWords("JOIN_RULE_ON_REQUEST", 2)` is "on request". */
+export const enumWords = (value: string | undefined, prefixWords: number) =>
   words(value).split(" ").slice(prefixWords).join(" ");
 
 /** Like `usePages`, for a filtered list: it goes on while the last page is empty. */

@@ -3,26 +3,29 @@
 import type { contract } from "@carillon/client";
 import { useEffect, useEffectEvent, useRef, useState } from "react";
 
-/** The next attempt comes at a random moment within this time, unless an overloaded node names a spread. */
+/** The next attempt comes after a random part of this time, unless an overloaded node names a spread. */
 const RETRY_MS = 3_000;
 const SPREAD_MS_MAX = 60_000;
-/** As in the node: a stream without a frame for so many heartbeat intervals is dead. */
+/** As in the node: a stream without a frame for this many heartbeat intervals is dead. */
 const SILENT_INTERVALS_MAX = 3;
 
 /** `live` is proven by a frame about the team. In all other states the caller must poll. */
 export type QueueState = "connecting" | "waiting" | "live";
 
+/** Holds a stream as the agent, which watches `team`, and calls `onChange` after each change of its queue. */
 export function useQueueStream(user_id: string, team: string | undefined, onChange: () => void): QueueState {
   const [[hasStarted, setStarted], [liveTeam, setLiveTeam]] = [useState(false), useState<string>()];
   const sendWatch = useRef<() => void>(undefined);
   const changed = useEffectEvent(onChange);
   const teams = useEffectEvent(() => (team ? [team] : []));
   useEffect(() => sendWatch.current?.(), [team]);
+
   useEffect(() => {
     // A reload stays the same device, because a user has only 100 of them.
     const device_id = (sessionStorage.queueDevice ??= `console-queue-${crypto.randomUUID().slice(0, 8)}`);
     let [socket, timer] = [undefined as WebSocket | undefined, 0];
     let spreadMs = 0;
+
     const send = (frame: contract.ClientFrame) => socket!.send(JSON.stringify(frame));
     function end(reconnects: boolean) {
       socket!.onopen = socket!.onmessage = socket!.onclose = null;
@@ -34,6 +37,7 @@ export function useQueueStream(user_id: string, team: string | undefined, onChan
       if (reconnects)
         timer = window.setTimeout(connect, Math.random() * (spreadMs > 0 ? spreadMs : RETRY_MS));
     }
+
     function connect() {
       let silentIntervals = 0;
       spreadMs = 0;
@@ -44,6 +48,7 @@ export function useQueueStream(user_id: string, team: string | undefined, onChan
       );
       socket.onopen = () => send({ hello: { user_id, device_id, platform: "console-queue", pinned: true } });
       socket.onclose = () => end(true);
+
       socket.onmessage = ({ data }) => {
         const frame: contract.ServerFrame = JSON.parse(data);
         const { welcome, disconnect, error, support_queue_changed: change } = frame;
@@ -52,6 +57,7 @@ export function useQueueStream(user_id: string, team: string | undefined, onChan
         if (disconnect) end(!/REPLACED|DEVICE_REMOVED/.test(disconnect.reason ?? ""));
         if (change) (setLiveTeam(change.team_id), changed());
         if (!welcome) return;
+
         // An active device would delay the notifications of the agent's phone.
         if (welcome.features?.includes("push")) send({ activity: { active: false } });
         sendWatch.current = () => send({ request_id: Date.now(), watch: { support_team_ids: teams() } });
@@ -60,8 +66,10 @@ export function useQueueStream(user_id: string, team: string | undefined, onChan
         setStarted(true);
       };
     }
+
     connect();
     return () => end(false);
   }, [user_id]);
+
   return !hasStarted ? "connecting" : team && team === liveTeam ? "live" : "waiting";
 }

@@ -95,7 +95,7 @@ export function Charts({ nodeId }: { nodeId?: number }) {
       <Loaded query={useHistory(nodeId)} everyMs={STEP_MS}>
         {history => (
           <>
-            <Missing nodeIds={history.unreachable_node_ids} />
+            <UnreachableNotice nodeIds={history.unreachable_node_ids} />
             <div className="charts">
               {(isAll ? [...MAIN, ...MORE] : MAIN).map(metric => (
                 <Chart key={metric.title} metric={metric} history={history} />
@@ -108,7 +108,8 @@ export function Charts({ nodeId }: { nodeId?: number }) {
   );
 }
 
-export const Missing = ({ nodeIds }: { nodeIds?: number[] }) =>
+/** Warns that the figures lack the nodes that do not answer. */
+export const UnreachableNotice = ({ nodeIds }: { nodeIds?: number[] }) =>
   nodeIds && (
     <Notice tone="warning">
       These figures lack{" "}
@@ -117,67 +118,18 @@ export const Missing = ({ nodeIds }: { nodeIds?: number[] }) =>
     </Notice>
   );
 
+/** One metric. The caption has the values under the pointer, or else the newest ones. */
 function Chart({ metric, history }: { metric: Metric; history: GetMetricHistoryResponse }) {
   const [element, plot, isDark] = [useRef<HTMLDivElement>(null), useRef<uPlot>(null), useIsDark()];
   const [pointedAt, setPointedAt] = useState<number | null>();
   const { first_at_ms = 0, step_ms = STEP_MS, node_counts = [] } = history;
   const times = node_counts.map((_, at) => (first_at_ms + at * step_ms) / 1_000);
   const series = Object.keys(metric.series).map(name => pointsOf(history, name));
+
+  // Only another colour scheme needs a new chart. The next effect gives it new data.
   useEffect(() => {
-    const axis = { stroke: colourOf("muted"), font: "11px system-ui", ticks: { show: false } };
-    const chart = new uPlot(
-      {
-        width: element.current!.clientWidth,
-        height: HEIGHT_PX,
-        padding: [8, 18, 0, 0],
-        legend: { show: false },
-        cursor: { y: false, drag: { x: false }, sync: { key: "metrics", scales: ["x", null] } },
-        hooks: { setCursor: [({ cursor }) => setPointedAt(cursor.idx)] },
-        scales: {
-          x: {
-            range: (_, first, last) =>
-              last
-                ? [Math.min(first, last - PERIOD_S_MIN), last]
-                : [now() / 1_000 - PERIOD_S_MIN, now() / 1_000],
-          },
-          y: { range: (_, __, highest) => [0, highest * 1.15 || 1] },
-        },
-        axes: [
-          {
-            ...axis,
-            size: 24,
-            space: 60,
-            incrs: [60, 120, 300, 600, 900, 1_800],
-            grid: { show: false },
-            values: (_, all) => all.map(s => clock(s * 1_000)),
-          },
-          {
-            ...axis,
-            size: 54,
-            space: 36,
-            grid: { stroke: colourOf("border"), width: 1 },
-            values: (_, all) => all.map(metric.format),
-          },
-        ],
-        series: [
-          {},
-          ...series.map((_, at) => ({
-            stroke: COLOURS[at],
-            fill: at ? undefined : `${COLOURS[0]}1f`,
-            width: 1.75,
-            // A point between two gaps has no line.
-            points: {
-              show: false,
-              size: 4,
-              fill: COLOURS[at],
-              filter: (chart: uPlot) => alone(chart.data[at + 1]!),
-            },
-          })),
-        ],
-      },
-      [times, ...series],
-      element.current!,
-    );
+    const options = optionsOf(metric, element.current!.clientWidth, setPointedAt);
+    const chart = new uPlot(options, [times, ...series], element.current!);
     const sizes = new ResizeObserver(([entry]) =>
       chart.setSize({ width: entry!.contentRect.width, height: HEIGHT_PX }),
     );
@@ -185,8 +137,10 @@ function Chart({ metric, history }: { metric: Metric; history: GetMetricHistoryR
     plot.current = chart;
     return () => (sizes.disconnect(), chart.destroy());
   }, [isDark]);
+
   useEffect(() => plot.current?.setData([times, ...series]), [history]);
   const at = pointedAt ?? times.length - 1;
+
   return (
     <figure className="chart">
       <figcaption>
@@ -206,7 +160,60 @@ function Chart({ metric, history }: { metric: Metric; history: GetMetricHistoryR
   );
 }
 
-const alone = (values: ArrayLike<number | null | undefined>) =>
+/** The options of a metric's chart. `onPoint` gets the index of the point under the pointer. */
+function optionsOf(metric: Metric, width: number, onPoint: (index?: number | null) => void): uPlot.Options {
+  const axis = { stroke: colourOf("muted"), font: "11px system-ui", ticks: { show: false } };
+  return {
+    width,
+    height: HEIGHT_PX,
+    padding: [8, 18, 0, 0],
+    legend: { show: false },
+    cursor: { y: false, drag: { x: false }, sync: { key: "metrics", scales: ["x", null] } },
+    hooks: { setCursor: [({ cursor }) => onPoint(cursor.idx)] },
+    scales: {
+      x: {
+        range: (_, first, last) =>
+          last ? [Math.min(first, last - PERIOD_S_MIN), last] : [now() / 1_000 - PERIOD_S_MIN, now() / 1_000],
+      },
+      y: { range: (_, __, highest) => [0, highest * 1.15 || 1] },
+    },
+    axes: [
+      {
+        ...axis,
+        size: 24,
+        space: 60,
+        incrs: [60, 120, 300, 600, 900, 1_800],
+        grid: { show: false },
+        values: (_, all) => all.map(s => clock(s * 1_000)),
+      },
+      {
+        ...axis,
+        size: 54,
+        space: 36,
+        grid: { stroke: colourOf("border"), width: 1 },
+        values: (_, all) => all.map(metric.format),
+      },
+    ],
+    series: [
+      {},
+      ...Object.keys(metric.series).map((_, at) => ({
+        stroke: COLOURS[at],
+        fill: at ? undefined : `${COLOURS[0]}1f`,
+        width: 1.75,
+        // A point between two gaps has no line.
+        points: {
+          show: false,
+          size: 4,
+          fill: COLOURS[at],
+          filter: (chart: uPlot) => isolatedIndexes(chart.data[at + 1]!),
+        },
+      })),
+    ],
+  };
+}
+
+/** The indexes of the values that have a gap on both sides. */
+const isolatedIndexes = (values: ArrayLike<number | null | undefined>) =>
   Array.from(values).flatMap((value, at) =>
     value != null && values[at - 1] == null && values[at + 1] == null ? at : [],
   );

@@ -26,14 +26,15 @@ interface Props {
   onSelect: (shardId: number) => void;
 }
 
-export function HeatMap({ load: { minutes = [] }, unit, shards, selectedId, onSelect }: Props) {
-  const canvas = useRef<HTMLCanvasElement>(null);
-  const ramp = RAMPS[useIsDark() ? "dark" : "light"];
-  const [pointed, setPointed] = useState<{ column: number; row: number }>();
+/**
+ * Lays the load out with a column for each minute, and a row for each range of slots. The last column is now.
+ */
+function gridOf(minutes: NonNullable<GetLoadResponse["minutes"]>, unit: Props["unit"]) {
   const lastMs = Math.max(now() - (now() % MINUTE_MS), minutes.at(-1)?.at_ms ?? 0);
   const age = (lastMs - (minutes[0]?.at_ms ?? lastMs)) / MINUTE_MS;
   const columns = Math.min(MINUTES_MAX, Math.max(MINUTES_MIN, age + 1));
   const timeOf = (column: number) => lastMs - (columns - 1 - column) * MINUTE_MS;
+
   const cells = minutes.flatMap(({ at_ms = 0, slots = [], [unit]: values = [] }) =>
     slots.map((slot, at) => ({
       column: (at_ms - timeOf(0)) / MINUTE_MS,
@@ -42,11 +43,23 @@ export function HeatMap({ load: { minutes = [] }, unit, shards, selectedId, onSe
     })),
   );
   const highest = cells.reduce((most, cell) => Math.max(most, cell.value), 1);
+  return { lastMs, columns, timeOf, cells, highest };
+}
+
+/**
+ * The canvas has one pixel for each cell, and the styles stretch it. A click selects the row's busiest shard.
+ */
+export function HeatMap({ load: { minutes = [] }, unit, shards, selectedId, onSelect }: Props) {
+  const canvas = useRef<HTMLCanvasElement>(null);
+  const ramp = RAMPS[useIsDark() ? "dark" : "light"];
+  const [pointed, setPointed] = useState<{ column: number; row: number }>();
+  const { lastMs, columns, timeOf, cells, highest } = gridOf(minutes, unit);
+
   useEffect(() => {
     const context = canvas.current!.getContext("2d")!;
     context.clearRect(0, 0, columns, ROWS);
     for (const { column, row, value } of cells) {
-      // The root keeps ordinary load visible beside a hot spot.
+      // The square root keeps ordinary load visible beside a hot spot.
       context.fillStyle = ramp[Math.round(Math.sqrt(value / highest) * (ramp.length - 1))]!;
       context.fillRect(column, row, 1, 1);
     }
@@ -70,6 +83,7 @@ export function HeatMap({ load: { minutes = [] }, unit, shards, selectedId, onSe
     top: `${(100 * slot_first) / SLOTS}%`,
     height: `${(100 * (slot_last - slot_first + 1)) / SLOTS}%`,
   });
+
   return (
     <div className="heat-map">
       <div>

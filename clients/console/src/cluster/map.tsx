@@ -21,6 +21,7 @@ const KINDS = {
 };
 type Replica = { id: number; kind: keyof typeof KINDS };
 
+/** The replicas of each node, also those that are only planned or still moving there. */
 function replicasByNode(nodes: NodeStatus[], shards: ShardStatus[], moves: Move[]) {
   const byNode = new Map(nodes.map(node => [node.node_id, { isUp: node.up, replicas: [] as Replica[] }]));
   const moveOf = new Map(moves.map(move => [move.shard_id ?? 0, move]));
@@ -42,6 +43,7 @@ function replicasByNode(nodes: NodeStatus[], shards: ShardStatus[], moves: Move[
   return byNode;
 }
 
+/** A small cluster shows a link for each replica. A large one is dense, and shows dots. */
 export function ClusterMap({
   nodes,
   shards,
@@ -56,11 +58,13 @@ export function ClusterMap({
   const counts = [...byNode.values()].map(node => node.replicas.length);
   const most = Math.max(0, ...counts);
   const isDense = most > LINKS_PER_NODE_MAX || most * counts.length > LINKS_MAX;
+
   const stateOf = useStateOf();
   // Among many nodes, those that need attention come first.
   const isQuiet = (node: NodeStatus) => Number(!isDense || stateOf(node)[0] === "good");
   const sorted = nodes.toSorted((a, b) => isQuiet(a) - isQuiet(b));
   const zones = [...Map.groupBy(sorted, node => node.zone ?? "")].sort(([a], [b]) => a.localeCompare(b));
+
   return (
     <>
       <div className="map" data-dense={isDense || undefined}>

@@ -39,6 +39,7 @@ function requestOf(name: Name, text = ""): UpdateClusterSettingsRequest {
   return { [name]: name === "rebalance" ? text === "true" : Number(text) };
 }
 
+/** The patch of the `ImCluster`'s spec that gives a setting this value. */
 function specOf(name: Name, text = "") {
   const [path, value = Number] = SETTINGS[name][1]!;
   return path.split(".").reduceRight((inner, field) => ({ [field]: inner }), value(text)) as object;
@@ -108,11 +109,15 @@ export function Settings() {
   );
 }
 
+/**
+ * The button that changes a setting. For a setting that the operator manages, it shows the `kubectl` command.
+ */
 function Change({ settings, name }: { settings: ClusterSettings; name: Name }) {
   const kubectl = useKubectl();
   const [meaning, spec] = SETTINGS[name];
   const isManaged = spec && settings.manager?.settings?.includes(name);
   const input = { name: "value", defaultValue: textOf(settings, name) };
+
   return (
     <Action
       method="Admin.UpdateClusterSettings"

@@ -7,7 +7,7 @@ import { duration, sh, words } from "../ui/format.ts";
 /** The list of more shards than this has megabytes, so it is fetched less often. */
 const MANY_SHARDS = 500;
 const MANY_SHARDS_EVERY_MS = 10_000;
-/** For so long after its start, a node that receives replicas counts as joining. */
+/** For this long after its start, a node that receives replicas counts as joining. */
 const JOINING_S = 600;
 const JUST_STARTED_S = 60;
 /** Nodes that have started together with the oldest one are not marked as new. */

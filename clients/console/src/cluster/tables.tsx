@@ -108,7 +108,9 @@ export function Moves({ list = {}, shardId }: { list?: ListMovesResponse; shardI
       cancel: /COLOCATING|PREPARING/.test(merge.phase ?? "") && ("merge" as const),
     })),
   ].filter(row => shardId === undefined || shardId === (row.shard_id ?? 0));
+
   if (!rows.length && (shardId !== undefined || !blockers.length)) return null;
+
   return (
     <Card title="Moves">
       <Notices tone="warning" texts={blockers} />

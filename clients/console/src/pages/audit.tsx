@@ -16,9 +16,11 @@ export function AuditPage() {
   const { target, by, since } = filter;
   const since_ms = useMemo(() => (since ? now() - 1_000 * secondsOf(since) : undefined), [since]);
   const query = useFilteredPages("Admin.ListAuditRecords", { target, actor: by, since_ms }, "records");
+  /** A link that adds one value to the filter. */
   const narrow = (name: string, value = "", text = value) => (
     <a href={href("audit", undefined, { ...filter, [name]: value })}>{text}</a>
   );
+
   return (
     <Page title="Audit" about="Who did or read what?">
       <Card title="Records" about="Newest first. Equal calls in a short time share a record.">

@@ -4,7 +4,7 @@ import { Search, Users } from "lucide-react";
 import { now, useMay, usePages } from "../api.ts";
 import { MessageView, moderatorUploads, UploadsContext } from "../chat/content.tsx";
 import { RecentErrors } from "../chat/errors.tsx";
-import { Choice, flags, named, PERIODS, Place, Refresh, secondsOf } from "../chat/parts.tsx";
+import { Choice, flags, enumWords, PERIODS, Place, Refresh, secondsOf } from "../chat/parts.tsx";
 import { UrlForm, useFilteredPages } from "../chat/parts.tsx";
 import { deletion } from "../chat/sanctions.tsx";
 import type { Conversation, InspectConversationResponse, Member, Message } from "../contract/v1.ts";
@@ -19,7 +19,7 @@ const MESSAGES_PER_PAGE = 20;
 const QUERY_LENGTH_MAX = 500;
 const SLOW_MODE_S_MAX = 21_600;
 
-const kindOf = ({ kind }: Conversation) => named(kind, 2);
+const kindOf = ({ kind }: Conversation) => enumWords(kind, 2);
 /** Names are not unique, so an action also shows the id. */
 const titleOf = ({ name, conversation_id: id }: Conversation) => (name ? `\u2068${name}\u2069 (${id})` : id);
 /** Only these kinds have an owner, rules and moderation. */
@@ -85,6 +85,7 @@ function OneConversation({ id }: { id: string }) {
       {one?.member_count && isGroup(one) && <Actions id={id} group={one} />}
     </>
   );
+
   return (
     <Page title={id} about={about} actions={actions}>
       <Loaded query={query}>
@@ -142,6 +143,7 @@ function Settings({ id, conversation: one = {}, ...data }: InspectConversationRe
     one.retention_days && plural(one.retention_days, "day"),
     one.retention_entries && `${count(one.retention_entries)} entries`,
   ];
+
   return (
     <Card title="Settings">
       <Facts>
@@ -151,16 +153,16 @@ function Settings({ id, conversation: one = {}, ...data }: InspectConversationRe
           Created: one.created_at_ms && <Time ms={one.created_at_ms} />,
           Creator: one.creator_id && <UserLink id={one.creator_id} />,
           ...(isGroup(one) && {
-            Joining: named(one.join_rule, 2),
+            Joining: enumWords(one.join_rule, 2),
             "Open join requests": one.join_requests,
-            "New members read": named(one.history_visibility, 2),
-            "May send": named(one.send_permission, 2),
-            "May add members": named(one.add_members_permission, 2),
-            "May mention all": named(one.mention_all_permission, 2),
-            "May list members": named(one.list_members_permission, 2),
+            "New members read": enumWords(one.history_visibility, 2),
+            "May send": enumWords(one.send_permission, 2),
+            "May add members": enumWords(one.add_members_permission, 2),
+            "May mention all": enumWords(one.mention_all_permission, 2),
+            "May list members": enumWords(one.list_members_permission, 2),
           }),
-          "May reply": one.reply_permission && named(one.reply_permission, 2),
-          Support: named(one.support?.state, 2),
+          "May reply": one.reply_permission && enumWords(one.reply_permission, 2),
+          Support: enumWords(one.support?.state, 2),
           Keeps: retention.filter(Boolean).join(", ") || "all entries",
           "First seq": (one.first_seq ?? 1) > 1 && count(one.first_seq),
           "Cold tier": data.offloaded_through_seq && `through seq ${count(data.offloaded_through_seq)}`,
@@ -199,7 +201,7 @@ function Members({ id, pages }: { id: string; pages: InspectConversationResponse
           sort: member => member.role,
           cell: member => (
             <>
-              {named(member.role, 2)}{" "}
+              {enumWords(member.role, 2)}{" "}
               {isMuted(member) && <Badge tone="warning">muted until {time(member.muted_until_ms!)}</Badge>}
             </>
           ),

@@ -36,6 +36,7 @@ const ActionBadge = ({ action }: Filter) => (
 export function FiltersPage() {
   const [{ q = "" }] = useUrlQuery();
   const query = useCall("Moderation.GetFilters", {});
+
   const add = (
     <Action
       method="Moderation.UpdateFilters"
@@ -59,6 +60,7 @@ export function FiltersPage() {
       </Field>
     </Action>
   );
+
   return (
     <Page title="Filters" about="The words and domains that users may not show to others.">
       <div className="split">
@@ -106,13 +108,15 @@ export function FiltersPage() {
           </Loaded>
           <Command>carillon call GetFilters</Command>
         </Card>
-        {/* A result is about the filters of its time. */}
         <Trial version={query.dataUpdatedAt} />
       </div>
     </Page>
   );
 }
 
+/**
+ * Tests a text against the filters. `version` is the time at which they were read: an older result is hidden.
+ */
 function Trial({ version }: { version: number }) {
   const [text, setText] = useState("");
   const test = useMutation({ mutationFn: (text: string) => call("Moderation.TestFilters", { text }) });
@@ -150,6 +154,7 @@ function Outcome({ written, rejected, text, matches = [] }: TestFiltersResponse 
     : !matches.length
       ? "No filter matches"
       : `Accepted${isReported ? " and reported" : ""}. Others see:`;
+
   return (
     <>
       <Verdict tone={rejected ? "critical" : matches.length ? "warning" : "good"} title={title}>

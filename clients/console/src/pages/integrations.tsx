@@ -3,7 +3,7 @@ import { useMutation } from "@tanstack/react-query";
 import { BellOff, CircleCheck, CircleX } from "lucide-react";
 import { call, now, queries, useCall, usePages } from "../api.ts";
 import { PushAnswer, RecentErrors } from "../chat/errors.tsx";
-import { Choice, named, UrlForm, Verdict, WATCH_MS } from "../chat/parts.tsx";
+import { Choice, enumWords, UrlForm, Verdict, WATCH_MS } from "../chat/parts.tsx";
 import type { DeadLetter, RecentErrorKind, RetryDeadLettersResponse } from "../contract/v1.ts";
 import { useUrlQuery } from "../location.ts";
 import { Action } from "../ui/action.tsx";
@@ -57,6 +57,7 @@ export function IntegrationsPage() {
   );
 }
 
+/** Shows the result of the person's test event, or else the last failure of a webhook request. */
 function Webhook() {
   const errors = useCall("Backend.ListRecentErrors", { kind: "WEBHOOK", page_size: 1 }, { live: WATCH_MS });
   const test = useMutation({
@@ -74,6 +75,7 @@ function Webhook() {
       Send a test event
     </Button>
   );
+
   return (
     <Card title="Webhook" actions={button}>
       {test.error && <Failure error={test.error} />}
@@ -135,6 +137,7 @@ function Token() {
     gcTime: 0,
   });
   const { accepted, user_id, checks } = check.data ?? {};
+
   return (
     <Card title="Check a token" about="The node neither logs nor stores it.">
       <form
@@ -211,7 +214,7 @@ function Push() {
           empty={<Empty icon={BellOff} title={`No device of ${test.variables} has a push target`} />}
           columns={[
             { title: "Device", cell: device => <bdi className="written">{device.device_id}</bdi> },
-            { title: "Provider", cell: device => named(device.push_target?.transport, 2) },
+            { title: "Provider", cell: device => enumWords(device.push_target?.transport, 2) },
             { title: "Answer", cell: device => <PushAnswer result={device.push_target?.last_result} /> },
           ]}
         />
@@ -227,6 +230,7 @@ function DeadLetters() {
   const first = letters.slice(0, DEAD_LETTERS_MAX).map(letter => letter.event?.id ?? "");
   const isAll = !query.hasNextPage && first.length === letters.length;
   const messageOf = ({ event }: DeadLetter) => event?.message_created ?? event?.message_missed?.message ?? {};
+
   return (
     <Card
       title="Dead letters"

@@ -2,7 +2,7 @@
 import { Moon } from "lucide-react";
 import type { ReactNode } from "react";
 import { useCall } from "../api.ts";
-import { Missing } from "../cluster/charts.tsx";
+import { UnreachableNotice } from "../cluster/charts.tsx";
 import { HeatMap, SLOTS_PER_CELL } from "../cluster/heat-map.tsx";
 import { useShards } from "../cluster/state.tsx";
 import type { ShardLoad } from "../contract/admin.ts";
@@ -24,7 +24,9 @@ import { Table } from "../ui/table.tsx";
 
 const EVERY_MS = 5_000;
 const ROWS = 8;
-/** The page names a conversation that makes this share of the commands, and at least so many each second. */
+/**
+ * The page names a conversation that makes this share of the commands, and at least this many each second.
+ */
 const HOT_SHARE = 0.25;
 const HOT_COMMANDS_PER_S = 1;
 /** A time after all minutes, for a call that needs none of them. */
@@ -60,39 +62,43 @@ export function LoadPage() {
   ] as const;
   const load = useCall("Admin.GetLoad", { slots_per_cell: SLOTS_PER_CELL }, { live: EVERY_MS });
   // The call for all shards names conversations only for the busiest ones.
-  const one = useCall(
+  const shardLoad = useCall(
     "Admin.GetLoad",
     { shard_id, since_ms: NO_MINUTES_MS },
     { live: EVERY_MS, enabled: !!shard_id },
   );
-  const map = useShards().query.data?.shards ?? [];
+  const shardMap = useShards().query.data?.shards ?? [];
   const of = shard_id ? ` of shard ${shard_id}` : "";
+
+  /** Shows the load of the selected shard, or without one that of `all`. */
   const selected = (all: ShardLoad[], show: (shards: ShardLoad[]) => ReactNode) =>
     shard_id ? (
-      <Loaded query={one} everyMs={EVERY_MS}>
+      <Loaded query={shardLoad} everyMs={EVERY_MS}>
         {({ shards = [] }) => show(shards)}
       </Loaded>
     ) : (
       show(all)
     );
+
   const units = (["commands", "bytes"] as const).map(name => (
     <Button key={name} aria-pressed={name === unit} onClick={() => setQuery({ unit: name })}>
       {sentence(name)}
     </Button>
   ));
+
   return (
     <Page title="Load" about="The tables show the last 20 to 40 seconds.">
       <Loaded query={load} everyMs={EVERY_MS}>
         {({ shards = [], ...load }) => (
           <>
-            <Missing nodeIds={load.unreachable_node_ids} />
-            <Hot shards={shards} />
+            <UnreachableNotice nodeIds={load.unreachable_node_ids} />
+            <HotConversation shards={shards} />
             <div className="columns two">
               <Card title="Heat map" actions={units}>
                 <HeatMap
                   load={load}
                   unit={unit}
-                  shards={map}
+                  shards={shardMap}
                   selectedId={shard_id}
                   onSelect={shard => setQuery({ shard })}
                 />
@@ -102,17 +108,7 @@ export function LoadPage() {
                 actions={shard_id && <Button onClick={() => setQuery({ shard: "" })}>All shards</Button>}
               >
                 {selected(shards, shards => (
-                  <>
-                    {shard_id && shards[0]?.split_cannot_help && (
-                      <Notice>One conversation makes most of this load, so a split cannot help.</Notice>
-                    )}
-                    <Shares
-                      label="Conversation"
-                      rows={conversationsOf(shards)}
-                      total={totalOf(shards)}
-                      name={id => <ConversationLink id={id} />}
-                    />
-                  </>
+                  <Conversations shards={shards} isOneShard={!!shard_id} />
                 ))}
               </Card>
               <Card title="Busiest shards">
@@ -141,7 +137,24 @@ export function LoadPage() {
   );
 }
 
-function Hot({ shards }: { shards: ShardLoad[] }) {
+function Conversations({ shards, isOneShard }: { shards: ShardLoad[]; isOneShard: boolean }) {
+  return (
+    <>
+      {isOneShard && shards[0]?.split_cannot_help && (
+        <Notice>One conversation makes most of this load, so a split cannot help.</Notice>
+      )}
+      <Shares
+        label="Conversation"
+        rows={conversationsOf(shards)}
+        total={totalOf(shards)}
+        name={id => <ConversationLink id={id} />}
+      />
+    </>
+  );
+}
+
+/** Names the busiest conversation, if it makes a large share of the load. */
+function HotConversation({ shards }: { shards: ShardLoad[] }) {
   const { id, commands_per_s = 0 } = conversationsOf(shards)[0] ?? {};
   if (commands_per_s < Math.max(HOT_COMMANDS_PER_S, HOT_SHARE * totalOf(shards))) return null;
   const own = shards.find(

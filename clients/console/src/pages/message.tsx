@@ -29,12 +29,15 @@ export function MessagePage() {
   const enabled = !!(conversation && user && (isNewest || url.seq || (sender && client_message_id)));
   const request = { conversation_id: conversation, user_id: user, ...message };
   const query = useCall("Backend.ExplainDelivery", request, { enabled });
+
+  // The command that gives the same answer. `carillon explain` needs a seq, or a client message id.
   const seq = isNewest ? query.data?.seq : url.seq;
   const which = seq ? sh` ${seq}` : flags({ sender, "client-message-id": client_message_id });
   const command =
     isNewest && !seq
       ? callCommand("ExplainDelivery", request)
       : sh`carillon explain ${conversation}` + which + flags({ for: user });
+
   return (
     <Page title="Messages" about="Why did a user not get a message?">
       <section className="card" aria-label="Question">
@@ -65,27 +68,7 @@ export function MessagePage() {
                 </ol>
               </Card>
               <Card title="Where the data is">
-                <Facts>
-                  {{
-                    Seq: data.seq,
-                    Conversation: (
-                      <>
-                        <ConversationLink id={conversation} />
-                        <div className="muted">
-                          <Place at={data.conversation_location} />
-                        </div>
-                      </>
-                    ),
-                    Recipient: (
-                      <>
-                        <UserLink id={user} />
-                        <div className="muted">
-                          <Place at={data.user_location} />
-                        </div>
-                      </>
-                    ),
-                  }}
-                </Facts>
+                <Locations data={data} conversation={conversation} user={user} />
                 <Command>{command}</Command>
               </Card>
             </div>
@@ -107,6 +90,41 @@ export function MessagePage() {
         )}
       </Loaded>
     </Page>
+  );
+}
+
+/** The shards that hold the conversation and the recipient's inbox. */
+function Locations({
+  data,
+  conversation,
+  user,
+}: {
+  data: ExplainDeliveryResponse;
+  conversation: string;
+  user: string;
+}) {
+  return (
+    <Facts>
+      {{
+        Seq: data.seq,
+        Conversation: (
+          <>
+            <ConversationLink id={conversation} />
+            <div className="muted">
+              <Place at={data.conversation_location} />
+            </div>
+          </>
+        ),
+        Recipient: (
+          <>
+            <UserLink id={user} />
+            <div className="muted">
+              <Place at={data.user_location} />
+            </div>
+          </>
+        ),
+      }}
+    </Facts>
   );
 }
 

@@ -74,6 +74,7 @@ function Details({ node }: { node: NodeStatus }) {
   );
 }
 
+/** Says whether the node may stop, and how far its drain is. */
 function Drain({ node: { node_id, state, up } }: { node: NodeStatus }) {
   const isLeaving = state === "NODE_STATE_DECOMMISSIONING";
   const target_state = isLeaving ? state : "NODE_STATE_DRAINING";
@@ -88,6 +89,7 @@ function Drain({ node: { node_id, state, up } }: { node: NodeStatus }) {
       </Card>
     );
   }
+
   return (
     <Card title="May it stop?">
       <Loaded query={query}>
@@ -131,6 +133,8 @@ function Actions({ node }: { node: NodeStatus }) {
   const [kubectl, nodes = 1] = [useKubectl(), useCluster().data?.nodes];
   const { node_id, up, state = "NODE_STATE_ACTIVE" } = node;
   const member = node.peer_address?.split(".")[0];
+
+  /** The button that gives the node a state. `instead` is the `kubectl` command to use under the operator. */
   const set = (next: NodeState, label: string, verb: string, effect: string, instead?: string) =>
     next !== state && (
       <Action
@@ -146,7 +150,9 @@ function Actions({ node }: { node: NodeStatus }) {
         <p>{effect}</p>
       </Action>
     );
+
   const isGone = state === "NODE_STATE_LOST" || state === "NODE_STATE_DECOMMISSIONING";
+
   // prettier-ignore
   return (
     <>

@@ -11,7 +11,7 @@ import { Table } from "../ui/table.tsx";
 
 /** With more nodes, the round trips are those between zones. */
 const MATRIX_NODES_MAX = 12;
-/** So long after its start, a node has measured its round trips. */
+/** This long after its start, a node has measured its round trips. */
 const MEASURED_S = 15;
 const VIEWS = { Map: MapView, Shards: ShardsView, Settings };
 const NONE: never[] = [];
@@ -53,7 +53,7 @@ function MapView() {
       {({ nodes: list = NONE }) => (
         <>
           <Card title="Map">
-            {/* When the nodes are old, the page says so already. */}
+            {/* If the call for the nodes has failed, the page already says that its data is old. */}
             <Loaded
               {...shards}
               query={{ ...shards.query, ...(nodes.error && { error: null, isFetching: false }) }}
@@ -131,6 +131,7 @@ function RoundTrips({ nodes }: { nodes: NodeStatus[] }) {
   const nameOf = ({ node_id, zone }: NodeStatus) =>
     isByNode ? `node ${node_id}` : zone ? `zone ${zone}` : "no zone";
   const groups = [...Map.groupBy(nodes.keys(), at => nameOf(nodes[at]!))];
+
   function slowest(sources: number[], targets: number[]) {
     const isUp = (at: number) => (nodes[at]!.uptime_seconds ?? 0) >= MEASURED_S && nodes[at]!.up;
     const trips = sources
@@ -142,6 +143,7 @@ function RoundTrips({ nodes }: { nodes: NodeStatus[] }) {
     if (trips.includes(0)) return <b className="broken">no link</b>;
     return `${(trips.reduce((a, b) => Math.max(a, b)) / 1_000).toFixed(2)} ms`;
   }
+
   return (
     <Card title="Round trips" about={!isByNode && "The slowest between the nodes of two zones."}>
       <Table

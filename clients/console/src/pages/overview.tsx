@@ -30,7 +30,7 @@ const LINKS_MAX = 8;
 const INTEGRATION_KINDS = /_(WEBHOOK|PUSH|NOTIFICATION|TOKEN)_/;
 /** The faults of a node cause the problems of shards, so they come first, also if they are less severe. */
 const CAUSE_KINDS = /_(NODE_\w+|DISK_STALLED|DISK_PRESSURE|DATA_DAMAGED|APPLY_FAILED)$/;
-/** Webhook failures count if they are in so many last points: one minute. */
+/** Webhook failures count if they are in this many last points: one minute. */
 const RECENT_POINTS = 6;
 
 export const HEALTH = {
@@ -121,6 +121,7 @@ function ProblemRow({ problem }: { problem: Problem }) {
     ...node_ids.map(id => <NodeLink key={id} id={id} />),
     ...shard_ids.map(id => <ShardLink key={-id} id={id} />),
   ];
+
   return (
     <article className="problem">
       <div className="row">
@@ -155,6 +156,7 @@ function Figures({ cluster }: { cluster: GetClusterResponse }) {
     const value = points(name).at(-1);
     return typeof value === "number" ? format(value) : "–";
   };
+
   return (
     <>
       {standby && (

@@ -11,7 +11,7 @@ import {
   UploadsContext,
   Written,
 } from "../chat/content.tsx";
-import { Choice, named, Refresh, UrlForm, useFilteredPages, Verdict } from "../chat/parts.tsx";
+import { Choice, enumWords, Refresh, UrlForm, useFilteredPages, Verdict } from "../chat/parts.tsx";
 import { ban, deletion } from "../chat/sanctions.tsx";
 import type { Report, ReportReason, ReportResolution, ResolveReportResponse } from "../contract/v1.ts";
 import { href, navigate, useId, useUrlQuery } from "../location.ts";
@@ -31,13 +31,13 @@ const REASONS = [
   "filter",
   "other",
 ];
-/** The next page is read when so few reports follow the open one. */
+/** The next page is read when fewer reports than this follow the open one. */
 const AHEAD_MIN = 5;
 /** The node takes 1,024 bytes. */
 const COMMENT_LENGTH_MAX = 256;
 
-const reasonOf = ({ reason }: { reason?: ReportReason }) => sentence(named(reason, 2));
-const decisionOf = ({ decision }: ReportResolution) => named(decision, 2);
+const reasonOf = ({ reason }: { reason?: ReportReason }) => sentence(enumWords(reason, 2));
+const decisionOf = ({ decision }: ReportResolution) => enumWords(decision, 2);
 
 /** Presses the button with this `aria-keyshortcuts`, unless the person types or a dialog is open. */
 function pressShortcut(event: KeyboardEvent) {
@@ -52,81 +52,25 @@ function pressShortcut(event: KeyboardEvent) {
 
 export function ReportsPage() {
   const [id, [filter]] = [useId(), useUrlQuery()];
-  const { state, reason, user, conversation } = filter;
-  const wanted = reason && (`REPORT_REASON_${reason.toUpperCase().replace("-", "_")}` as ReportReason);
-  const request = {
-    resolved: !!state,
-    reason: wanted || undefined,
-    user_id: user,
-    conversation_id: conversation,
-  };
-  const query = useFilteredPages("Moderation.ListReports", request, "reports");
-  // The list stays as it is while the person decides, so that no report moves under their fingers.
-  const [decided, setDecided] = useState<Record<string, ResolveReportResponse>>({});
-  const reports = query.data?.flatMap(page => page.reports ?? []) ?? [];
-  const resolutionOf = (report: Report) => decided[report.report_id!]?.resolution ?? report.resolution;
-  const open = reports.filter(report => !resolutionOf(report));
-  const index = reports.findIndex(report => report.report_id === id);
-  const linked = useCall(
-    "Moderation.ListReports",
-    { report_id: id },
-    { enabled: !!id && !!query.data && index < 0 },
-  );
-  const current = reports[index] ?? linked.data?.reports?.[0];
-  const urlOf = (report?: Report) => href("reports", report?.report_id, filter);
-  const show = (report?: Report) => navigate(urlOf(report), { replace: true });
+  const { state } = filter;
+  const queue = useQueue(id, filter);
+  const { request, query, linked, reports, open, index, current } = queue;
+  const { decided, onDecided, resolutionOf, urlOf, show } = queue;
 
-  const first = state ? reports[0] : open[0];
-  useEffect(() => void (!id && first && !query.isFetching && show(first)));
-  const needsMore =
-    query.hasNextPage &&
-    !query.isFetching &&
-    !query.error &&
-    index >= reports.length - AHEAD_MIN &&
-    index >= 0;
-  useEffect(() => void (needsMore && query.fetchNextPage()), [needsMore]);
-  // Other filters make another queue, which starts at its first report.
-  const [queue, previous] = [JSON.stringify(request), useRef<{ id?: string; queue: string }>(undefined)];
-  useEffect(() => {
-    if (id && id === previous.current?.id && queue !== previous.current.queue) show();
-    previous.current = { id, queue };
-  }, [id, queue]);
   useEffect(() => {
     addEventListener("keydown", pressShortcut);
     return () => removeEventListener("keydown", pressShortcut);
   }, []);
 
-  // A decided report stays on the screen, because the next key may be meant for its message or its user.
-  function onDecided(report: Report, response: ResolveReportResponse) {
-    setDecided(before => ({ ...before, [report.report_id!]: response }));
-  }
   const step = (key: string, label: string, report?: Report, mayRestart = false) => (
     <Button aria-keyshortcuts={key} disabled={!report && !mayRestart} onClick={() => show(report)}>
       {label}
     </Button>
   );
+
   return (
     <Page title="Reports" about="What must I decide next?" actions={<Refresh />}>
-      <UrlForm submit="Filter">
-        <Choice
-          label="State"
-          name="state"
-          options={[
-            ["", "Open"],
-            ["resolved", "Decided"],
-          ]}
-        />
-        <Choice
-          label="Reported for"
-          name="reason"
-          options={[
-            ["", "Any reason"],
-            ...REASONS.map((one): [string, string] => [one, sentence(one.replace("-", " "))]),
-          ]}
-        />
-        <Field label="User" name="user" />
-        <Field label="Conversation" name="conversation" />
-      </UrlForm>
+      <FilterForm />
       <Loaded query={query}>
         {() => (
           <div className="desk">
@@ -170,15 +114,113 @@ export function ReportsPage() {
   );
 }
 
+/**
+ * The reports that match the URL's `filter`. `id` is the report on the screen. Without one, the first opens.
+ */
+function useQueue(id: string | undefined, filter: Record<string, string | undefined>) {
+  const { state, reason, user, conversation } = filter;
+  const wanted = reason && (`REPORT_REASON_${reason.toUpperCase().replace("-", "_")}` as ReportReason);
+  const request = {
+    resolved: !!state,
+    reason: wanted || undefined,
+    user_id: user,
+    conversation_id: conversation,
+  };
+  const query = useFilteredPages("Moderation.ListReports", request, "reports");
+
+  // The list stays as it is while the person decides, so that no report moves under their fingers.
+  const [decided, setDecided] = useState<Record<string, ResolveReportResponse>>({});
+  const reports = query.data?.flatMap(page => page.reports ?? []) ?? [];
+  const resolutionOf = (report: Report) => decided[report.report_id!]?.resolution ?? report.resolution;
+  const open = reports.filter(report => !resolutionOf(report));
+
+  // A link may name a report that the loaded pages lack. It is then read alone.
+  const index = reports.findIndex(report => report.report_id === id);
+  const linked = useCall(
+    "Moderation.ListReports",
+    { report_id: id },
+    { enabled: !!id && !!query.data && index < 0 },
+  );
+  const current = reports[index] ?? linked.data?.reports?.[0];
+  const urlOf = (report?: Report) => href("reports", report?.report_id, filter);
+  const show = (report?: Report) => navigate(urlOf(report), { replace: true });
+
+  const first = state ? reports[0] : open[0];
+  useEffect(() => void (!id && first && !query.isFetching && show(first)));
+
+  const needsMore =
+    query.hasNextPage &&
+    !query.isFetching &&
+    !query.error &&
+    index >= reports.length - AHEAD_MIN &&
+    index >= 0;
+  useEffect(() => void (needsMore && query.fetchNextPage()), [needsMore]);
+
+  // Other filters make another queue, which starts at its first report.
+  const [queue, previous] = [JSON.stringify(request), useRef<{ id?: string; queue: string }>(undefined)];
+
+  useEffect(() => {
+    if (id && id === previous.current?.id && queue !== previous.current.queue) show();
+    previous.current = { id, queue };
+  }, [id, queue]);
+
+  // A decided report stays on the screen, because the next key may be meant for its message or its user.
+  function onDecided(report: Report, response: ResolveReportResponse) {
+    setDecided(before => ({ ...before, [report.report_id!]: response }));
+  }
+
+  return {
+    request,
+    query,
+    linked,
+    reports,
+    open,
+    index,
+    current,
+    decided,
+    onDecided,
+    resolutionOf,
+    urlOf,
+    show,
+  };
+}
+
+function FilterForm() {
+  return (
+    <UrlForm submit="Filter">
+      <Choice
+        label="State"
+        name="state"
+        options={[
+          ["", "Open"],
+          ["resolved", "Decided"],
+        ]}
+      />
+      <Choice
+        label="Reported for"
+        name="reason"
+        options={[
+          ["", "Any reason"],
+          ...REASONS.map((one): [string, string] => [one, sentence(one.replace("-", " "))]),
+        ]}
+      />
+      <Field label="User" name="user" />
+      <Field label="Conversation" name="conversation" />
+    </UrlForm>
+  );
+}
+
 function Row(props: { report: Report; resolution?: ReportResolution; href: string; isCurrent: boolean }) {
   const { report, resolution, isCurrent } = props;
   const row = useRef<HTMLLIElement>(null);
+
   // Only the list scrolls, and not the page.
   useEffect(() => {
     const list = row.current!.parentElement!;
     if (isCurrent)
       list.scrollTop = row.current!.offsetTop - (list.clientHeight - row.current!.clientHeight) / 2;
   }, [isCurrent]);
+
   return (
     <li ref={row}>
       <a href={props.href} aria-current={isCurrent}>
@@ -210,64 +252,18 @@ interface DetailsProps {
   onDecided(report: Report, response: ResolveReportResponse): void;
 }
 
+/** One report, with the buttons that decide it. */
 function Details({ report, response, onDecided }: DetailsProps) {
-  const { report_id, user_id, conversation_id, profile, messages = [], statements = [] } = report;
-  const moderator = useSession().name;
-  const [comment, setComment] = useState("");
-  const requestOf = (decision: Decision) =>
-    ({ report_id, decision: `REPORT_DECISION_${decision}`, moderator, comment }) as const;
-  const resolve = useMutation({
-    mutationFn: (decision: Decision) => call("Moderation.ResolveReport", requestOf(decision)),
-    onSuccess: response => onDecided(report, response),
-  });
-  const decide = (decision: Decision) => ({
-    "aria-disabled": resolve.isPending,
-    onClick: () => resolve.isPending || resolve.mutate(decision),
-  });
-  const resolution = response?.resolution ?? report.resolution;
-  const upholdCommand = callCommand("ResolveReport", requestOf("UPHELD"));
-  const remove = deletion(
-    conversation_id!,
-    messages.map(({ message = {} }) => message),
-  );
-  const upholdAndRemove: ActionProps<"Moderation.DeleteMessages"> = {
-    ...remove,
-    label: "Uphold and delete",
-    title: `Uphold the report, and delete ${plural(messages.length, "message")}`,
-    command: `${upholdCommand} && ${callCommand("DeleteMessages", remove.request)}`,
-    async run(request, reason) {
-      const { resolution } = await resolve.mutateAsync("UPHELD");
-      if (resolution?.decision !== "REPORT_DECISION_UPHELD")
-        throw new Error("the report is already dismissed, so nothing was deleted.");
-      return call("Moderation.DeleteMessages", request, { reason });
-    },
-  };
+  const { report_id, user_id, profile, messages = [] } = report;
+  const decision = useDecision({ report, response, onDecided });
+  const { resolution, resolve, decide, comment, setComment, upholdCommand, remove, upholdAndRemove } =
+    decision;
+
   return (
     <UploadsContext value={moderatorUploads(`report ${report_id}`)}>
       <article className="card report" aria-label={`Report ${report_id}`}>
         <header>
-          <div aria-live="polite">
-            <h2>
-              {reasonOf(report)}
-              {user_id && (
-                <>
-                  {" "}
-                  by <UserLink id={user_id} />
-                </>
-              )}
-              {conversation_id && (
-                <>
-                  {" "}
-                  in <ConversationLink id={conversation_id} />
-                </>
-              )}
-            </h2>
-            <small className="muted">
-              {report_id} ·{" "}
-              {report.reporter_count ? plural(report.reporter_count, "reporter") : "from a filter"} ·{" "}
-              <Time ms={report.created_at_ms} ago />
-            </small>
-          </div>
+          <Heading report={report} />
           <div className="row">
             {!resolution && (
               <>
@@ -296,49 +292,9 @@ function Details({ report, response, onDecided }: DetailsProps) {
             </small>
           </Verdict>
         )}
-        {messages.map(({ message = {}, edits = [], omitted_edits }) => (
-          <div className="evidence" key={message.seq}>
-            <MessageView
-              message={message}
-              actions={<a href={href("conversations", conversation_id, { around: message.seq })}>Context</a>}
-            >
-              {edits.map(({ content = {}, replaced_at_ms }, index) => (
-                <div className="attachment" key={index}>
-                  <small className="muted">
-                    Before the edit at <Time ms={replaced_at_ms} />
-                  </small>
-                  <ContentView content={content} />
-                </div>
-              ))}
-              {omitted_edits && (
-                <small className="muted">The report lacks {plural(omitted_edits, "later edit")}.</small>
-              )}
-            </MessageView>
-          </div>
-        ))}
+        <Evidence report={report} />
         <h3>Statements</h3>
-        {statements.map((statement, index) => (
-          <div className="entry" key={index}>
-            <div className="row">
-              <b>{statement.reporter_id ? <UserLink id={statement.reporter_id} /> : "A filter"}</b>
-              <Badge>{named(statement.reason, 2)}</Badge>
-              <small className="muted">
-                <Time ms={statement.created_at_ms} />
-              </small>
-            </div>
-            <Written>{statement.comment}</Written>
-            {statement.unverified_texts?.map(({ seq, text }, index) => (
-              <div className="attachment" key={index}>
-                <small className="muted">
-                  {statement.reporter_id
-                    ? `Seq ${seq}, as the reporter quotes it. The cluster cannot verify this.`
-                    : "The text"}
-                </small>
-                <Written>{text}</Written>
-              </div>
-            ))}
-          </div>
-        ))}
+        <Statements report={report} />
         {(profile?.name || profile?.avatar_url || profile?.status?.text) && (
           <>
             <h3>Profile at the time of the report</h3>
@@ -364,4 +320,121 @@ function Details({ report, response, onDecided }: DetailsProps) {
       </article>
     </UploadsContext>
   );
+}
+
+/** The calls that decide a report. `decide` returns the props of a button. */
+function useDecision({ report, response, onDecided }: DetailsProps) {
+  const { report_id, conversation_id, messages = [] } = report;
+  const moderator = useSession().name;
+  const [comment, setComment] = useState("");
+  const requestOf = (decision: Decision) =>
+    ({ report_id, decision: `REPORT_DECISION_${decision}`, moderator, comment }) as const;
+  const resolve = useMutation({
+    mutationFn: (decision: Decision) => call("Moderation.ResolveReport", requestOf(decision)),
+    onSuccess: response => onDecided(report, response),
+  });
+  const decide = (decision: Decision) => ({
+    "aria-disabled": resolve.isPending,
+    onClick: () => resolve.isPending || resolve.mutate(decision),
+  });
+
+  const resolution = response?.resolution ?? report.resolution;
+  const upholdCommand = callCommand("ResolveReport", requestOf("UPHELD"));
+  const remove = deletion(
+    conversation_id!,
+    messages.map(({ message = {} }) => message),
+  );
+
+  const upholdAndRemove: ActionProps<"Moderation.DeleteMessages"> = {
+    ...remove,
+    label: "Uphold and delete",
+    title: `Uphold the report, and delete ${plural(messages.length, "message")}`,
+    command: `${upholdCommand} && ${callCommand("DeleteMessages", remove.request)}`,
+    async run(request, reason) {
+      // The decision comes first, because another moderator may have dismissed the report meanwhile.
+      const { resolution } = await resolve.mutateAsync("UPHELD");
+      if (resolution?.decision !== "REPORT_DECISION_UPHELD")
+        throw new Error("the report is already dismissed, so nothing was deleted.");
+      return call("Moderation.DeleteMessages", request, { reason });
+    },
+  };
+
+  return { resolution, resolve, decide, comment, setComment, upholdCommand, remove, upholdAndRemove };
+}
+
+function Heading({ report }: { report: Report }) {
+  const { report_id, user_id, conversation_id } = report;
+  return (
+    <div aria-live="polite">
+      <h2>
+        {reasonOf(report)}
+        {user_id && (
+          <>
+            {" "}
+            by <UserLink id={user_id} />
+          </>
+        )}
+        {conversation_id && (
+          <>
+            {" "}
+            in <ConversationLink id={conversation_id} />
+          </>
+        )}
+      </h2>
+      <small className="muted">
+        {report_id} · {report.reporter_count ? plural(report.reporter_count, "reporter") : "from a filter"} ·{" "}
+        <Time ms={report.created_at_ms} ago />
+      </small>
+    </div>
+  );
+}
+
+/** The report's copies of the messages, each with its contents before the edits. */
+function Evidence({ report: { conversation_id, messages = [] } }: { report: Report }) {
+  return messages.map(({ message = {}, edits = [], omitted_edits }) => (
+    <div className="evidence" key={message.seq}>
+      <MessageView
+        message={message}
+        actions={<a href={href("conversations", conversation_id, { around: message.seq })}>Context</a>}
+      >
+        {edits.map(({ content = {}, replaced_at_ms }, index) => (
+          <div className="attachment" key={index}>
+            <small className="muted">
+              Before the edit at <Time ms={replaced_at_ms} />
+            </small>
+            <ContentView content={content} />
+          </div>
+        ))}
+        {omitted_edits && (
+          <small className="muted">The report lacks {plural(omitted_edits, "later edit")}.</small>
+        )}
+      </MessageView>
+    </div>
+  ));
+}
+
+/** What each reporter or filter has said. */
+function Statements({ report: { statements = [] } }: { report: Report }) {
+  return statements.map((statement, index) => (
+    <div className="entry" key={index}>
+      <div className="row">
+        <b>{statement.reporter_id ? <UserLink id={statement.reporter_id} /> : "A filter"}</b>
+        <Badge>{enumWords(statement.reason, 2)}</Badge>
+        <small className="muted">
+          <Time ms={statement.created_at_ms} />
+        </small>
+      </div>
+      <Written>{statement.comment}</Written>
+      {statement.unverified_texts?.map(({ seq, text }, index) => (
+        <div className="attachment" key={index}>
+          <small className="muted">
+            {statement.reporter_id
+              ? `Seq ${seq}, as the reporter quotes it. The cluster cannot verify this.`
+              : "The text"}
+          </small>
+          <Written>{text}</Written>
+        </div>
+      ))}
+    </div>
+  ));
 }

@@ -33,12 +33,14 @@ function Shard({ shard_id }: { shard_id: number }) {
 function Replicas({ shard, nodes }: { shard: ShardStatus; nodes: NodeStatus[] }) {
   const leader = shard.replicas?.find(replica => replica.node_id === shard.leader_node_id);
   const newest = Math.max(0, ...(shard.replicas ?? []).map(replica => replica.last_log_index ?? 0));
+  /** A column with a figure that only a replica that answers has. */
   const known = (title: string, text: (replica: NonNullable<typeof leader>) => string) => ({
     title,
     end: true,
     cell: (replica: NonNullable<typeof leader>) => (replica.role === "UNKNOWN" ? "–" : text(replica)),
   });
   const runbook = shard.shard_id ? "CarillonShardUnavailable" : "CarillonMetaGroupUnavailable";
+
   return (
     <>
       {!shard.available && (
@@ -130,6 +132,7 @@ function Actions({
     node => node.up && node.state === "NODE_STATE_ACTIVE" && !holders.includes(node.node_id),
   );
   if (!shard.available) return null;
+
   return (
     <>
       {followers.length > 0 && (

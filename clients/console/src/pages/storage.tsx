@@ -2,7 +2,7 @@
 import { useCall } from "../api.ts";
 import { useKubectl, useNodes } from "../cluster/state.tsx";
 import { Disk, diskUsed } from "../cluster/tables.tsx";
-import type { GetBackupStatusResponse, ShardTiers } from "../contract/admin.ts";
+import type { GetBackupStatusResponse, GetTiersResponse, NodeStatus, ShardTiers } from "../contract/admin.ts";
 import {
   Card,
   Command,
@@ -25,90 +25,100 @@ const EVERY_MS = 30_000;
 export function StoragePage() {
   const backups = useCall("Admin.GetBackupStatus", {}, { live: EVERY_MS });
   const tiers = useCall("Admin.GetTiers", {}, { live: EVERY_MS });
-  const column = (title: string, field: keyof ShardTiers, format: (value?: number) => string) => ({
-    title,
-    end: true,
-    cell: (shard: ShardTiers) => format(shard[field]),
-    sort: (shard: ShardTiers) => shard[field],
-  });
   return (
     <Page title="Storage">
       <Loaded query={backups} everyMs={EVERY_MS}>
         {status => <Backups status={status} />}
       </Loaded>
       <Card title="Disks">
-        <Loaded query={useNodes()}>
-          {({ nodes }) => (
-            <Table
-              label="Disks"
-              rows={nodes}
-              step={10}
-              columns={[
-                { title: "Node", cell: node => <NodeLink id={node.node_id} />, sort: node => node.node_id },
-                {
-                  title: "State",
-                  end: true,
-                  cell: node => (node.up ? bytes(node.state_bytes) : "–"),
-                  sort: node => node.state_bytes,
-                },
-                {
-                  title: "Raft log",
-                  end: true,
-                  cell: node => (node.up ? bytes(node.log_bytes) : "–"),
-                  sort: node => node.log_bytes,
-                },
-                {
-                  title: "Free",
-                  end: true,
-                  cell: node => (node.up ? bytes(node.disk_free_bytes) : "–"),
-                  sort: node => node.disk_free_bytes,
-                },
-                {
-                  title: "Used",
-                  end: true,
-                  cell: node => <Disk node={node} />,
-                  sort: node => diskUsed(node) / (node.disk_bytes ?? 1),
-                },
-              ]}
-            />
-          )}
-        </Loaded>
+        <Loaded query={useNodes()}>{({ nodes }) => <Disks nodes={nodes} />}</Loaded>
       </Card>
       <Card title="Shards">
         <Loaded query={tiers} everyMs={EVERY_MS}>
-          {({ configured, shards = [] }) => (
-            <>
-              <p className="muted">
-                One replica of all shards has about {bytes(sum(shards, shard => shard.hot_bytes))} on disk,
-                without the Raft log.{" "}
-                {configured
-                  ? `The cold tier has ${plural(
-                      sum(shards, shard => shard.cold_messages),
-                      "message",
-                    )}.`
-                  : "The cluster has no cold tier, so all messages stay there."}
-              </p>
-              <Table
-                label="Sizes of the shards"
-                rows={shards.toSorted((a, b) => (b.hot_bytes ?? 0) - (a.hot_bytes ?? 0))}
-                step={10}
-                columns={[
-                  {
-                    title: "Shard",
-                    cell: shard => <ShardLink id={shard.shard_id} />,
-                    sort: shard => shard.shard_id,
-                  },
-                  column("On disk", "hot_bytes", bytes),
-                  !!configured && column("In the cold tier", "cold_bytes", bytes),
-                  !!configured && column("Cold messages", "cold_messages", count),
-                  !!configured && column("Segments", "segments", count),
-                ]}
-              />
-            </>
-          )}
+          {tiers => <ShardSizes {...tiers} />}
         </Loaded>
       </Card>
     </Page>
+  );
+}
+
+function Disks({ nodes }: { nodes: NodeStatus[] | undefined }) {
+  return (
+    <Table
+      label="Disks"
+      rows={nodes}
+      step={10}
+      columns={[
+        { title: "Node", cell: node => <NodeLink id={node.node_id} />, sort: node => node.node_id },
+        {
+          title: "State",
+          end: true,
+          cell: node => (node.up ? bytes(node.state_bytes) : "–"),
+          sort: node => node.state_bytes,
+        },
+        {
+          title: "Raft log",
+          end: true,
+          cell: node => (node.up ? bytes(node.log_bytes) : "–"),
+          sort: node => node.log_bytes,
+        },
+        {
+          title: "Free",
+          end: true,
+          cell: node => (node.up ? bytes(node.disk_free_bytes) : "–"),
+          sort: node => node.disk_free_bytes,
+        },
+        {
+          title: "Used",
+          end: true,
+          cell: node => <Disk node={node} />,
+          sort: node => diskUsed(node) / (node.disk_bytes ?? 1),
+        },
+      ]}
+    />
+  );
+}
+
+/**
+ * What each shard has on disk and in the cold tier. `configured` says whether the cluster has a cold tier.
+ */
+function ShardSizes({ configured, shards = [] }: GetTiersResponse) {
+  const column = (title: string, field: keyof ShardTiers, format: (value?: number) => string) => ({
+    title,
+    end: true,
+    cell: (shard: ShardTiers) => format(shard[field]),
+    sort: (shard: ShardTiers) => shard[field],
+  });
+
+  return (
+    <>
+      <p className="muted">
+        One replica of all shards has about {bytes(sum(shards, shard => shard.hot_bytes))} on disk, without
+        the Raft log.{" "}
+        {configured
+          ? `The cold tier has ${plural(
+              sum(shards, shard => shard.cold_messages),
+              "message",
+            )}.`
+          : "The cluster has no cold tier, so all messages stay there."}
+      </p>
+      <Table
+        label="Sizes of the shards"
+        rows={shards.toSorted((a, b) => (b.hot_bytes ?? 0) - (a.hot_bytes ?? 0))}
+        step={10}
+        columns={[
+          {
+            title: "Shard",
+            cell: shard => <ShardLink id={shard.shard_id} />,
+            sort: shard => shard.shard_id,
+          },
+          column("On disk", "hot_bytes", bytes),
+          !!configured && column("In the cold tier", "cold_bytes", bytes),
+          !!configured && column("Cold messages", "cold_messages", count),
+          !!configured && column("Segments", "segments", count),
+        ]}
+      />
+    </>
   );
 }
 
@@ -122,6 +132,7 @@ function Backups({ status }: { status: GetBackupStatusResponse }) {
   } = status;
   const newestMs = Math.max(backup?.taken_at_ms ?? 0, archive?.through_ms ?? 0);
   const kubectl = useKubectl();
+
   return (
     <>
       {errors.map(text => (

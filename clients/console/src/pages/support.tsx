@@ -9,7 +9,7 @@ import { useEffect, useState } from "react";
 import { checkSession, now, queries, useSession, type CallError } from "../api.ts";
 import { AgentChat } from "../chat/answer.tsx";
 import { MessageView } from "../chat/content.tsx";
-import { named, UrlForm, WATCH_MS } from "../chat/parts.tsx";
+import { enumWords, UrlForm, WATCH_MS } from "../chat/parts.tsx";
 import { useQueueStream } from "../chat/queue-stream.ts";
 import { href, useId, useUrlQuery } from "../location.ts";
 import { Age, Badge, Button, Card, Command, Empty, Failure, Field, Loaded, Notice } from "../ui/blocks.tsx";
@@ -18,7 +18,7 @@ import { callCommand, count } from "../ui/format.ts";
 import { More } from "../ui/table.tsx";
 
 const LONG_WAIT_MS = 5 * 60_000;
-/** The agent's teams are looked for in so many pages of the agent's conversations. */
+/** The agent's teams are looked for in this many pages of the agent's conversations. */
 const LIST_PAGES_MAX = 20;
 const PAGE_SIZE_MAX = 500;
 
@@ -64,7 +64,8 @@ const storeOf = (user: string) =>
     gcTime: Infinity,
   });
 
-function useOpened(user: string, isDue: boolean) {
+/** Opens the agent's chat once `isDue` is true, and closes it with the page. */
+function useAgentChat(user: string, isDue: boolean) {
   const [opened, setOpened] = useState<{ chat?: Chat; error?: CallError }>({});
   useEffect(() => {
     if (!isDue) return;
@@ -88,16 +89,18 @@ async function teamsOf(chat: Chat) {
   return teams.sort((a, b) => a.conversation_id!.localeCompare(b.conversation_id!));
 }
 
+/** The queue of one of the agent's teams, and beside it the chosen customer. */
 function Desk({ user }: { user: string }) {
   const [id, [{ as, team: chosen }]] = [useId(), useUrlQuery()];
   const [firstTeam, setFirstTeam] = useState<string>();
   const team = /^support:([^,]+),/.exec(id ?? "")?.[1] ?? chosen ?? firstTeam;
   const stream = useQueueStream(user, team, refresh);
   // If the cluster allows a user only one device, the later stream stays. That must be the chat's.
-  const { chat, error } = useOpened(user, stream !== "connecting");
+  const { chat, error } = useAgentChat(user, stream !== "connecting");
   const teams = useQuery({ queryKey: ["teams", user], queryFn: () => teamsOf(chat!), enabled: !!chat });
   if (firstTeam !== teams.data?.[0]?.conversation_id) setFirstTeam(teams.data?.[0]?.conversation_id);
   const pollMs = stream === "live" ? undefined : WATCH_MS;
+
   const actions = teams.data?.map(({ conversation_id, name }) => (
     <a
       key={conversation_id}
@@ -108,6 +111,7 @@ function Desk({ user }: { user: string }) {
       <bdi className="carillon-ellipsis">{name || conversation_id}</bdi>
     </a>
   ));
+
   return (
     <Page title="Support" about={`You answer as ${user}.`} actions={actions}>
       {error && <Failure error={error} />}
@@ -178,9 +182,11 @@ function Queue({ team, state, pollMs }: { team: string; state: "WAITING" | "OPEN
     select: ({ pages }) => pages.flatMap(page => page.conversations ?? []),
     refetchInterval: pollMs,
   });
+
   const { rows: own } = useConversations(chat);
   const isOwn = (one: contract.SupportConversation) => Number(one.support?.agent_id === chat.user);
   const title = state === "OPEN" ? "Being answered" : "Waiting";
+
   return (
     <Loaded query={query} everyMs={pollMs}>
       {rows => (
@@ -243,6 +249,7 @@ function Row({
   );
 }
 
+/** One customer's conversation. The agent can write in it only after taking it. */
 function Customer({ id, team, pollMs }: { id: string; team: string; pollMs?: number }) {
   const [chat, [{ as }]] = [useChat(), useUrlQuery()];
   const conversation_id = id;
@@ -253,6 +260,7 @@ function Customer({ id, team, pollMs }: { id: string; team: string; pollMs?: num
   });
   const { state, agent_id, rating } = query.data?.conversation?.support ?? {};
   const isOwn = state === "SUPPORT_STATE_OPEN" && agent_id === chat.user;
+
   type Change = [
     "AssignSupportConversation" | "CloseSupportConversation",
     contract.AssignSupportConversationRequest,
@@ -261,6 +269,8 @@ function Customer({ id, team, pollMs }: { id: string; team: string; pollMs?: num
     mutationFn: ([method, request]: Change) => chat.call(method, request),
     onSettled: refresh,
   });
+
+  // The changes that the agent can make now, by the labels of their buttons.
   const changes: Record<string, Change> = isOwn
     ? {
         Release: ["AssignSupportConversation", { conversation_id }],
@@ -269,7 +279,9 @@ function Customer({ id, team, pollMs }: { id: string; team: string; pollMs?: num
     : state === "SUPPORT_STATE_WAITING"
       ? { Take: ["AssignSupportConversation", { conversation_id, agent_id: chat.user }] }
       : {};
+
   const customer = id.slice(id.indexOf(",") + 1);
+
   return (
     <section className="card customer" aria-label="Conversation">
       <header>
@@ -278,7 +290,7 @@ function Customer({ id, team, pollMs }: { id: string; team: string; pollMs?: num
             <Name user={customer} />
           </h2>
           <small className="muted">
-            {customer} · {named(state, 2)}
+            {customer} · {enumWords(state, 2)}
             {agent_id && !isOwn && (
               <>
                 {" "}

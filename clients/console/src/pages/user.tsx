@@ -2,7 +2,7 @@
 import { BellOff, Search, Smartphone } from "lucide-react";
 import { now, useCall, useMay } from "../api.ts";
 import { PushAnswer, RecentErrors } from "../chat/errors.tsx";
-import { named, Place, Refresh, UrlForm, useFilteredPages, Verdict } from "../chat/parts.tsx";
+import { enumWords, Place, Refresh, UrlForm, useFilteredPages, Verdict } from "../chat/parts.tsx";
 import { ban, deletionFrom } from "../chat/sanctions.tsx";
 import type { InspectUserResponse, User } from "../contract/v1.ts";
 import { href, to, useId, useUrlQuery } from "../location.ts";
@@ -67,6 +67,7 @@ function OneUser({ id }: { id: string }) {
       {user && <Actions id={id} user={user} />}
     </>
   );
+
   return (
     <Page title={id} about={<bdi className="written">{user?.profile?.name ?? "User"}</bdi>} actions={actions}>
       <Loaded query={query}>
@@ -122,9 +123,9 @@ function Details({ id, user = {}, presence = {}, settings = {}, ...data }: Inspe
             "never"
           ),
           Tags: user.tags?.join(", "),
-          "Accepts messages from": named(settings.can_message, 1),
-          "May be added by": named(settings.can_add, 1),
-          Notifications: (chosen?.until_ms ?? Infinity) > now() && named(chosen?.level, 2),
+          "Accepts messages from": enumWords(settings.can_message, 1),
+          "May be added by": enumWords(settings.can_add, 1),
+          Notifications: (chosen?.until_ms ?? Infinity) > now() && enumWords(chosen?.level, 2),
           "Quiet hours":
             quiet?.from_minute !== quiet?.to_minute &&
             `${clock(quiet?.from_minute)} to ${clock(quiet?.to_minute)}, ${settings.time_zone || "UTC"}`,
@@ -164,7 +165,7 @@ function Unread({ badge, unread_total, badge_rows, omitted_badge_rows: omitted }
             ),
           },
           { title: "Adds", cell: row => <b>{count(row.badge)}</b> },
-          { title: "Notifies of", cell: row => named(row.level, 2) },
+          { title: "Notifies of", cell: row => enumWords(row.level, 2) },
           { title: "Unread", end: true, cell: row => count(row.unread) },
           { title: "Mentions", end: true, cell: row => count(row.mentions) },
         ]}
@@ -181,6 +182,7 @@ function Devices({ id, devices = [], inbox_head = 0 }: Inspected) {
       Test notifications
     </a>
   );
+
   return (
     <Card title="Devices" actions={test}>
       <Table
@@ -212,7 +214,7 @@ function Devices({ id, devices = [], inbox_head = 0 }: Inspected) {
           },
           {
             title: "Notifications",
-            cell: ({ push_target: target }) => (target ? named(target.transport, 2) : "no target"),
+            cell: ({ push_target: target }) => (target ? enumWords(target.transport, 2) : "no target"),
           },
           {
             title: "Last answer",

@@ -20,8 +20,10 @@ export function App() {
   );
 }
 
+/** The path that a section's link in the navigation opens. */
 const startOf = (section: Section) => Object.keys(section.pages)[0]!.replace("/:id?", "");
 
+/** The frame of all pages. It offers only the sections that the session may open. */
 function Shell() {
   const session = useSession();
   const [[path], { parser }] = [useLocation(), useRouter()];
@@ -30,41 +32,17 @@ function Shell() {
     Object.keys(pages).some(one => matchRoute(parser, one, path)[0]),
   );
   const main = useRef<HTMLElement>(null);
+
   useEffect(() => {
     document.querySelector("nav [aria-current=page]")?.scrollIntoView({ inline: "center" });
     scrollTo(0, 0);
     // The link that opened the page may be gone. The keyboard then continues in the page.
     if (document.activeElement === document.body) main.current?.focus({ preventScroll: true });
   }, [path]);
+
   return (
     <div className="shell">
-      <header className="top">
-        <a className="brand" href="#/">
-          <Bell />
-          <span>
-            <b>Carillon</b>
-            <small className="carillon-ellipsis">{session.cluster_name}</small>
-          </span>
-        </a>
-        <Search />
-        <Health />
-        <div className="person">
-          <span>
-            <b className="carillon-ellipsis">
-              {session.login === "development" ? "Development mode" : session.name}
-            </b>
-            <small className="carillon-ellipsis">
-              {session.login === "development" ? "all roles" : session.roles.join(", ")} · node{" "}
-              {session.node_id}
-            </small>
-          </span>
-          {session.login !== "development" && (
-            <button className="carillon-icon-button" aria-label="Sign out" title="Sign out" onClick={signOut}>
-              <LogOut />
-            </button>
-          )}
-        </div>
-      </header>
+      <TopBar />
       <nav aria-label="Pages">
         {[...Map.groupBy(allowed, section => section.group)].map(([group, sections]) => (
           <div key={group}>
@@ -113,6 +91,40 @@ function Shell() {
       </main>
       <Toasts />
     </div>
+  );
+}
+
+/** The cluster's name, the search, the health, and the person who has signed in. */
+function TopBar() {
+  const session = useSession();
+  return (
+    <header className="top">
+      <a className="brand" href="#/">
+        <Bell />
+        <span>
+          <b>Carillon</b>
+          <small className="carillon-ellipsis">{session.cluster_name}</small>
+        </span>
+      </a>
+      <Search />
+      <Health />
+      <div className="person">
+        <span>
+          <b className="carillon-ellipsis">
+            {session.login === "development" ? "Development mode" : session.name}
+          </b>
+          <small className="carillon-ellipsis">
+            {session.login === "development" ? "all roles" : session.roles.join(", ")} · node{" "}
+            {session.node_id}
+          </small>
+        </span>
+        {session.login !== "development" && (
+          <button className="carillon-icon-button" aria-label="Sign out" title="Sign out" onClick={signOut}>
+            <LogOut />
+          </button>
+        )}
+      </div>
+    </header>
   );
 }
 

@@ -8,7 +8,7 @@ import { navigate, useUrlQuery } from "../location.ts";
 import { Button, Command, Failure, Field, Loaded, Notice, useTicking } from "../ui/blocks.tsx";
 import { plural } from "../ui/format.ts";
 
-/** So long before its end, a session is renewed, or announces its end. */
+/** This long before its end, a session is renewed, or announces its end. */
 const RENEWAL_MS = 5 * 60_000;
 
 /** The ways to sign in, which the node returns in place of a session. */
@@ -40,6 +40,7 @@ export async function signOut() {
 const providerUrl = () =>
   `login?next=${encodeURIComponent(location.hash.startsWith("#/login") ? "/" : location.hash.slice(1) || "/")}`;
 
+/** Offers the ways to sign in that the node has. At `#/login/TOKEN` it signs in with that token. */
 export function Login() {
   const [[path], [{ error }], session] = [useLocation(), useUrlQuery(), useSessionQuery()];
   const signIn = useMutation({
@@ -51,13 +52,16 @@ export function Login() {
       if (location.hash.startsWith("#/login")) navigate("/", { replace: true });
     },
   });
+
   const link = path.split("/login/")[1];
+
   useEffect(() => {
     if (!link) return;
     // The browser's history must not keep the token.
     navigate("/login", { replace: true });
     signIn.mutate({ link });
   }, [link]);
+
   return (
     <main className="login">
       <title>Sign in · Carillon console</title>
@@ -139,6 +143,7 @@ export function Renewal() {
     [expires_at_ms],
   );
   const isDue = useTicking(() => now() >= dueMs);
+
   useEffect(() => {
     if (minutes <= 0) checkSession();
     const inputs = document.querySelectorAll<HTMLInputElement>("main textarea, main input:focus");
@@ -149,6 +154,7 @@ export function Renewal() {
       location.assign(providerUrl());
     }
   }, [minutes, isDue]);
+
   return (
     isDue && (
       <Notice tone="warning">

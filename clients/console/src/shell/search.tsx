@@ -41,6 +41,7 @@ export function Search() {
   const may = useMay();
   const [text, setText] = useState("");
   const input = useRef<HTMLInputElement>(null);
+
   useEffect(() => {
     const focus = (event: KeyboardEvent) => {
       if (event.key !== "/" || (event.target as Element).matches("input, textarea, select")) return;
@@ -50,6 +51,7 @@ export function Search() {
     addEventListener("keydown", focus);
     return () => removeEventListener("keydown", focus);
   }, []);
+
   const examples = [
     may("Backend.InspectUser") && "a user, a conversation, team 42",
     may("Admin.ListNodes") && "node 2, shard 7",
@@ -60,6 +62,7 @@ export function Search() {
     setText("");
     document.querySelector("main")?.focus({ preventScroll: true });
   };
+
   function onKeyDown(event: ReactKeyboardEvent) {
     const stops = [...event.currentTarget.querySelectorAll<HTMLElement>("input, a")];
     const at = stops.indexOf(event.target as HTMLElement);
@@ -71,6 +74,7 @@ export function Search() {
     else return;
     event.preventDefault();
   }
+
   return (
     <search className="search" onKeyDown={onKeyDown}>
       <label>

@@ -67,6 +67,7 @@ export function ActionDialog<M extends Method>(props: ActionProps<M> & { onClose
   const element = useRef<HTMLFormElement>(null);
   const [form, setForm] = useState<Form>({});
   const run = props.run ?? ((request, reason) => call(props.method, request, { reason }));
+
   const change = useMutation({
     mutationFn: (form: Form) => run(read(props.request, form), form.reason),
     onSuccess(response) {
@@ -77,11 +78,13 @@ export function ActionDialog<M extends Method>(props: ActionProps<M> & { onClose
     onSettled: () =>
       void queries.invalidateQueries({ predicate: ({ queryKey }) => !KEPT.includes(queryKey[0]) }),
   });
+
   // The dialog starts with the default values of its inputs.
   useLayoutEffect(() => setForm(element.current ? valuesOf(element.current) : {}), []);
   const kubectl = read(props.kubectl, form);
   const command =
     read(props.command, form) ?? callCommand(props.method.split(".")[1]!, read(props.request, form));
+
   return (
     <Modal title={props.title} onClose={props.onClose}>
       <form
@@ -169,7 +172,7 @@ export function WithReason({ title, children }: { title: string; children: (reas
   );
 }
 
-/** Says for a moment that something has succeeded. */
+/** Says briefly that something has succeeded. */
 export let toast: (text: string) => void = () => {};
 
 export function Toasts() {

@@ -98,7 +98,7 @@ export function Loaded<Data>(props: {
 }) {
   const { data, error, dataUpdatedAt, isEnabled, refetch } = props.query;
   const isOld = useIsOld(props.query, props.everyMs);
-  // A query without data forgets its error during each new attempt.
+  // A query without data has no error during each new attempt, so this keeps the last one on the screen.
   const [lastError, setLastError] = useState(error);
   if (error ? error !== lastError : data !== undefined && lastError) setLastError(error);
   if (data === undefined) {
@@ -106,6 +106,7 @@ export function Loaded<Data>(props: {
     if (lastError) return <Failure error={lastError} retry={refetch} />;
     return <div className="placeholder" role="status" aria-label="Loading" />;
   }
+
   return (
     <>
       {isOld && (
@@ -276,7 +277,7 @@ export function Prose({ children = "", asIs }: { children?: string; asIs?: boole
     );
 }
 
-/** A name with its id, because anybody can choose any name. */
+/** A name with its id, because each user can choose any name. */
 export function Named({ id = "", name = "" }) {
   if (!name || name === id) return id;
   return (

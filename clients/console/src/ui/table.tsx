@@ -29,6 +29,7 @@ export function Table<Row>({ label, rows = [], rowKey, empty, step = 50, ...prop
   const [shown, setShown] = useState(step);
   const [order, setOrder] = useState({ title: "", sign: 1 });
   if (!rows.length) return empty;
+
   const value = columns.find(column => column.title === order.title)?.sort;
   const sorted = value
     ? rows.toSorted((first, second) => {
@@ -36,6 +37,7 @@ export function Table<Row>({ label, rows = [], rowKey, empty, step = 50, ...prop
         return order.sign * (a < b ? -1 : a > b ? 1 : 0);
       })
     : rows;
+
   return (
     <>
       <div className="table" role="group" aria-label={label} tabIndex={0}>

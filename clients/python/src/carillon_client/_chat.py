@@ -26,8 +26,8 @@ V = TypeVar("V", bound=View[Any])
 
 
 async def _serve_tokens(requests: ffi.TokenRequests, chat: "weakref.ref[Chat]") -> None:
-    # A waiting task is never collected. So it holds neither the chat nor the callback, whose owner
-    # may hold the chat.
+    # The garbage collector never frees a waiting task. So this one holds only a weak reference to
+    # the chat, and none to the callback, whose owner may hold the chat.
     def fetch() -> Awaitable[str]:
         if (alive := chat()) and alive._token:
             return alive._token()
@@ -321,5 +321,6 @@ class Chat:
             await self.close()
 
     def _own(self, view: V) -> V:
+        """Lets a view keep this chat alive."""
         view._chat = self
         return view

@@ -64,6 +64,8 @@ public final class Chat {
         } catch {
             throw converted(error)
         }
+
+        // A restored copy of the store would have the id of another device.
         var directory = directory
         var values = URLResourceValues()
         values.isExcludedFromBackup = true
@@ -75,6 +77,7 @@ public final class Chat {
         #if os(iOS)
             lifecycle = Lifecycle(handle)
         #endif
+
         refresh()
         Task { [weak self] in
             while await updates.changed() { self?.refresh() }

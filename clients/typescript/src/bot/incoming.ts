@@ -37,6 +37,7 @@ interface Progress {
 
 type Queued = { number: number; message: Incoming["message"] };
 
+/** The devices that have a running iterator. */
 const reading = new WeakSet<Device>();
 
 const progressOf = async ({ untyped }: Records) =>
@@ -94,6 +95,7 @@ class Reader {
     }
   }
 
+  /** The rows of large groups, whose messages are in no inbox: the `changed` ones, or without them all. */
   async #largeGroups(changed: Set<string> | undefined) {
     const { read } = this.#device;
     const large = (rows: (contract.ConversationSummary | undefined)[]) =>
@@ -111,6 +113,7 @@ class Reader {
     return found;
   }
 
+  /** Queues the messages of the inbox from the iterator's cursor to its head. */
   async *#followInbox() {
     const { call, read, write, user } = this.#device;
     for (let head = 0; ;) {
@@ -121,12 +124,15 @@ class Reader {
         yield* this.#catchUp();
         continue;
       }
+
       const isSameHistory = (device.historyGeneration ?? generation) === generation;
       if (this.#hasSynced && isSameHistory && cursor >= Math.max(head, device.cursor ?? 0)) return;
       const request = { inbox_cursor: cursor, page_size: PAGE_ENTRIES, history_generation: generation };
       const page = await call("Sync", request).catch(error => {
         if (error.reason !== "CURSOR_BEYOND_HEAD") throw error;
       });
+
+      // If the cursor is of another history, or entries after it have expired, the list must replace them.
       const isLost = !page || page.history_generation !== generation;
       if (isLost || (page.expired_through ?? 0) > cursor) {
         await write(records => {
@@ -137,8 +143,10 @@ class Reader {
         head = 0;
         continue;
       }
+
       const messages = (page.entries ?? []).flatMap(entry => entry.message ?? []);
-      // Messages with content follow their predecessors. Other entries may end a time in which a group was large.
+      // A system message may end a time in which its group was large. The inbox lacks the messages of that
+      // time, so they are read from the timeline first.
       let batch: contract.Message[] = [];
       for (const message of messages) {
         if (message.system && !message.system.members_added?.member_ids?.includes(user)) {
@@ -153,6 +161,7 @@ class Reader {
         await changeProgress(records, progress => (progress.cursor = page.inbox_cursor ?? cursor));
       });
       yield;
+
       this.#hasSynced = true;
       head = page.inbox_head ?? 0;
       if ((page.inbox_cursor ?? 0) >= head) return;
@@ -210,6 +219,7 @@ class Reader {
   }
 }
 
+/** Gives a conversation without a position the user's read position. */
 async function startAtUnread(records: Records, { conversation_id, state }: contract.ConversationSummary) {
   if ((await positionOf(records, conversation_id!)) === undefined)
     records.untyped.put(`k ${conversation_id}`, state?.read_seq ?? 0);
@@ -250,6 +260,7 @@ export async function* incoming(
   const device = deviceOf(chat);
   if (reading.has(device)) throw new TypeError("cannot iterate twice at a time: end the other loop first");
   reading.add(device);
+
   const reader = new Reader(device);
   let changed = new AbortController();
   const wake = () => changed.abort();
@@ -259,6 +270,7 @@ export async function* incoming(
   });
   signal?.addEventListener("abort", wake);
   const hasEnded = () => signal?.aborted || device.ended.signal.aborted;
+
   try {
     for (let given = 0, failed = 0; !hasEnded();) {
       changed = new AbortController();

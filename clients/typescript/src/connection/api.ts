@@ -73,7 +73,7 @@ export interface Connected {
 export type ConnectionEvent =
   // If a node has sent the stream to another one, no `disconnected` comes before it.
   | { type: "connected"; data: Connected }
-  // The connection reconnects by itself.
+  // The connection reconnects automatically.
   | { type: "disconnected"; data: CarillonError }
   // The next inbox entry, by its content. An `unknown` one is of a kind that a newer release has added.
   | { type: "message" | "state" | "contact" | "unknown"; data: contract.InboxEntry }

@@ -37,7 +37,8 @@ const isOtherGeneration = (first?: string, second?: string) => Boolean(first && 
  *   a busy cluster may delay one, which then comes after the others. Await each send if the order matters.
  * - Every inbox entry after the cursor arrives once and in order, also after reconnects. Memory is bounded:
  *   entries that the application does not read in time are fetched again later.
- * - A restore from a backup can undo all this. The event `history_changed` then says to read again.
+ * - A restore from a backup can undo all this. The event `history_changed` then says to read again. The
+ *   history generation is an id that changes with such a restore. A position has a meaning only within one.
  *
  * The package leaves out the statements with the label `STANDALONE`, because a chat with a store needs none.
  */
@@ -49,6 +50,7 @@ export class Connection {
   #stream: Stream | undefined;
   /** Closes the current stream, or ends the wait for the next one. */
   #hangUp = () => {};
+  /** The last request id. */
   #requests = 0;
   #hadWelcome = false;
   #isActive = true;
@@ -72,6 +74,7 @@ export class Connection {
   #wake = () => {};
   /** Events without a number, by subject. A new event replaces an unread one about the same subject. */
   readonly #events = new Map<string, ConnectionEvent>();
+  /** Numbers the events that must not replace each other in `#events`. */
   #updates = 0;
   #inbox = new ReorderBuffer<contract.InboxEntry>();
   /** The last processed inbox entry. Unset until the options or a welcome tell it. */
@@ -81,6 +84,7 @@ export class Connection {
   /** The last entry that existed when the stream began. Unset once the reader has reached it. */
   #catchUpTo: number | undefined;
   #ackTimer: Timer;
+  /** Orders the messages of each large group, which are in no inbox. */
   readonly #groups = new Map<string, ReorderBuffer<contract.Message>>();
   readonly #rooms = new Set<string>();
   /** The lists of the last `watch`, and the last lists that a node has accepted. */
@@ -220,6 +224,7 @@ export class Connection {
     }
   }
 
+  /** Records that the reader has processed the last entry that it got. */
   async #commitCursor() {
     const cursor = this.#given;
     if (cursor === undefined) return;
@@ -240,6 +245,7 @@ export class Connection {
     this.#stream?.send({ cursor_ack: { inbox_seq: this.#cursor } });
   }
 
+  /** Takes the next event: first those without a number, then the inbox, then large groups. */
   #nextEvent(): ConnectionEvent | undefined {
     STANDALONE: if (this.#catchUpTo !== undefined && this.#catchUpTo <= this.#inbox.position) {
       this.#catchUpTo = undefined;
@@ -250,12 +256,14 @@ export class Connection {
       if (this.#generation !== this.#savedGeneration) this.#given = this.#cursor;
       return event;
     }
+
     const entry = this.#inbox.next();
     if (entry) {
       this.#given = this.#inbox.position;
       this.#fillGaps();
       return { type: ENTRY_KINDS.find(kind => entry[kind]) ?? "unknown", data: entry };
     }
+
     for (const group of this.#groups.values()) {
       const data = group.next();
       if (data) return { type: "timeline_message", data };
@@ -292,6 +300,7 @@ export class Connection {
     }
   }
 
+  /** Reads pages until the buffer has its next item. One read runs for each buffer. */
   async #fill(buffer: ReorderBuffer<unknown>, readPage: () => Promise<void>) {
     if (buffer.isReading) return;
     buffer.isReading = true;
@@ -433,12 +442,15 @@ export class Connection {
     this.#features = features;
     this.#handoverUntil = 0;
     this.#endpoints.prefer(endpoint);
+
     const measured = (this.#nodes = welcome.nodes ?? []).filter(node => node.measure);
     // The client only measures: its node decides which zones are near.
     if (measured.length) {
       this.#roundTrips ??= this.#endpoints.measure(measured, endpoint);
       this.#roundTrips.then(zones => stream.send({ round_trips: { zones } }));
     }
+
+    // Decide where the inbox continues. A device that is too far behind skips to the head.
     if (isOtherGeneration(history_generation, this.#generation)) this.#startOver(welcome);
     this.#generation = history_generation || this.#generation;
     STANDALONE: if (!this.#hasReader) this.#seenGeneration = this.#generation;
@@ -454,10 +466,13 @@ export class Connection {
     }
     this.#inbox.exists(head);
     STANDALONE: this.#catchUpTo = head;
+
+    // The new stream knows nothing of the old one, so it gets the activity and the lists again.
     this.#rooms.clear();
     this.#watching.clear();
     if (!this.#isActive) this.#sendActivity();
     this.#sendWatch();
+
     const clockOffsetMs = server_time_ms ? server_time_ms - Date.now() : 0;
     const position = { inbox_cursor: this.#cursor, history_generation };
     const data = { endpoint, session_id, features, clock_offset_ms: clockOffsetMs, ...position };
@@ -499,12 +514,15 @@ export class Connection {
     STANDALONE: if (frame.room_messages_skipped) this.#onSkipped(frame.room_messages_skipped);
   }
 
+  /** Gives an `error` frame to the send, the read mark or the `watch` that has its request id. */
   #onError(data: contract.RequestError) {
     const error = errorOf(data);
     const send = this.#sends.pending.get(data.request_id!);
     if (send) return this.#sends.onRejected(send, error);
     const endReadMark = this.#readMarks.get(data.request_id);
     if (endReadMark) return endReadMark();
+
+    // A `watch` is repeated after a transient error. After a rejection, the accepted lists apply again.
     const watch = this.#watch;
     const lists = this.#watching.get(data.request_id);
     this.#watching.delete(data.request_id);

@@ -98,16 +98,22 @@ export class Endpoints {
     );
   }
 
+  /**
+   * Makes a call, and repeats it after transient errors until its deadline. All attempts of a change have one
+   * idempotency key, which `kept` holds. A node rejects a `seq` if the cluster no longer has `generation`.
+   */
   async call(method: string, request: Reply, generation?: string, kept: KeptKey = {}): Promise<object> {
     const isChange = CHANGES_AT_SEQ.test(method);
     const isReply = (request.draft ?? request.content)?.reply_to_seq;
     const headers =
       generation && (isChange || isReply) ? { "carillon-history-generation": generation } : undefined;
+
     const { callTimeoutMs = 10_000, stream = true } = this.#options;
     const { urls, index: first } = this;
     const attemptMs = this.#isSlow ? callTimeoutMs : ATTEMPT_MS;
     const extraMs = uploadMs(sizeOf(request));
     let deadline = Date.now() + callTimeoutMs;
+
     for (let tried = 1; ; tried++) {
       if (tried > 1 && this.endError) throw this.endError;
       const endpoint = urls[(first + tried - 1) % urls.length]!;
@@ -122,6 +128,8 @@ export class Endpoints {
         return response;
       } catch (error) {
         if (!(error instanceof CarillonError)) throw error;
+
+        // After a restore the `seq` may name another message, so the request goes again without the reply.
         if (headers && !isChange && error.reason === "HISTORY_CHANGED")
           return this.call(method, withoutReply(request));
         if (!error.isTransient) {
@@ -130,6 +138,7 @@ export class Endpoints {
           if (error.reason === "IDEMPOTENCY_KEY_EXPIRED") this.#serverInfoAt = -Infinity;
           throw error;
         }
+
         // The upload does not use up the time of later attempts.
         deadline += Math.min(extraMs, Math.max(0, Date.now() - began - timeoutMs));
         // Without a stream, only calls find a node that responds.
@@ -156,6 +165,7 @@ export class Endpoints {
       return `${server_time_ms! + Date.now() - this.#serverInfoAt}-${randomId()}`;
   }
 
+  /** Sends one request to one endpoint. Throws a `CarillonError` for each failure. */
   async #attempt(endpoint: string, method: string, request: object, timeoutMs: number, headers?: object) {
     const token = await this.token();
     const json = toJson(request);
@@ -166,6 +176,7 @@ export class Endpoints {
       clearTimeout(timer);
       timer = setTimeout(() => attempt.abort(), Math.min(ms, endMax - Date.now()));
     };
+
     try {
       abortAfter(timeoutMs);
       response = await fetch(urlOf(endpoint, method), {
@@ -195,10 +206,12 @@ export class Endpoints {
       clearTimeout(timer);
     }
     if (response.ok) return body;
+
     const { code = "unknown", message, details } = body;
     // An error without details comes from a proxy.
     if (!details?.length) throw transientError(code, message);
     if (code === "unauthenticated") this.#options.onTokenRejected?.();
+
     const find = (type: string) => details.find(detail => detail.type === `google.rpc.${type}`)?.debug;
     const { reason, metadata } = find("ErrorInfo") ?? {};
     // In seconds, such as "1.5s".

@@ -61,10 +61,12 @@ export function openStream(endpoint: string, token: string | undefined, owner: S
     sentAt = Date.now();
     socket.send(toJson(frame));
   }
+
   function after(ms: number, action: () => void) {
     clearTimeout(timer);
     timer = setTimeout(action, ms);
   }
+
   function end(error: CarillonError, disconnect?: Disconnect) {
     if (hasEnded) return;
     hasEnded = true;
@@ -72,12 +74,14 @@ export function openStream(endpoint: string, token: string | undefined, owner: S
     socket.close();
     owner.onEnd({ error, disconnect, welcomedAt });
   }
+
   function sendHeartbeat() {
     send({ heartbeat: {} });
     awaitsResponse = true;
     // The heartbeat waits behind the messages.
     after(GONE_AFTER_MS + uploadMs(owner.unacknowledgedBytes()), onTimeout);
   }
+
   const onTimeout = () => end(transientError("unavailable", `${endpoint} does not respond`));
   // The last frame before a close code from 4000 on is an `error` with the reason.
   const onClose = ({ code = 1006, reason = "" } = {}) =>
@@ -91,12 +95,15 @@ export function openStream(endpoint: string, token: string | undefined, owner: S
   socket.onmessage = ({ data }) => {
     if (hasEnded) return;
     const frame: ServerFrame = JSON.parse(data);
+
     if (frame.disconnect) {
       const { reason = "", message } = frame.disconnect;
       const retryDelayMs = FINAL_DISCONNECTS.includes(reason) ? undefined : 0;
       return end(new CarillonError("unavailable", message, reason, {}, retryDelayMs), frame.disconnect);
     }
     if (frame.error && !frame.error.request_id) return void (lastError = errorOf(frame.error));
+
+    // Frames before the welcome are ignored.
     if (frame.welcome) {
       heartbeatMs = frame.welcome.heartbeat_interval_ms;
       welcomedAt = Date.now();
@@ -108,6 +115,7 @@ export function openStream(endpoint: string, token: string | undefined, owner: S
     if (Date.now() - sentAt >= heartbeatMs) sendHeartbeat();
     else after(awaitsResponse ? HEARTBEAT_AFTER_MS : heartbeatMs, sendHeartbeat);
   };
+
   return {
     send,
     /** Sends a frame to which the node must respond soon. */

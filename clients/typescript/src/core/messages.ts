@@ -12,6 +12,7 @@ export const revisionOf = (message: contract.Message) => message.annotations?.re
 export const isGone = ({ deletion }: contract.Message) =>
   deletion?.reason === "HIDDEN" || deletion?.reason === "RETENTION";
 
+/** Whether a timeline shows an item for the message. */
 export const isListed = (message: contract.Message) =>
   !message.unlisted && !isGone(message) && Boolean(message.content ?? message.system ?? message.deletion);
 
@@ -84,6 +85,7 @@ export function withChange(message: StoredMessage, change: OutboxEntry): StoredM
   };
 }
 
+/** What a timeline shows of a message. An own item has its client's id, which stays when it is sent. */
 export function toItem(
   message: contract.Message,
   user: string,

@@ -3,7 +3,10 @@ import type { Rejection, StateUpdate } from "../api.ts";
 import type * as contract from "../contract.ts";
 import type { Span } from "./spans.ts";
 
-/** The badge is the sum of the steps whose time has come. So the end of a mute needs no scan of the rows. */
+/**
+ * By how much the badge changes at each time, so that the end of a mute needs no scan of the rows. With
+ * `{ 0: 3, 1700: 2 }` the badge is 3, and from time 1700 on it is 5.
+ */
 export type BadgeSteps = Readonly<Record<number, number>>;
 
 /** The device as a whole. */
@@ -34,7 +37,7 @@ export interface DeviceRecord {
   storedSincePrune: number;
   /** How far the cluster's clock was ahead of this device's at the last connection. Messages expire by it. */
   clockOffsetMs?: number;
-  /** The last tab that has begun to lead. A frozen tab may not know yet that it has lost its lock. */
+  /** The last tab that has begun to lead. A paused tab may not know yet that it has lost its lock. */
   leader?: string;
 }
 

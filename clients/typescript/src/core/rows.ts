@@ -38,7 +38,7 @@ function badgeOf(summary: Summary, nowMs: number) {
   return countsAll && !archived ? Math.max(unread, marked_unread ? 1 : 0) : mentions;
 }
 
-/** The steps after `row` has replaced `stored`. */
+/** The steps of the badge after `row` has replaced `stored`. */
 export function withBadgeOf(before: BadgeSteps | undefined, row: Summary, stored?: Summary): BadgeSteps {
   const steps = { ...before };
   function add(summary: Summary, sign: number) {
@@ -69,6 +69,8 @@ function withMessage(summary: Summary, message: contract.Message): RowUpdate {
     // Whether the row comes back to the list depends on the user's settings.
     return { summary: { ...summary, ...preview, state }, isStale: Boolean(state.hidden || state.archived) };
   }
+
+  // Any other entry may change the row in a way that only the cluster knows, unless it is known as harmless.
   const changed = changedBy(message);
   const isPreview = changed?.seq === previewSeq && !isGone(changed) && !summary.last_message?.deletion;
   const { message_edited, members_added, members_removed, join_requested } = message.system ?? {};
@@ -84,6 +86,7 @@ function withMessage(summary: Summary, message: contract.Message): RowUpdate {
   };
 }
 
+/** Applies an inbox entry, which has a new state or a message, to the row of its conversation. */
 export function afterInboxEntry(summary: Summary, entry: contract.InboxEntry, user: string): RowUpdate {
   const before = summary.state ?? {};
   if (entry.state) {
@@ -96,6 +99,7 @@ export function afterInboxEntry(summary: Summary, entry: contract.InboxEntry, us
       state.hidden !== before.hidden || state.hidden_through_seq !== before.hidden_through_seq;
     return { summary: { ...summary, state }, isStale: Boolean(state.large || hasHidden) };
   }
+
   const message = entry.message!;
   const update = withMessage(summary, message);
   // The user can read a live message before its entry arrives.

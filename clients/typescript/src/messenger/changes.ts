@@ -143,7 +143,7 @@ export async function updateContact(chat: Chat, userId: string, update: { nickna
   await chat.call("UpdateContact", { user_id: userId, nickname, tags: tags && { tags: [...tags] } });
 }
 
-/** Blocks a user. With `shadow`, the user is not told that their messages reach nobody. */
+/** Blocks a user. With `shadow`, the user is not told that their messages are not delivered. */
 export async function blockUser(chat: Chat, userId: string, options?: { shadow?: boolean }) {
   const block_mode = options?.shadow ? "BLOCK_MODE_SHADOW" : "BLOCK_MODE_REJECT";
   await chat.call("BlockUser", { user_id: userId, block_mode });

@@ -3,7 +3,7 @@ import type { Chat } from "../api.ts";
 import { CarillonError } from "../errors.ts";
 import { deviceOf } from "../internals.ts";
 
-/** The cluster drops a larger event without a word. Its type and its data count, with their framing. */
+/** The cluster drops a larger event without an error. Its type and its data count, with their framing. */
 const EVENT_BYTES_MAX = 1_024;
 const FRAMING_BYTES = 5;
 const TYPE_BYTES_MAX = 64;

@@ -63,6 +63,7 @@ async function attach(file: FileSource, keep: (data: FileData) => string, count:
     name,
     url: keep(kept),
   });
+
   const kind = asFile || data.type.includes("svg") ? "file" : data.type.split("/")[0];
   let attachment: Attachment;
   if (kind === "image") {
@@ -114,15 +115,18 @@ export async function sendFiles(
       metadata,
     );
   }
+
   return device.inOrder(conversation, async () => {
     const messageId = randomId();
     const kept: FileData[] = [];
     const keyOf = (index: number) => `${messageId}.${index}`;
     const keep = (data: FileData) => OUTBOX_SCHEME + keyOf(kept.push(data) - 1);
+
     const content = { ...rest, attachments: [...(rest?.attachments ?? [])] };
     if (text) content.text = text;
     if (replyTo) content.reply_to_seq = replyTo;
     for (const file of sources) content.attachments.push(await attach(file, keep, sources.length, asFiles));
+
     const files = kept.map((data, index) => ({ ...describe(data), key: keyOf(index) }));
     await device.write(async records => {
       const send = { kind: "send", id: messageId, content, expiry, files, writtenAtMs: Date.now() } as const;

@@ -11,7 +11,7 @@ import { remote, type News } from "./remote.ts";
 import { readReservations } from "./reservations.ts";
 
 const PAGE_MEMBERS = 500;
-/** An admin of a larger group takes the other admins beyond these pages for members. */
+/** The pages of members that an admin reads. An admin on a later page counts as an ordinary member. */
 const ROLE_PAGES_MAX = 10;
 /** The stored messages in which to look for the user's mute, if the user may not list the members. */
 const SEARCHED_MESSAGES = 200;
@@ -24,6 +24,7 @@ type Facts = Omit<PermissionFacts, "user" | "nowMs"> & { clockOffsetMs?: number 
 const unlessRejected = <Response>(call: Promise<Response>, code: string) =>
   call.catch(error => (isRejection(error) && error.code === code ? undefined : Promise.reject(error)));
 
+/** Reads as many members as the permissions need: the user, and for an admin the roles of the others. */
 async function readMembers(chat: Chat, { conversation_id, member_count = 0 }: contract.Conversation) {
   const list = async (request: contract.ListMembersRequest) =>
     (await unlessRejected(chat.call("ListMembers", { conversation_id, ...request }), "permission_denied")) ??
@@ -54,6 +55,7 @@ async function readFacts(chat: Chat, id: string): Promise<Facts> {
   ]);
   const changeWindowMs = (response as { message_change_window_ms?: number } | undefined)
     ?.message_change_window_ms;
+
   if (prefix) {
     // These conversations have no roles, and begin with their first message.
     const kind = `CONVERSATION_KIND_${prefix.toUpperCase()}` as contract.ConversationKind;
@@ -64,6 +66,7 @@ async function readFacts(chat: Chat, id: string): Promise<Facts> {
     const isNew = !response && Boolean(other || prefix === "posts");
     return { conversation, member, isNew, isBlocked: Boolean(contact?.block_mode), changeWindowMs };
   }
+
   const { conversation = { conversation_id: id } } = response ?? {};
   if (!response || conversation.inviter_id) return { conversation };
   const members = await readMembers(chat, conversation);
@@ -76,6 +79,7 @@ async function readFacts(chat: Chat, id: string): Promise<Facts> {
   return { conversation, member, roles: Object.fromEntries(roles), changeWindowMs };
 }
 
+/** Finds the end of the user's mute in the system messages, for a user who may not list the members. */
 async function findMuteEndMs(chat: Chat, { conversation_id, kind }: contract.Conversation) {
   const muteIn = (messages: readonly contract.Message[] = []) =>
     messages.find(({ system }) => system?.muted?.member_id === chat.user)?.system!.muted;
@@ -108,6 +112,7 @@ export function openPermissions(chat: Chat, id: string): View<Permissions> {
   const fullId = parentOf(ownId);
   const isThread = fullId !== ownId;
   const key = `g ${fullId}`;
+
   const facts = remote<Facts>(chat, {
     calls: /Conversation$|Members?$|lockUser$/,
     isChangedBy: ({ message, contact }: News) =>
@@ -132,6 +137,8 @@ export function openPermissions(chat: Chat, id: string): View<Permissions> {
     changesAtMs: ({ member, clockOffsetMs = 0 }) =>
       member?.muted_until_ms && member.muted_until_ms - clockOffsetMs,
   });
+
+  // The snapshot keeps its identity while the facts do.
   let last: [Facts | undefined, Permissions] | undefined;
   function getSnapshot() {
     const { value } = facts.getSnapshot();

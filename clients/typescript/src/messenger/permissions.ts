@@ -37,7 +37,7 @@ type MessageFacts = Pick<TimelineItem, "seq" | "kind" | "sender" | "sentAtMs"> &
   thread?: TimelineItem["thread"];
 };
 
-/** What a user may do in a conversation. The cluster still decides: a change may be on its way. */
+/** What a user may do in a conversation. The cluster still decides: a change may be in flight. */
 export interface Permissions {
   /** False until the conversation is known. The user may then write, react, and change their own messages. */
   readonly known: boolean;
@@ -91,16 +91,22 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
   const { user, conversation, member, roles, isBlocked, changeWindowMs = CHANGE_WINDOW_MS, nowMs } = facts;
   const { hasThreads = false, isThread = false } = facts;
   const is = (...kinds: string[]) => kinds.some(kind => conversation?.kind === `CONVERSATION_KIND_${kind}`);
+  /** Whether the action is open to users. A closed app reserves some for its backend. */
   const can = (action?: Reservable) => !facts.reserved?.some(reserved => reserved === action);
+
   const known = Boolean(conversation);
   const isMember = !known || Boolean(member);
   const isGroup = Boolean(member) && is("GROUP", "CHANNEL", "ROOM", "SUPPORT_TEAM");
   const rank = rankOf(member?.role);
   const isAdmin = isGroup && rank > 0;
   const isOwner = isGroup && !isThread && member?.role === "MEMBER_ROLE_OWNER";
+  /** Whether the user passes a rule of the group, which admits all members or only admins. */
   const allows = (rule?: GroupPermission) => isMember && (rank > 0 || rule !== "GROUP_PERMISSION_ADMINS");
   const mutedUntilMs = (member?.muted_until_ms ?? 0) > nowMs ? member!.muted_until_ms : undefined;
 
+  /**
+   * A reply in a thread follows `reply_permission` if the conversation has one, else the rule for messages.
+   */
   function whyNotSend(isReply: boolean): Permissions["sendDenied"] {
     if (!isMember) return conversation?.inviter_id ? "invited" : "not_member";
     if (isBlocked) return "blocked";
@@ -111,6 +117,7 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
       return "read_only";
     if (!can("SendMessage") || (facts.isNew && !can(conversation?.kind))) return "reserved";
   }
+
   const sendDenied = whyNotSend(isThread);
   const send = !sendDenied;
   const mayReply =
@@ -147,6 +154,7 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
       !(isOwner && conversation?.large && conversation.member_count! > 1),
     follow: can("JoinConversation") && isThread && isMember,
     hasComments: is("CHANNEL", "POSTS"),
+
     message({ seq, kind, sender, sentAtMs, content, thread }) {
       const isSent = Boolean(seq) && kind === "content";
       const isOwn = sender === user;
@@ -172,6 +180,7 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
         listReaders: can("ListReceipts") && isSent && listMembers && hasReadPositions,
       };
     },
+
     member({ user_id, role }) {
       const isOther = user_id !== user;
       const outranks = isAdmin && isOther && rank > rankOf(role);

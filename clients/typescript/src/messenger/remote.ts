@@ -1,4 +1,5 @@
-// The views of what the cluster has, and the store does not. They read again when it may have changed.
+// Views of data that only the cluster has, such as the members of a group. A view makes its call again when
+// its `Triggers` say that the data may have changed.
 import type { Chat, View } from "../api.ts";
 import type { Context, Signal } from "../context.ts";
 import type * as contract from "../contract.ts";
@@ -90,6 +91,7 @@ export class Remote<Value> extends LiveView<RemoteSnapshot<Value>> implements Re
     return this.refresh();
   }
 
+  /** Asks for a read at `atMs` or earlier. With 0 the read is due at once. */
   #readBy(atMs: number, changedUsers?: string[]) {
     this.#dueAtMs = Math.min(this.#dueAtMs, atMs);
     this.#changedUsers = changedUsers && this.#changedUsers?.concat(changedUsers);

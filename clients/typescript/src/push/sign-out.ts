@@ -23,17 +23,20 @@ export function onSignOut(device: Device, erase: () => Promise<unknown>) {
 export async function signOut(chat: Chat): Promise<boolean> {
   const device = deviceOf(chat);
   if (device.closing) throw closedError();
+
   // No stream may register the device again.
   const error = ["canceled", "the user has signed out", "SIGNED_OUT", {}] satisfies PlainStatus["error"];
   device.post({ type: "status", status: { state: "closed", features: [], error } });
   const isDeleted = device.call("DeleteDevice", { device_id: device.id }).then(Boolean, () => false);
   const late = new AbortController();
   const answer = Promise.race([isDeleted, pause(TIMEOUT_MS, late.signal)]);
-  // The device forgets at once, because the user may not wait. A failure of one part stops no other.
+
+  // The local data goes at once, because the user may not wait. A failure of one part stops no other.
   const erased = [device.store.erase(), ...(erasers.get(device) ?? []).map(erase => erase())];
   const settled = Promise.allSettled([...erased, answer]);
   await device.closeAfter(settled.then(() => []));
   late.abort();
+
   const results = await settled;
   for (const result of results) if (result.status === "rejected") throw result.reason;
   return Boolean(await answer);

@@ -2,7 +2,9 @@
 import type { Notification } from "../contract.ts";
 import { tagOf } from "./texts.ts";
 
-/** The oldest times are dropped beyond this length: the secure storage of a phone may refuse more than 2 kB. */
+/**
+ * The oldest times are dropped beyond this length: the secure storage of a phone may reject more than 2 kB.
+ */
 const TEXT_LENGTH_MAX = 2_000;
 /** The name of the time of the newest badge. All other names are tags. */
 const BADGE = "badge";
@@ -26,6 +28,7 @@ export async function unlessOutdated(
     .then((text): Times => new Map(JSON.parse(text ?? "[]")))
     .catch(() => new Map());
   const { created_at_ms: atMs = 0, seq = 0 } = received;
+  /** Stores the time under `name`, and returns the previous one. Returns `undefined` if that one is newer. */
   const advance = (name: string) => {
     const last = times.get(name) ?? [0, 0];
     if (atMs < last[0]) return undefined;
@@ -34,12 +37,14 @@ export async function unlessOutdated(
     times.set(name, [atMs, seq]);
     return last;
   };
+
   const last = advance(tagOf(received));
   if (!last) return undefined;
   const current = { ...received };
   // It has come before, or it replaces a deleted message.
   if ((atMs && atMs === last[0]) || (seq && seq <= last[1])) current.quiet = true;
   if (current.badge !== undefined && !advance(BADGE)) delete current.badge;
+
   const kept = [...times];
   while (JSON.stringify(kept).length > TEXT_LENGTH_MAX) kept.shift();
   await save(JSON.stringify(kept)).catch(() => {});

@@ -102,6 +102,7 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
     device.listen(signal => {
       if (signal.type === "changed") this.#tidyTimer ??= setTimeout(() => this.#tidy(), TIDY_DELAY_MS);
     });
+
     const renew = () => this.#run(() => this.#renew());
     whenOnline(device, () => {
       this.#vapidKey = undefined;
@@ -110,6 +111,7 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
     const { signal } = device.ended;
     // The user may have changed the permission, or used another tab.
     addEventListener("focus", renew, { signal });
+
     const { onClick = (_, url) => location.assign(url) } = options;
     const onMessage = ({ data, ports: [port] }: MessageEvent<Click | undefined>) => {
       if (data?.type !== "carillon-click" || data.notification.user_id !== device.user) return;

@@ -76,6 +76,7 @@ export function handleNotifications(options: WorkerOptions) {
     const { user_id, conversation_id, notification_id, data } = received;
     const payload: Payload = current ?? shown ?? { user_id, conversation_id, notification_id, data };
     const silent = !current || Boolean(current.quiet);
+
     const { texts } = options;
     const chosen = typeof texts === "function" ? await texts().catch(() => undefined) : texts;
     const { title, body } = describeNotification(payload, chosen) ?? {};
@@ -87,6 +88,7 @@ export function handleNotifications(options: WorkerOptions) {
       data: { carillon: payload },
       ...{ renotify: !silent, timestamp: payload.created_at_ms },
     });
+
     // Safari does not replace a notification by its tag.
     for (const older of (await registration.getNotifications({ tag })).slice(0, -1)) older.close();
     if (current?.badge !== undefined) await navigator.setAppBadge?.(current.badge).catch(() => {});
@@ -97,12 +99,15 @@ export function handleNotifications(options: WorkerOptions) {
     const click: Click = { type: "carillon-click", notification, url };
     // The page that had the focus last comes first.
     const pages = await worker.clients.matchAll({ type: "window", includeUncontrolled: true });
+
+    // Ask all pages at once whether they show this user's chat. The first one that does gets the click.
     const late = new Promise(resolve => setTimeout(resolve, ANSWER_MS_MAX));
     const answers = pages.map(page => {
       const { port1, port2 } = new MessageChannel();
       page.postMessage(click, [port2]);
       return Promise.race([new Promise(resolve => (port1.onmessage = resolve)), late]);
     });
+
     for (const [index, page] of pages.entries()) {
       if (!(await answers[index])) continue;
       page.postMessage(click);

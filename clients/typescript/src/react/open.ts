@@ -63,5 +63,6 @@ export function useOpenChat(options: OpenChatOptions | undefined): OpenedChat {
 
   const retry = useCallback(() => setAttempt(count => count + 1), []);
   const { chat, error } = opened && opened.key === key ? opened : { chat: undefined, error: undefined };
+
   return { chat, error, retry };
 }

@@ -8,7 +8,7 @@ export interface BufferedTransaction extends Transaction {
 
 /**
  * Wraps a transaction for many changes of the same keys: it reads each key once, and writes its last value at
- * `flush`. Readers share the values, so whoever changes one must put it.
+ * `flush`. Readers share the values, so a reader that changes one must put it.
  */
 export function buffered(inner: Transaction): BufferedTransaction {
   const known = new Map<string, unknown>();

@@ -18,7 +18,10 @@ export class MessageCache {
     this.#id = id;
   }
 
-  /** Call it first in each transaction. A signal would not do: it may come after the next read. */
+  /**
+   * Reads the ranges again that the history lists as written since the last call. Call it first in each
+   * transaction. The signal `changed` cannot replace it, because a signal may come after the next read.
+   */
   async update(records: Records, { writes = 0, written = [] }: History) {
     const seen = written.length - (writes - this.#writes);
     if (seen < 0 || records.device.epoch !== this.#epoch) {

@@ -4,7 +4,7 @@ import type { Content } from "../contract.ts";
 import type { Records } from "./records.ts";
 
 const KEY = "e drafts";
-/** Beyond this many, a device forgets the oldest. */
+/** Beyond this many, a device deletes the oldest. */
 const EDIT_DRAFTS_MAX = 20;
 
 export interface EditDraft {

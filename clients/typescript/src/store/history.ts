@@ -1,5 +1,8 @@
 // Stores the messages of timelines. Pages, deliveries and changes may come in any order, also from several
-// tabs. Each function keeps the two promises of a `History`: its spans, and its revision.
+// tabs. Each function keeps the two promises of a `History`:
+//
+// - Within a span, which is a range of `seq`, the store has each message that the user can see.
+// - These messages have all edits, deletions and reactions through the history's revision.
 import type * as contract from "../contract.ts";
 import { changedBy, isGone, isListed, merge, withoutOriginal } from "../core/messages.ts";
 import type { History, StoredMessage } from "../core/model.ts";
@@ -70,6 +73,7 @@ async function putMessages(
     const sent = outbox.find(entry => entry.kind === "send" && entry.id === received.client_message_id);
     const isSent = sent && received.sender_id === user;
     if (isSent) records.deleteOutboxEntry(sent);
+
     if (received.deletion?.reason === "UNAVAILABLE") {
       // Within the spans, a deletion arrives as a change. So a readable copy outlasts other sources.
       if (source !== "change" && stored[index] && spanAt(history.spans, seq)) continue;
@@ -80,6 +84,7 @@ async function putMessages(
       records.deleteMessages(history, seq, seq);
       history.hiddenSeqs = [...history.hiddenSeqs, seq].slice(-HIDDEN_SEQS_MAX);
     }
+
     if (!isListed(received) || seq <= floorOf(history) || history.hiddenSeqs.includes(seq)) continue;
     if (!stored[index] && source !== "page" && spanAt(history.spans, seq)) continue;
     records.putMessage(history, {
@@ -129,7 +134,7 @@ export function storeSent(records: Records, message: StoredMessage, mayDiffer: b
   });
 }
 
-/** Stores a frame of a watched conversation. Messages that are still on their way are stored, too. */
+/** Stores a frame of a watched conversation. Messages that have not arrived yet are stored, too. */
 export function storeUpdate(records: Records, frame: contract.MessagesUpdated) {
   const { after_revision = 0, revision = 0, messages = [] } = frame;
   return changeHistory(records, frame.conversation_id!, async history => {
@@ -163,18 +168,22 @@ export async function storePage(
   await records.putProfiles(page.profiles ?? []);
   await changeHistory(records, request.conversation_id!, async history => {
     if (epoch < history.epoch) return;
+
     const isRange = afterRevision === undefined && !request.seqs;
     if (page.reset || (isRange && epoch > history.epoch)) {
-      // Messages after the page's end have arrived while it was on its way.
+      // Messages after the page's end have arrived while it was in flight.
       records.deleteMessages(history, 0, last_seq);
       Object.assign(history, { spans: spansAfter(history.spans, last_seq), revision, epoch });
       if (page.reset) history.lastRevision = revision;
     }
+
     history.firstSeq = page.first_seq ?? 1;
     history.lastSeq = Math.max(history.lastSeq, last_seq);
     history.lastRevision = Math.max(history.lastRevision, revision);
     await putMessages(records, history, messages, isRange ? "page" : "change");
     if (request.seqs) return;
+
+    // A page of changes advances the revision, and adds no span.
     history.pagedSeq = Math.max(history.pagedSeq, last_seq);
     if (afterRevision !== undefined) {
       // No revision reports a repair, so the messages are read again.
@@ -184,12 +193,14 @@ export async function storePage(
       if (isComplete) history.revision = Math.max(history.revision, revision);
       return;
     }
+
+    // The page has all messages of its range, so a stored one that it lacks is no longer visible.
     const [from, to] = coverage(request, page);
     const listed = new Set(messages.map(message => message.seq));
     for (const { seq } of await records.messages(history.id, from, to)) {
       if (!listed.has(seq)) records.deleteMessages(history, seq, seq);
     }
-    // A page that was long on its way lacks the changes that were stored meanwhile.
+    // A page that was in flight for long lacks the changes that were stored meanwhile.
     history.revision = history.spans.length ? Math.min(history.revision, revision) : revision;
     history.spans = addSpan(history.spans, from, to);
   });

@@ -31,6 +31,7 @@ export function memoryStore(): Store {
   return {
     transaction: (_mode, work) =>
       inTurn(async () => {
+        // Writes change the entries at once. If the work throws, these steps restore them in reverse order.
         const undo: (() => void)[] = [];
         function replace(range: KeyRange, ...added: Entry[]) {
           const [start, end] = indexes(range);
@@ -40,6 +41,7 @@ export function memoryStore(): Store {
               entries.push(entry);
           });
         }
+
         try {
           return await work({
             scan,

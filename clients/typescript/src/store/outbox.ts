@@ -41,7 +41,7 @@ function dropPosition(change: OutboxEntry) {
 }
 
 /**
- * Adds a change, or fails with `OUTBOX_FULL`. A conversation always has room for one draft and read position.
+ * Adds a change, or fails with `OUTBOX_FULL`. Each conversation may always add one draft and read position.
  * `generation` is the history generation of the change's position; default: the store's.
  */
 export async function enqueue(

@@ -30,11 +30,13 @@ export function sqliteDriverStore(driver: SqliteDriver): Store {
       last.catch(() => {});
       return last as Promise<{ value: string | Uint8Array }[]>;
     }
+
     async function scan<Value>(range: KeyRange, limit: number, reverse = false): Promise<Value[]> {
       const sql = `SELECT value FROM records WHERE key BETWEEN ? AND ? ORDER BY key ${reverse ? "DESC" : ""} LIMIT ?`;
       const rows = await next(sql, ...range, Math.max(0, limit));
       return rows.map(({ value }) => (typeof value === "string" ? JSON.parse(value) : value));
     }
+
     const transaction: Transaction = {
       scan,
       get: async <Value>(key: string) => (await scan<Value>([key, key], 1))[0],
@@ -56,6 +58,7 @@ export function sqliteDriverStore(driver: SqliteDriver): Store {
         if (!isReady) await prepare();
         if (mode !== "read") await query(`PRAGMA synchronous = ${mode === "durable" ? "FULL" : "NORMAL"}`);
         await query(mode === "read" ? "BEGIN" : "BEGIN IMMEDIATE");
+
         const [transaction, statements] = begin();
         try {
           const result = await work(transaction);

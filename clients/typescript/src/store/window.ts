@@ -1,4 +1,5 @@
-// Reads the window of a timeline, and decides which page it lacks.
+// Reads the window of a timeline, and decides which page it lacks. The window is the range of messages that a
+// snapshot has. It lies within one span, a range of which the store has all messages, so it shows no gap.
 import type { ListMessagesRequest } from "../contract.ts";
 import type { History, StoredMessage } from "../core/model.ts";
 import { addSpan, spanAt, type Span } from "../core/spans.ts";
@@ -55,7 +56,10 @@ async function newestSpan(records: Records, id: string, spans: readonly Span[]) 
   return spans.at(-1)!;
 }
 
-/** `lastSeq` is the newest entry that is known to exist. */
+/**
+ * Reads the window at `position`, and grows it by the messages that the position still wants, up to
+ * `itemsMax`. `lastSeq` is the newest entry that is known to exist.
+ */
 export async function readWindow(
   records: Records,
   history: History,
@@ -72,6 +76,7 @@ export async function readWindow(
   let span = spanAt(spans, to);
   let messages: StoredMessage[] = [];
 
+  // The store has nothing at the position. Ask for a page there, unless the position is beyond the end.
   if (!isAtEnd && !span) {
     if (history.pagedSeq && to > lastSeq)
       return readWindow(records, history, AT_END, lastSeq, itemsMax, cache);
@@ -79,11 +84,14 @@ export async function readWindow(
     const restarted = from > to ? position : around(to, itemsMax);
     return { position: restarted, messages, beyondGap: [], hasOlder: false, hasNewer: false, missing };
   }
+
+  // Read what the window has covered so far. One message more tells whether it is too large.
   if (span) {
     from = Math.max(from, span[0]);
     if (isAtEnd) to = span[1];
     messages = await cache.last(records, from, to, itemsMax + 1);
   }
+
   // A window at the end moves over a gap if it has nothing to show, if filling the gap would replace it, or if
   // the device has skipped the gap to keep up.
   const newest = spans.at(-1)!;
@@ -99,6 +107,8 @@ export async function readWindow(
 
   // All messages of the window were hidden or trimmed.
   if (!isAtEnd && !messages.length && !older && !newer) ({ older, newer } = around(to, itemsMax));
+
+  // Grow towards older messages.
   const dropsNewest = older > 0;
   const wanted = Math.max(older, isAtEnd ? pageItems - messages.length : 0);
   const before = await records.messages(id, span[0], from - 1, wanted + 1, true);
@@ -109,6 +119,7 @@ export async function readWindow(
   older = hasOlder ? Math.max(0, older - added.length) : 0;
   const lacksOlder = hasOlder && added.length < wanted;
 
+  // Grow towards newer messages.
   if (!isAtEnd) {
     const after = await records.messages(id, to + 1, span[1], newer + 1);
     messages.push(...after.slice(0, newer));
@@ -116,6 +127,8 @@ export async function readWindow(
     isAtEnd = to >= lastSeq;
     newer = Math.max(0, newer - after.length);
   }
+
+  // A window that is too large loses the end from which the user moves away.
   if (messages.length > itemsMax && dropsNewest) {
     messages = messages.slice(0, itemsMax);
     [to, isAtEnd, newer] = [messages.at(-1)!.seq, false, 0];
@@ -124,12 +137,14 @@ export async function readWindow(
     [from, hasOlder] = [messages[0]!.seq, true];
   }
 
+  // Choose the page to ask for. An empty request gets the newest messages.
   const gap = isAtEnd ? lastSeq - to : 0;
   let missing: ListMessagesRequest | undefined;
   // The page must reach the messages that come meanwhile, or a busy room would have the next gap at once.
   if (gap > 0) missing = gap > itemsMax || !messages.length ? {} : { after_seq: to, page_size: itemsMax };
   else if (lacksOlder) missing = { before_seq: from };
   else if (!isAtEnd && newer) missing = { after_seq: to };
+
   const later = gap > 0 ? await records.messages(id, to + 1, lastSeq, itemsMax, true) : [];
   return {
     position: { from, to, isAtEnd, older, newer: isAtEnd ? 0 : newer },

@@ -143,12 +143,14 @@ export class Leader {
     });
   }
 
+  /** Opens a connection at the stored cursor, and stores its events in batches until it ends. */
   async #connect() {
     const context = this.#context;
     const { cursor, historyGeneration, isListComplete, listHead } = await context.read(
       async records => records.device,
     );
     if (this.#signal.aborted) return;
+
     this.#needsNames = Boolean(isListComplete);
     this.#firstPage = listHead === undefined ? readFirstPage(context, this.#signal) : undefined;
     const connection = (this.#connection = new Connection({
@@ -158,6 +160,7 @@ export class Leader {
       catchUpEntriesMax: context.limits.syncEntriesMax,
       onEphemeralEvent: event => context.post({ type: "ephemeral", event }),
     }));
+
     const sender = new Sender(context, connection);
     const stop = () => {
       this.#signal.removeEventListener("abort", stop);
@@ -165,6 +168,7 @@ export class Leader {
       connection.close();
     };
     this.#signal.addEventListener("abort", stop);
+
     this.#watches.send(connection, true);
     const pace = pacer(BATCH_INTERVAL_MS, BATCH_BURST, this.#signal);
     try {
@@ -187,6 +191,7 @@ export class Leader {
           }
           this.#beforeStoring(event);
         }
+
         const hasStored = await this.#store(events);
         if (this.#signal.aborted) return;
         for (const event of events) this.#afterStoring(event);
@@ -233,6 +238,7 @@ export class Leader {
     }
   }
 
+  /** Handles the part of an event that needs no store: the status, presences and errors. */
   #beforeStoring({ type, data }: ConnectionEvent) {
     if (type === "connected") {
       // With the session's id each stream changes the status, so the views check what they have missed.
@@ -261,6 +267,7 @@ export class Leader {
     );
     const works = events.flatMap(event => this.#workOf(event, newestSeqs) ?? []);
     if (!works.length) return false;
+
     let isListStale = false;
     const storeAll = (records: Records) =>
       records.batch(async () => {
@@ -273,6 +280,7 @@ export class Leader {
         await Promise.all([...messages.map(readCopy), ...inInbox.map(readRow)]);
         for (const work of works) if (await work(records)) isListStale = true;
       });
+
     await this.#inTurn(async () => this.#signal.aborted || this.#context.write(storeAll));
     if (isListStale) this.#readList();
     return true;
@@ -329,6 +337,7 @@ export class Leader {
     }
   }
 
+  /** Tells all tabs of a stored event, and reads the profile of its sender again. */
   #afterStoring(event: ConnectionEvent) {
     const message = messageOf(event);
     const { conversation_id: id = "", sender_id, system } = message ?? {};
@@ -408,6 +417,7 @@ export class Leader {
       ) {
         for (const history of page) sizes.push([history.id, sizeOf(history)]);
       }
+
       let excess = sizes.reduce((sum, [, size]) => sum + size, 0) - limits.storeMessagesMax;
       for (const [id, size] of sizes.sort((one, other) => other[1] - one[1])) {
         if (excess <= 0 || size <= KEPT_MESSAGES || this.#signal.aborted) break;

@@ -60,6 +60,7 @@ export async function readList(context: Context, signal: AbortSignal, firstPage?
   const list = (page_size: number, page_token?: string) =>
     context.call("ListConversations", { ...which, page_size, page_token });
   const first = early ?? (await list(changed_after ? PAGE_ROWS : FIRST_PAGE_ROWS));
+
   for (let page: typeof first | undefined = first; page && !signal.aborted;) {
     const current: typeof first = page;
     const stored = context.write(async records => {
@@ -77,6 +78,7 @@ export async function readList(context: Context, signal: AbortSignal, firstPage?
       stored,
     ]);
   }
+
   // The pages miss a row that has moved to the front between them. Rows that the store had before may be
   // hidden by now, which only the changes tell.
   const mayMissChanges = !changed_after && (changeToken || first.next_page_token);

@@ -18,7 +18,7 @@ import { isRejection, pause } from "../tasks.ts";
 const QUEUES_IN_FLIGHT_MAX = 16;
 /** A draft waits this long for the next key. */
 const DRAFT_DELAY_MS = 400;
-/** The attempts after errors that pass by themselves, although the cluster does not say so. */
+/** The attempts after an error that is not marked as transient, but usually ends soon. */
 const ATTEMPTS_MAX = 4;
 /** After `RETRY_TOO_OLD`: the pages in which to look for the message, and how wrong the clock may be. */
 const SEARCHED_PAGES_MAX = 20;
@@ -142,6 +142,9 @@ export class Sender {
     });
   }
 
+  /**
+   * Deletes an entry, and runs `work` in the same transaction. Returns whether the entry was still queued.
+   */
   #finish(entry: OutboxEntry, work?: (records: Records) => unknown) {
     // Nothing is left to cancel, so `#wake` need not look for the entry.
     for (const running of this.#running.values()) if (running.entry === entry) delete running.entry;
@@ -157,21 +160,25 @@ export class Sender {
     return isRejection(error) && error.code !== "unauthenticated" && !this.#connection.isClosed;
   }
 
-  /** Ends an entry after a rejection. Throws the errors after which it is tried again. */
+  /** Ends an entry after a rejection. Throws the errors after which it is retried. */
   async #onError(entry: OutboxEntry, error: unknown, tried: number) {
     if (!this.#isRejection(error)) throw error;
     const { reason, message, metadata } = error;
     // The attempts with an expired key can no longer take effect, so the entry gets a new one.
     if (reason === "IDEMPOTENCY_KEY_EXPIRED") throw error;
     if (reason === "HISTORY_CHANGED" && entry.kind !== "send") return void (await this.#finish(entry));
-    // The user's list has a conversation only a moment after its first message.
+
+    // The user's list has a conversation only shortly after its first message.
     const isUnlisted = reason === "CONVERSATION_NOT_FOUND" && (entry.kind === "read" || "update" in entry);
     if (isUnlisted && tried < ATTEMPTS_MAX) throw error;
+
+    // The cluster no longer has an upload, so the next attempt uploads the files again.
     if (entry.kind === "send" && reason === "MEDIA_NOT_FOUND" && entry.files && tried < ATTEMPTS_MAX) {
       for (const file of entry.files) delete file.url;
       await this.#ifQueued(entry, records => records.putOutboxEntry(entry));
       throw error;
     }
+
     // A draft stays on this device if it is too long, or if its conversation has no messages.
     if (entry.kind === "send" || (entry.kind === "draft" && entry.update.draft?.text)) {
       await this.#ifQueued(entry, records =>
@@ -193,14 +200,18 @@ export class Sender {
       this.#context.report(error);
   }
 
+  /** Sends an entry once. After a success, one transaction deletes it and stores its effect. */
   async #attempt(entry: OutboxEntry, generation: string | undefined, signal: AbortSignal): Promise<void> {
     const { read } = this.#context;
     const conversation_id = entry.conversation;
     if (entry.kind === "send") return this.#send(entry, signal);
+
+    // All attempts of an entry have the same idempotency key.
     let kept = this.#keys.get(conversation_id);
     if (kept?.place !== entry.place) kept = { place: entry.place };
     this.#keys.set(conversation_id, kept);
     const call: Call = (method, request) => this.#context.call(method, request, generation, kept);
+
     if (entry.kind === "read") {
       const request = { conversation_id, read_seq: entry.seq };
       const { read_seq = 0, unread = 0 } = await this.#connection.markRead(request, generation);
@@ -246,18 +257,25 @@ export class Sender {
     }
   }
 
-  /** `entry` changes with each step that the store has. */
+  /**
+   * Uploads a message's files, and sends it. Each step is stored in `entry`, so that a retry continues there.
+   */
   async #send(entry: SendEntry, signal: AbortSignal) {
     const { conversation: conversation_id, id: client_message_id, expiry } = entry;
     const save = (change: Partial<Send>) =>
       this.#ifQueued(entry, records => records.putOutboxEntry(Object.assign(entry, change)));
+
+    // The stored content keeps the addresses of the outbox. Only the sent copy has those of the cluster.
     let json = JSON.stringify(entry.content);
     for (const file of entry.files ?? []) {
       if (!file.url && !((file.url = await this.#upload(entry, file, signal)) && (await save({})))) return;
       json = json.replaceAll(`"${OUTBOX_SCHEME + file.key}"`, `"${file.url}"`);
     }
+
+    // The time is stored before the first attempt, so that the cluster can judge a retry after a restart.
     if (!entry.firstAttemptMs && !(await save({ firstAttemptMs: Date.now() }))) return;
     if (signal.aborted) return;
+
     const content: contract.Content = JSON.parse(json);
     const show = (state: "sending" | "queued") =>
       this.#context.post({
@@ -279,9 +297,12 @@ export class Sender {
     } catch (error) {
       if (!this.#isRejection(error)) show("queued");
       if (!isRejection(error) || error.reason !== "RETRY_TOO_OLD") throw error;
+
+      // The cluster can no longer recognise a duplicate. So the message goes again only if no page has it.
       ack = await this.#findSent(entry, error);
       if (!ack) return void (await save({ firstAttemptMs: undefined }));
     }
+
     const { seq = 0, sent_at_ms = 0, duplicate = false } = ack;
     const message = {
       conversation_id,
@@ -319,6 +340,7 @@ export class Sender {
     const { call, read, post } = this.#context;
     const bytes = await read(records => records.file(key));
     if (!bytes) return;
+
     let shown = 0;
     const onProgress = (part: number) => {
       const sum = (partOf: (one: OutboxFile) => number) =>
@@ -332,6 +354,7 @@ export class Sender {
         delivery: { state: "preparing", progress: (shown = progress) },
       });
     };
+
     let target = this.#uploads.get(conversation);
     const isRetry = target?.key === key;
     if (!target || !isRetry)

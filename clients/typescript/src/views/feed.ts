@@ -36,7 +36,10 @@ function complete({ messages = [], digests = "", known_runs = [] }: ListFeedResp
   return posts;
 }
 
-/** The cluster tells only that the feed has changed. A read names the window's messages, and gets the others. */
+/**
+ * The cluster tells only that the feed has changed, so the view then reads its whole window again. The
+ * request has a digest of each message that the view knows, and the response leaves these messages out.
+ */
 export class FeedView extends LiveView<FeedSnapshot> implements Feed {
   readonly #inTurn = serial();
   #position = this.#newest();
@@ -193,12 +196,15 @@ export class FeedView extends LiveView<FeedSnapshot> implements Feed {
     const { historyGeneration, clockOffsetMs = 0 } = device;
     const { state } = context.status;
     const nowMs = Date.now();
+
+    // After a restore, the shown posts and the page token may name other messages.
     if (this.#generation && this.#generation !== historyGeneration) {
       shown = this.#shown = { messages: [], hasOlder: false };
       this.#position = this.#newest();
       this.#read();
     }
     this.#generation = historyGeneration;
+
     if (this.#retryAtMs && this.#retryAtMs <= nowMs) this.#read();
     if (this.isOpen && state === "online") {
       const unknown = senders.filter(id => id && !profiles.get(id));

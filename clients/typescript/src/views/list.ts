@@ -60,7 +60,7 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
         kept.push(toEntry(summary));
     }
     const added = await records.rows(this.#part, count - kept.length, lastKey);
-    // A row may have moved to the end in a transaction whose signal is still on its way.
+    // A row may have moved to the end in a transaction whose signal has not arrived yet.
     const addedIds = new Set(added.map(summary => summary.conversation_id));
     const entries = kept.filter(entry => !addedIds.has(entry.summary.conversation_id)).sort(byKey);
     return [...entries, ...added.map(toEntry)].slice(0, count);
@@ -80,6 +80,7 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
     // After a failure, the entries lack the changes.
     reading.catch(() => (this.#changed = undefined));
     const { device, outbox, pending } = await reading;
+
     // Unsent changes can move a row into the window, or out of it.
     const pendingIds = new Set(pending.map(summary => summary.conversation_id));
     const entries = this.#entries.filter(entry => !pendingIds.has(entry.summary.conversation_id));
@@ -91,6 +92,7 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
       if (partOf(summary) === this.#part) entries.push(toEntry(summary));
     }
     const shown = entries.sort(byKey).slice(0, size);
+
     const { clockOffsetMs = 0 } = device;
     const nowMs = Date.now() + clockOffsetMs;
     /** The times at which each row changes without an event. */
@@ -102,12 +104,15 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
       [...endsMs.flat(), ...Object.keys(badgeSteps).map(Number)].map(ms => ms && ms - clockOffsetMs),
       nowMs - clockOffsetMs,
     );
+
+    // A row that has no such times stays the same object until its summary changes.
     const next = shown.map(
       (entry, index) => (!endsMs[index]!.length && entry.row) || toRow(entry.summary, nowMs),
     );
     for (const row of next) this.context.listedIds.add(row.id);
     const rows = reuse(previous.rows, next);
     shown.forEach((entry, index) => (entry.row = rows[index]));
+
     const loading =
       device.listHead === undefined && !["offline", "suspended"].includes(this.context.status.state);
     const badge = Math.max(0, badgeAt(badgeSteps, nowMs));

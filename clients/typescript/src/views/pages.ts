@@ -8,7 +8,7 @@ import { isEqual } from "./view.ts";
 
 /** Reads the pages that an open timeline lacks into the store, one at a time. */
 export class PageLoader {
-  /** The page on its way. It never fails. */
+  /** The request in flight. It never fails. */
   running: Promise<void> | undefined;
   error: CarillonError | undefined;
   /** The time before which the last request is not repeated. */
@@ -33,7 +33,10 @@ export class PageLoader {
     this.#last = undefined;
   }
 
-  /** The next request: what makes the stored messages current comes before `missing`, which adds more. */
+  /**
+   * Chooses the next request. `restart` reads the window again if the stored messages are of an old epoch, or
+   * if there are none. Otherwise their changes come first, and then `missing`, which adds messages.
+   */
   next(
     history: History,
     epoch: number,

@@ -62,10 +62,13 @@ export class Partials {
     const id = `${sender_id}/${client_message_id}`;
     if (!offset && !this.#unfinished.has(id))
       this.#begin(id, { conversation_id, sender_id, client_message_id, sent_at_ms: Date.now() });
+
+    // A piece that starts beyond the known text follows a lost one, and is ignored.
     const partial = this.#unfinished.get(id);
     const known = partial?.message.content?.text ?? "";
     if (!partial || offset > known.length) return;
     if (stateOf(partial) === "interrupted") partial.stopDueMs = undefined;
+
     partial.message.content = {
       text: known.startsWith(text, offset) ? known : known.slice(0, offset) + text,
       markdown,

@@ -2,7 +2,7 @@ import type { Delivery, SendOptions, Timeline, TimelineItem, TimelineSnapshot } 
 import type { Context, Signal } from "../context.ts";
 import type * as contract from "../contract.ts";
 import { atTime, toItem, withChange } from "../core/messages.ts";
-import { type Change, type OutboxEntry, type Send, type StoredMessage } from "../core/model.ts";
+import type { Change, History, OutboxEntry, Send, StoredMessage, Summary } from "../core/model.ts";
 import { toRow, withOutbox } from "../core/rows.ts";
 import { CarillonError } from "../errors.ts";
 import { randomId } from "../ids.ts";
@@ -10,7 +10,7 @@ import { MessageCache, readMissing } from "../store/cache.ts";
 import { historyOf } from "../store/history.ts";
 import { discard, enqueue, retry } from "../store/outbox.ts";
 import type { Records } from "../store/records.ts";
-import { around, AT_END, PAGE_ITEMS, readWindow, type Position } from "../store/window.ts";
+import { around, AT_END, PAGE_ITEMS, readWindow, type Position, type Window } from "../store/window.ts";
 import { MemberActivity } from "./members.ts";
 import { PageLoader } from "./pages.ts";
 import { Partials } from "./partials.ts";
@@ -36,6 +36,30 @@ const EMPTY: TimelineSnapshot = {
   error: undefined,
 };
 
+/** What one transaction reads for a snapshot. */
+interface Stored {
+  epoch: number;
+  generation: string | undefined;
+  clockOffsetMs: number;
+  history: History;
+  summary: Summary | undefined;
+  outbox: OutboxEntry[];
+  /** The newest entry that is known to exist. */
+  lastSeq: number;
+  window: Window;
+  /** The unsent messages. Empty unless the window is at the end. */
+  sends: (OutboxEntry & Send)[];
+  /** The shown messages, and those to which they reply. */
+  bySeq: Map<number, StoredMessage | undefined>;
+  /** The replied messages that the store lacks. */
+  missingSeqs: number[];
+  profiles: Map<string, contract.Profile | undefined>;
+}
+
+/**
+ * The live view of one conversation. Each snapshot comes from the store alone. If the store lacks messages,
+ * `compute` starts a request, whose page goes into the store and causes the next snapshot.
+ */
 export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline {
   readonly id: string;
   readonly #pages: PageLoader;
@@ -43,6 +67,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
   /** The stored profiles of the last snapshot, and the users whose profiles have changed since. Unset: all. */
   #profiles = new Map<string, contract.Profile | undefined>();
   #changedUsers: string[] | undefined;
+  /** The message that must stay in the window: see `Timeline.keep`. */
   #keptSeq: number | undefined;
   #members: MemberActivity;
   #partials: Partials;
@@ -140,6 +165,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     return Number.isSafeInteger(seq) && seq! >= 0 ? around(seq!, this.context.limits.windowItemsMax) : AT_END;
   }
 
+  /** Moves the window. Resolves when the snapshot has the pages that the new position needs. */
   async #move(move: (position: Position) => Position) {
     this.#moves.push(move);
     await this.refresh();
@@ -172,6 +198,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     return this.context.watch("conversations", this.id);
   }
 
+  /** The view may have missed changes, so it asks again for all that it has asked for. */
   #onBreak() {
     this.#pages.onBreak();
     this.#needsReceipts = true;
@@ -201,11 +228,12 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
   }
 
   /** Reads all that a snapshot shows in one transaction, so that no message is both sent and unsent. */
-  async #read(records: Records, position: Position) {
+  async #read(records: Records, position: Position): Promise<Stored> {
     const { id } = this;
     if (!this.#changedUsers || !this.isOpen) this.#profiles.clear();
     for (const user of this.#changedUsers ?? []) this.#profiles.delete(user);
     this.#changedUsers = [];
+
     const [history, summary, outbox] = await Promise.all([
       historyOf(records, id),
       records.row(id),
@@ -214,16 +242,20 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     const { last_seq = 0, hidden_through_seq = 0 } = summary?.state ?? {};
     history.hiddenThroughSeq = Math.max(history.hiddenThroughSeq, hidden_through_seq);
     const lastSeq = Math.max(history.lastSeq, last_seq);
+
     await this.#cache.update(records, history);
     const readAt = (at: Position) =>
       readWindow(records, history, at, lastSeq, this.context.limits.windowItemsMax, this.#cache);
     let window = await readAt(position);
+
+    // If new messages have pushed the kept one out, the window stops following the end.
     const keptSeq = this.#keptSeq ?? -1;
     if (position.isAtEnd && position.from <= keptSeq && keptSeq < window.position.from)
       window = await readAt({ ...position, isAtEnd: false });
     const sends = window.position.isAtEnd ? outbox.filter(entry => entry.kind === "send") : [];
     const shown = [...window.messages, ...window.beyondGap];
 
+    // Add the replied messages that are outside of the window.
     const bySeq = new Map<number, StoredMessage | undefined>(shown.map(message => [message.seq, message]));
     const repliedSeqs = new Set([...shown, ...sends].flatMap(({ content }) => content?.reply_to_seq ?? []));
     const outside = [...repliedSeqs].filter(seq => !bySeq.has(seq) && seq > history.hiddenThroughSeq);
@@ -236,6 +268,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     ]);
     const profiles = await readMissing(this.#profiles, [...senders], user => records.profile(user));
     this.#profiles = profiles;
+
     const missingSeqs = outside.filter(seq => !bySeq.get(seq));
     return {
       epoch: records.device.epoch,
@@ -265,13 +298,13 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
 
   protected async compute(previous: TimelineSnapshot) {
     const { context } = this;
-    const { user } = context;
     const wasRunning = this.#pages.running;
     const position = this.#moves.splice(0).reduce((moved, move) => move(moved), this.#position);
     const stored = await context.read(records => this.#read(records, position));
     const { history, summary, outbox, window, bySeq, profiles, epoch, clockOffsetMs } = stored;
     const isOnline = context.status.state === "online";
     const nowMs = Date.now();
+
     this.#position = window.position;
     this.#lastSeq = stored.lastSeq;
     if (this.#generation && this.#generation !== stored.generation) {
@@ -281,10 +314,13 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
       this.#onBreak();
     }
     this.#generation = stored.generation;
+
+    // The user has joined the conversation, so a page that was rejected may succeed now.
     const isListed = Boolean(summary && !summary.state?.hidden);
     if (isListed && !this.#isListed && this.#pages.error) this.#pages.onBreak();
     this.#isListed = isListed;
 
+    // Ask for the next page. The window's own messages come before those to which they reply.
     const unasked = stored.missingSeqs.filter(seq => !this.#askedSeqs.has(seq)).slice(0, REPLIED_SEQS_MAX);
     const replied = unasked.length ? { seqs: { seqs: unasked } } : undefined;
     const restart = position.isAtEnd ? {} : { around_seq: Math.max(1, position.to) };
@@ -300,6 +336,8 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
         this.refresh();
       });
     }
+
+    // Profiles and receipts wait until no page is missing.
     if (this.isOpen && isOnline && !request) {
       // A stored profile may be outdated: the cluster announces no changes of profiles.
       for (const sender of profiles.keys()) if (!this.#askedUsers.has(sender)) context.fetchProfile(sender);
@@ -311,9 +349,46 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
       }
     }
 
+    const items = this.#toItems(stored, nowMs + clockOffsetMs, isOnline);
+
+    const typing = this.#members.typing(window.messages, nowMs);
+
+    // These times change the snapshot without a signal.
+    const expiries = [...bySeq.values()].map(
+      message => message?.expires_at_ms && message.expires_at_ms - clockOffsetMs,
+    );
+    const retryAtMs = request && isOnline && !this.#pages.running ? this.#pages.retryAtMs : 0;
+    this.refreshAt(
+      [...expiries, ...this.#members.typingEndsMs, ...this.#partials.interruptionsMs, retryAtMs],
+      nowMs,
+    );
+
+    const current = withOutbox(summary ?? { conversation_id: this.id }, outbox);
+    const { error } = this.#pages;
+    const mayLoad = isOnline || context.status.state === "connecting";
+    return reuseFields(previous, {
+      items: reuse(previous.items, items),
+      hasOlder: window.hasOlder,
+      hasNewer: window.hasNewer,
+      typing,
+      receipts: this.#members.receipts,
+      readSeq: current.state?.read_seq ?? 0,
+      draft: current.state?.draft,
+      row: summary && toRow(current, nowMs + clockOffsetMs),
+      loading: Boolean(request && mayLoad && !error && !window.messages.length),
+      error,
+    });
+  }
+
+  /**
+   * The window's messages with the unsent changes applied, then the unsent messages, then the partial ones.
+   */
+  #toItems(stored: Stored, clusterNowMs: number, isOnline: boolean) {
+    const { summary, outbox, window, bySeq, profiles } = stored;
+    const { user } = this.context;
+
     const changes = outbox.filter(entry => entry.kind !== "send");
-    const present = (message: StoredMessage) =>
-      changes.reduce(withChange, atTime(message, nowMs + clockOffsetMs));
+    const present = (message: StoredMessage) => changes.reduce(withChange, atTime(message, clusterNowMs));
     const profileOf = ({ sender_id: sender = "" }: contract.Message) =>
       profiles.get(sender) ?? (summary?.other_user?.user_id === sender ? summary.other_user : undefined);
     const item = (message: contract.Message, delivery: Delivery): TimelineItem => {
@@ -321,6 +396,8 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
       const repliedTo = target && toItem(present(target), user, profileOf(target), SENT);
       return toItem(message, user, profileOf(message), delivery, repliedTo);
     };
+
+    // A sent message beyond a gap still shows as unsent, in its place of the outbox, until the gap is filled.
     const unsent = [
       ...window.beyondGap.map(
         message => [message.outboxPlace!, item(message, { state: isOnline ? "sending" : "queued" })] as const,
@@ -333,35 +410,11 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
         ] as const;
       }),
     ].sort(([one], [other]) => one - other);
+
     const items = [
       ...window.messages.map(message => item(present(message), SENT)),
       ...unsent.map(([, one]) => one),
     ];
-    const withPartials = this.#partials.addTo(items, window, message => item(message, { state: "sending" }));
-
-    const typing = this.#members.typing(window.messages, nowMs);
-    const expiries = [...bySeq.values()].map(
-      message => message?.expires_at_ms && message.expires_at_ms - clockOffsetMs,
-    );
-    const retryAtMs = request && isOnline && !this.#pages.running ? this.#pages.retryAtMs : 0;
-    this.refreshAt(
-      [...expiries, ...this.#members.typingEndsMs, ...this.#partials.interruptionsMs, retryAtMs],
-      nowMs,
-    );
-    const current = withOutbox(summary ?? { conversation_id: this.id }, outbox);
-    const { error } = this.#pages;
-    const mayLoad = isOnline || context.status.state === "connecting";
-    return reuseFields(previous, {
-      items: reuse(previous.items, withPartials),
-      hasOlder: window.hasOlder,
-      hasNewer: window.hasNewer,
-      typing,
-      receipts: this.#members.receipts,
-      readSeq: current.state?.read_seq ?? 0,
-      draft: current.state?.draft,
-      row: summary && toRow(current, nowMs + clockOffsetMs),
-      loading: Boolean(request && mayLoad && !error && !window.messages.length),
-      error,
-    });
+    return this.#partials.addTo(items, window, message => item(message, { state: "sending" }));
   }
 }

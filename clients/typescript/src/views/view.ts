@@ -114,7 +114,7 @@ export abstract class LiveView<Snapshot> implements View<Snapshot> {
     }).catch(error => this.#onFailure(error)));
   }
 
-  /** Tries again after an error of the store, because no further signal may come. */
+  /** Retries after an error of the store, because no further signal may come. */
   #onFailure(error: unknown) {
     if (!this.#failures) this.context.report(error);
     if (!(error instanceof CarillonError)) this.refreshAt([Date.now() + retryMs(this.#failures++)], 0);

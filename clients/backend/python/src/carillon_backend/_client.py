@@ -15,7 +15,7 @@ from ._ids import check_user_id
 from ._services import AsyncBackend, AsyncChat, AsyncModeration, Backend, Chat, Moderation
 
 TIMEOUT_S = 10.0
-# More than the audit log keeps, and too few for a node to reject the headers.
+# Longer texts are cut. This is more than the audit log keeps, and less than a node rejects.
 AUDIT_TEXT_BYTES_MAX = 1_024
 
 

@@ -34,6 +34,8 @@ def from_rpc_error(cause: grpc.RpcError, path: str, endpoint: str) -> CarillonEr
             error.reason, error.metadata = info.reason, dict(info.metadata)
         elif detail.Unpack(retry := error_details_pb2.RetryInfo()):
             error.retry_delay_s = retry.retry_delay.ToTimedelta().total_seconds()
+
+    # An error without details does not come from a node, so another attempt may succeed.
     error.retryable = not details or error.retry_delay_s is not None
     error.args = (f"{path} at {endpoint}: {error.reason or error.code.name}: {cause.details()}",)
     return error

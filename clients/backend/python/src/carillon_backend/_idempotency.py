@@ -7,7 +7,7 @@ import uuid
 from . import v1
 
 SERVER_INFO_PATH = "/carillon.v1.Chat/GetServerInfo"
-# Reads, sends and read marks.
+# Reads, sends and read marks need no key, because a repetition changes nothing.
 TAKES_NO_KEY = re.compile(
     r"/((Check|Explain|Get|Inspect|List|Search|Sync)\w*|MarkRead|Send(Partial)?Message)$"
 )

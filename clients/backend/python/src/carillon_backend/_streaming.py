@@ -41,7 +41,11 @@ class Streamed:
 
 
 class Writer:
-    """The text that is in no message yet, and how much of it the readers have."""
+    """The text that is in no message yet, and how much of it the readers have.
+
+    While the text grows, readers get pieces with the new text, which the cluster does not store.
+    A piece may be lost, so the whole text is repeated at intervals.
+    """
 
     def __init__(self, request: v1.SendMessageRequest) -> None:
         self._request = request
@@ -57,6 +61,8 @@ class Writer:
             self._status, self._changed = chunk.text[:STATUS_CHARACTERS_MAX], True
         elif chunk:
             self._text, self._status, self._changed = self._text + chunk, "", True
+
+        # A full message ends after a line in its second half, or else between two characters.
         while len(encoded := self._text.encode()) > self._bytes_max:
             line_end = encoded.rfind(b"\n", self._bytes_max // 2, self._bytes_max) + 1
             yield self.take(len(encoded[: line_end or self._bytes_max].decode(errors="ignore")))
@@ -116,6 +122,8 @@ def stream_message(
     writer, result, iterator = Writer(request), Streamed([]), iter(chunks)
     reader, context = concurrent.futures.ThreadPoolExecutor(1), contextvars.copy_context()
     reading, failure = reader.submit(context.run, iterator.__next__), None
+
+    # The normal end of the iterator is a `failure`, too: its `StopIteration`.
     try:
         while not (result.stopped or failure):
             if writer.is_due():
@@ -131,6 +139,7 @@ def stream_message(
         if close := getattr(iterator, "close", None):
             reader.submit(context.run, close)
         reader.shutdown(wait=False)
+
     result.sent.append(chat.send_message(writer.take()))
     if failure and not isinstance(failure, StopIteration):
         raise failure
@@ -171,6 +180,7 @@ async def stream_message_async(
                 result.sent += [await chat.send_message(full) for full in writer.add(chunk)]
     finally:
         reading.cancel()
+
     result.sent.append(await chat.send_message(writer.take()))
     if not result.stopped:
         reading.result()

@@ -84,6 +84,7 @@ export function useCommands(timeline: LiveTimeline, { jumpTo, onReply, onEdit, o
   return { source, error, setError, dialog: dialog && <MessageDialogView {...dialog} source={source} /> };
 }
 
+/** The commands that the user has for an item, which may be partial, unsent or sent. */
 export function commandsOf(item: TimelineItem, source: CommandSource): MessageCommands {
   const { chat, id, jumpTo, attempt, onReply, onEdit, onThread } = source;
   const { seq, text, pinned } = item;
@@ -99,6 +100,7 @@ export function commandsOf(item: TimelineItem, source: CommandSource): MessageCo
     return { jumpTo, copy, retry, discard: () => attempt(source.discard(item.id)) };
   }
   const may = source.permissions.message(item);
+
   return {
     jumpTo,
     copy,
@@ -133,6 +135,7 @@ export function DefaultMessageActions(
   const { react, reply, edit } = commands;
   const entry = (onSelect: (() => void) | undefined, label: string, path: string, danger = false) =>
     onSelect ? [{ onSelect, label, path, danger }] : [];
+
   const items = [
     ...entry(reply, texts.reply, ICONS.reply),
     ...entry(
@@ -151,6 +154,7 @@ export function DefaultMessageActions(
     ...entry(commands.delete, texts.delete, ICONS.delete, true),
     ...entry(commands.discard, texts.discard, ICONS.delete, true),
   ];
+
   return (
     <>
       {react && <EmojiButton label={texts.react} onPick={react} />}
@@ -187,6 +191,7 @@ function MessageDialogView({ kind, item, source }: MessageDialog & { source: Com
     );
   }
   const may = source.permissions.message(item);
+
   const choice = (label: string, change: () => Promise<unknown>) => (
     <button
       type="button"
@@ -197,6 +202,7 @@ function MessageDialogView({ kind, item, source }: MessageDialog & { source: Com
       {label}
     </button>
   );
+
   return (
     <Dialog title={texts.deleteQuestion} onClose={onClose}>
       <p className="carillon-reply">

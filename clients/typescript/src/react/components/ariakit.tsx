@@ -18,6 +18,7 @@ export function Dialog({ title, onClose, className = "", children }: DialogProps
   // A dialog of Radix locks the page with this style. Ariakit's own lock restores all styles of the body,
   // so the page would take no more clicks if both dialogs close together.
   const isLocked = useMemo(() => origin?.ownerDocument.body.style.pointerEvents === "none", [origin]);
+
   const dialog = layer && (
     <Ariakit.Dialog
       open
@@ -43,6 +44,7 @@ export function Dialog({ title, onClose, className = "", children }: DialogProps
       {children}
     </Ariakit.Dialog>
   );
+
   return (
     <span hidden ref={setOrigin}>
       {dialog}
@@ -85,12 +87,15 @@ export function Popover({ anchor, label, placement, onClose, className = "", chi
 export function Menu({ anchor, label, items, onClose }: MenuProps) {
   const setOpen = (open: boolean) => open || onClose();
   const store = Ariakit.useMenuStore({ open: true, setOpen, placement: "bottom-end", focusLoop: true });
+
   useLayoutEffect(() => {
     store.setAutoFocusOnShow(true);
     store.setInitialFocus("first");
   }, [store]);
+
   const anchored = useAnchor(store, anchor, label, onClose);
   if (!anchored) return null;
+
   return (
     <Ariakit.Menu store={store} {...anchored} className="carillon carillon-popover carillon-menu">
       {items.map(({ label, path, danger, onSelect }) => (

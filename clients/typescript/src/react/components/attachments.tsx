@@ -58,6 +58,7 @@ export function ContentView({ item, content, place }: ContentProps) {
       groups.push({ node: custom === undefined ? standard : custom });
     }
   }
+
   return (
     <>
       {groups.map((group, index) => (
@@ -105,6 +106,7 @@ function ForwardedView(
   const shown = expanded ? messages : messages.slice(0, FORWARDED_SHOWN_MAX);
   const senderIds = shown.map(message => message.sender_id ?? "");
   const names = useUserNames(chat, senderIds.filter(Boolean));
+
   return (
     <div className="carillon-forwarded">
       <small>
@@ -142,6 +144,7 @@ function RepostView({ repost, item, place }: Omit<ContentProps, "content"> & { r
     : fetched.error?.isTransient
       ? texts.notLoaded
       : texts.noOriginal;
+
   return (
     <div className="carillon-forwarded">
       <small>

@@ -18,7 +18,7 @@ export function Denial({ id, sendDenied = "not_member", mutedUntilMs }: Permissi
   const reasons = {
     not_member: texts.deniedNotMember,
     read_only: threadRoot(id) ? texts.deniedReplies : texts.deniedReadOnly,
-    muted: texts.deniedMuted(mutedUntilMs ? formats.moment(mutedUntilMs) : ""),
+    muted: texts.deniedMuted(mutedUntilMs ? formats.dateTime(mutedUntilMs) : ""),
     blocked: texts.deniedBlocked,
     reserved: texts.error({ reason: "NOT_ALLOWED" }),
   };

@@ -1,5 +1,5 @@
 import { useEffect, useId, useImperativeHandle, useLayoutEffect, useRef, useState } from "react";
-import type { KeyboardEvent, Ref } from "react";
+import type { KeyboardEvent, Ref, RefObject } from "react";
 import type { TimelineItem } from "../../api.ts";
 import { FILES_MAX, scheduleMessage, sendFiles, type Permissions } from "../../messenger/index.ts";
 import type { EditDraft } from "../../store/edit-drafts.ts";
@@ -78,40 +78,253 @@ export function Composer(props: ComposerProps) {
   );
 }
 
-function Editor(props: ComposerProps & { permissions: Permissions }) {
-  const { timeline, permissions, target, onEdit, onTargetEnd, onSent, autoFocus = true, ref } = props;
-  const { chat, texts, formats, parts } = useEnvironment();
-  const { ComposerButtons = DefaultComposerButtons } = parts;
+type EditorProps = ComposerProps & { permissions: Permissions };
+type FieldRef = RefObject<HTMLTextAreaElement | null>;
+
+/** The composer of a user who may write. */
+function Editor(props: EditorProps) {
+  const { timeline } = props;
   const { id } = timeline;
-  const field = useRef<HTMLTextAreaElement>(null);
-  const chooser = useRef<HTMLInputElement>(null);
-  const nextCaret = useRef<number>(undefined);
-  const lastSubmit = useRef(Promise.resolve());
-  const listId = useId();
-  const [error, setError] = useState<Error>();
+  const { texts, parts } = useEnvironment();
+  const { ComposerButtons = DefaultComposerButtons } = parts;
   const [dialog, setDialog] = useState<"schedule" | "scheduled">();
+  const editor = useEditor(props);
+  const { field, chooser, addFiles, replace, submit, schedule } = editor;
+  const { canAttach, canSend, canSchedule } = editor.limits;
+  const { editing } = editor.message;
+
+  return (
+    <>
+      <Panels timeline={timeline} editor={editor} />
+      <div className="carillon-composer-line">
+        <input
+          ref={chooser}
+          type="file"
+          multiple
+          hidden
+          onChange={({ target: input }) => {
+            addFiles(input.files ?? []);
+            input.value = "";
+          }}
+        />
+        <ComposerButtons
+          conversationId={id}
+          insert={part => replace(field.current!.selectionStart, field.current!.selectionEnd, part)}
+          addFiles={canAttach ? addFiles : undefined}
+          chooseFiles={canAttach ? () => chooser.current?.click() : undefined}
+          schedule={canSchedule ? () => setDialog("schedule") : undefined}
+          showScheduled={() => setDialog("scheduled")}
+        />
+        <TextField {...props} editor={editor} />
+        <IconButton
+          className="carillon-send"
+          path={editing ? ICONS.sent : ICONS.send}
+          label={editing ? texts.save : texts.send}
+          disabled={!canSend}
+          onClick={submit}
+        />
+      </div>
+      {dialog === "schedule" && <ScheduleDialog onSchedule={schedule} onClose={() => setDialog(undefined)} />}
+      {dialog === "scheduled" && <ScheduledDialog id={id} onClose={() => setDialog(undefined)} />}
+    </>
+  );
+}
+
+/** What stands above the field: errors, the quoted message, the files, and the users to mention. */
+function Panels({ timeline, editor }: { timeline: LiveTimeline; editor: EditorState }) {
+  const { texts } = useEnvironment();
+  const { listId, mention } = editor;
+  const { error, editing, targetSeq, cancelTarget, files, setFiles, asFiles, setAsFiles } = editor.message;
+  const { obstacle, slowSeconds } = editor.limits;
+  const { suggestion, suggestions } = editor.mentions;
+  const failure = error ?? editing?.rejection;
+
+  return (
+    <>
+      {failure && (
+        <p className="carillon-error" role="alert">
+          {texts.error(failure)}
+        </p>
+      )}
+      {obstacle && (
+        <p className="carillon-obstacle" role={slowSeconds ? "timer" : "alert"}>
+          {obstacle}
+        </p>
+      )}
+      {targetSeq && (
+        <div className="carillon-composer-line">
+          <div className="carillon-reply" id={`${listId}-target`}>
+            <TargetQuote timeline={timeline} seq={targetSeq} isEdit={Boolean(editing)} />
+          </div>
+          <IconButton path={ICONS.close} label={texts.cancel} onClick={cancelTarget} />
+        </div>
+      )}
+      {!editing && files.length > 0 && (
+        <FileList files={files} onChange={setFiles} asFiles={asFiles} onAsFiles={setAsFiles} />
+      )}
+      {suggestion && <SuggestionList id={listId} users={suggestions} active={suggestion} onPick={mention} />}
+    </>
+  );
+}
+
+/** The text field with its keys. It also takes pasted files. */
+function TextField({ timeline, permissions, onEdit, editor }: EditorProps & { editor: EditorState }) {
+  const { texts } = useEnvironment();
+  const { field, listId, change, mention, addFiles, submit } = editor;
+  const { text, targetSeq } = editor.message;
+  const { suggestion, suggestions, active, setActive, setCaret } = editor.mentions;
+  const { canAttach } = editor.limits;
+
+  function onKeyDown(event: KeyboardEvent) {
+    if (event.nativeEvent.isComposing || event.keyCode === INPUT_METHOD_KEY_CODE) return;
+    const { key, shiftKey, ctrlKey, metaKey, altKey } = event;
+    const step = { ArrowDown: 1, ArrowUp: suggestions.length - 1 }[key];
+    const editsLast = key === "ArrowUp" && !text && !targetSeq && !altKey && !timeline.hasNewer;
+    const last = editsLast && timeline.items.findLast(({ own, kind }) => own && kind === "content");
+    if (suggestion && step !== undefined) setActive((active + step) % suggestions.length);
+    else if (suggestion && !shiftKey && (key === "Enter" || key === "Tab")) mention(suggestion);
+    else if (last && onEdit && permissions.message(last).edit) onEdit(last);
+    else if (key === "Enter" && (ctrlKey || metaKey || !(shiftKey || isTouchScreen()))) submit();
+    else return;
+    event.preventDefault();
+  }
+
+  return (
+    <textarea
+      ref={field}
+      className="carillon-input"
+      rows={1}
+      dir={text ? "auto" : undefined}
+      value={text}
+      placeholder={texts.message}
+      aria-label={texts.message}
+      aria-describedby={targetSeq ? `${listId}-target` : undefined}
+      aria-autocomplete="list"
+      aria-controls={suggestion && listId}
+      aria-activedescendant={suggestion && `${listId}-${suggestions.indexOf(suggestion)}`}
+      onChange={({ target: input }) => change(input.value, input.selectionStart)}
+      onSelect={event => setCaret(event.currentTarget.selectionStart)}
+      onKeyDown={onKeyDown}
+      onPaste={event => {
+        const { files } = event.clipboardData;
+        if (!files.length || isCopiedText(event.clipboardData) || !canAttach) return;
+        event.preventDefault();
+        addFiles(files);
+      }}
+    />
+  );
+}
+
+type EditorState = ReturnType<typeof useEditor>;
+
+/** Joins the hooks below into the state and the commands of an `Editor`. */
+function useEditor(props: EditorProps) {
+  const { timeline, permissions, ref } = props;
+  const field = useRef<HTMLTextAreaElement>(null);
+  /** The hidden input that opens the browser's file chooser. */
+  const chooser = useRef<HTMLInputElement>(null);
+  const listId = useId();
+
+  const message = useMessage(props);
+  const mentions = useMentions(timeline, message.text, permissions);
+  const limits = useLimits(timeline, message);
+  const setLastSentId = useReturnOfEarlyText(timeline, message);
+
+  function addFiles(added: Iterable<File>) {
+    if (limits.canAttach) message.setFiles([...message.files, ...added]);
+    field.current?.focus();
+  }
+
+  useImperativeHandle(ref, () => ({ addFiles }));
+  // A `<dialog>` of the app would take the end of the file chooser for its own.
+  useEffect(() => void (chooser.current!.oncancel = event => event.stopPropagation()), []);
+
+  useFocusAndTarget(props, field, message);
+  const typing = useTyping(timeline, field, message, mentions);
+  const { canSend } = limits;
+  const sending = useSending(props, { field, message, mentions, canSend, setLastSentId, ...typing });
+
+  // Escape closes the suggestions first, and then ends the reply or the edit.
+  useEscape(focused => {
+    if (focused !== field.current) return;
+    return mentions.suggestion ? mentions.dismiss : message.targetSeq ? message.cancelTarget : undefined;
+  });
+
+  return { field, chooser, listId, message, mentions, limits, addFiles, ...typing, ...sending };
+}
+
+type Message = ReturnType<typeof useMessage>;
+
+/** What the user composes. An edit of a sent message hides the draft and its files until the edit ends. */
+function useMessage({ timeline, target, onTargetEnd }: EditorProps) {
+  const { id } = timeline;
+  const [error, setError] = useState<Error>();
   const [files = [], setFiles] = useKept<File[]>(`files ${id}`);
   const [asFiles, setAsFiles] = useState(false);
   const [{ text: draft, replyTo }, setDraft] = useDraft(timeline, setError);
   const [isWriting, setWriting] = useState(false);
   const { editing, revise, endEdit } = useEdit(id, target, isWriting);
+
   const text = editing?.text ?? draft;
+  /** The message that the user edits or replies to. */
   const targetSeq = editing?.seq ?? replyTo;
-  const failure = error ?? editing?.rejection;
+  // The parser loads while the user types, so that sending need not wait for it.
   useLibrary(MARKDOWN, hasMarks(text));
 
+  function cancelTarget() {
+    if (editing) endEdit();
+    else setDraft({ replyTo: undefined });
+    onTargetEnd?.();
+  }
+
+  return {
+    ...{ text, targetSeq, cancelTarget, error, setError },
+    ...{ draft, replyTo, setDraft, setWriting },
+    ...{ files, setFiles, asFiles, setAsFiles },
+    ...{ editing, revise, endEdit },
+  };
+}
+
+type Mentions = ReturnType<typeof useMentions>;
+
+/** The users to suggest for the `@word` before the caret, and those whom the user has picked. */
+function useMentions(timeline: LiveTimeline, text: string, permissions: Permissions) {
   const [caret, setCaret] = useState(0);
+  /** The index of the highlighted suggestion. */
   const [active, setActive] = useState(0);
+  /** After Escape, the suggestions stay closed until the text changes. */
   const [dismissedText, setDismissedText] = useState<string>();
-  const [picked = [], setPicked] = useKept<Suggestion[]>(`mentions ${id}`);
+  const [picked = [], setPicked] = useKept<Suggestion[]>(`mentions ${timeline.id}`);
+
   const beforeCaret = text === dismissedText ? "" : text.slice(0, caret);
   const { start, suggestions } = useSuggestions(timeline, beforeCaret, permissions.listMembers);
   const names = useDistinctNames(suggestions);
   const suggestion = suggestions[active] ?? suggestions[0];
 
+  const dismiss = () => setDismissedText(text);
+
+  return {
+    caret,
+    setCaret,
+    active,
+    setActive,
+    picked,
+    setPicked,
+    start,
+    suggestions,
+    suggestion,
+    names,
+    dismiss,
+  };
+}
+
+/** What the user can do with the message now. `obstacle` is the text that says why it cannot be sent. */
+function useLimits(timeline: LiveTimeline, { text, files, editing, setError }: Message) {
+  const { chat, texts, formats } = useEnvironment();
   const allows = useAllows(chat);
   const canAttach = useStatus(chat).features.includes("media") && allows("CreateUpload") && !editing;
   const slowSeconds = useSlowMode(timeline, setError);
+
   const obstacle =
     (text.length > TEXT_LENGTH_MAX && texts.textTooLong(text.length - TEXT_LENGTH_MAX)) ||
     (!editing && files.length > FILES_MAX && texts.tooManyFiles(FILES_MAX)) ||
@@ -119,10 +332,15 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
   const hasAttachments = editing ? editing.content.attachments?.length : files.length;
   const canSend = Boolean(text.trim() || hasAttachments) && !obstacle;
   const canSchedule = canSend && !editing && !files.length && allows("ScheduleMessage");
-  /** The id of the item of the last text from this field. */
-  const [lastSentId, setLastSentId] = useState<string>();
+  return { canAttach, canSend, canSchedule, obstacle, slowSeconds };
+}
 
-  // A text that came too early returns to the empty field. Else its item stays, with a button to retry.
+/**
+ * Moves a text that slow mode has rejected back into the field, if the field is empty. Otherwise its item
+ * stays in the timeline, with a button to retry. Returns the function that takes the id of each sent item.
+ */
+function useReturnOfEarlyText(timeline: LiveTimeline, { draft, replyTo, setDraft, setError }: Message) {
+  const [lastSentId, setLastSentId] = useState<string>();
   useEffect(() => {
     const item = timeline.items.findLast(({ id }) => id === lastSentId);
     if (!item || !isTooEarly(item)) return;
@@ -131,15 +349,15 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
     setDraft({ text: item.text, replyTo: item.content?.reply_to_seq });
     timeline.discard(item.id).catch(setError);
   }, [timeline, lastSentId, draft, replyTo]);
+  return setLastSentId;
+}
 
-  function addFiles(added: Iterable<File>) {
-    if (canAttach) setFiles([...files, ...added]);
-    field.current?.focus();
-  }
-  useImperativeHandle(ref, () => ({ addFiles }));
-  // A `<dialog>` of the app would take the end of the file chooser for its own.
-  useEffect(() => void (chooser.current!.oncancel = event => event.stopPropagation()), []);
-
+/** Focuses the field when it appears, and for each new target. Copies a reply's target into the draft. */
+function useFocusAndTarget(
+  { target, autoFocus = true }: EditorProps,
+  field: FieldRef,
+  { setDraft, setWriting }: Message,
+) {
   useEffect(() => {
     const busy = document.activeElement?.closest("input, textarea, [contenteditable], dialog");
     const isTyping = busy && !busy.contains(field.current);
@@ -161,12 +379,14 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
     element.focus();
     element.setSelectionRange(element.value.length, element.value.length);
   }, [target]);
+}
 
-  function cancelTarget() {
-    if (editing) endEdit();
-    else setDraft({ replyTo: undefined });
-    onTargetEnd?.();
-  }
+/** The functions that change the text. The field's height follows the text. */
+function useTyping(timeline: LiveTimeline, field: FieldRef, message: Message, mentions: Mentions) {
+  const { text, editing, revise, setDraft, setWriting } = message;
+  const { caret, setCaret, setActive, picked, setPicked, start, suggestions, names } = mentions;
+  /** Where the caret goes when React has rendered the next text. */
+  const nextCaret = useRef<number>(undefined);
 
   useLayoutEffect(() => {
     const element = field.current!;
@@ -176,6 +396,7 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
     element.style.height = "";
     if (text) element.style.height = `${element.scrollHeight}px`;
     line.style.minHeight = "";
+
     if (nextCaret.current !== undefined) element.setSelectionRange(nextCaret.current, nextCaret.current);
     nextCaret.current = undefined;
   }, [text]);
@@ -201,9 +422,33 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
 
   function mention(user: Suggestion) {
     setPicked([user, ...picked.filter(({ id }) => id !== user.id)]);
+    // A name that could be another user's is replaced by the id.
     const isDistinct = names[suggestions.indexOf(user)] === user.name;
     replace(start, caret, `@${isDistinct ? user.name : user.id} `);
   }
+
+  return { change, replace, mention };
+}
+
+interface SendingInputs {
+  field: FieldRef;
+  message: Message;
+  mentions: Mentions;
+  canSend: boolean;
+  change(value: string, position: number): void;
+  setLastSentId(id: string): void;
+}
+
+/** `submit` sends the message, or saves the edit. `schedule` lets the cluster send the message later. */
+function useSending({ timeline, onSent, onTargetEnd }: EditorProps, inputs: SendingInputs) {
+  const { field, message, mentions, canSend, change, setLastSentId } = inputs;
+  const { text, replyTo, setDraft, cancelTarget, editing, endEdit, setError } = message;
+  const { files, setFiles, asFiles, setAsFiles } = message;
+  const { picked } = mentions;
+  const { chat } = useEnvironment();
+  const { id } = timeline;
+  /** Each send waits for the previous one, because a lookup of mentions could change their order. */
+  const lastSubmit = useRef(Promise.resolve());
 
   const prepareText = () => prepare(chat, id, text.trim() && text, [...picked, ...sendersOf(timeline)]);
 
@@ -248,100 +493,5 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
     clear();
   }
 
-  useEscape(focused => {
-    if (focused !== field.current) return;
-    return suggestion ? () => setDismissedText(text) : targetSeq ? cancelTarget : undefined;
-  });
-
-  function onKeyDown(event: KeyboardEvent) {
-    if (event.nativeEvent.isComposing || event.keyCode === INPUT_METHOD_KEY_CODE) return;
-    const { key, shiftKey, ctrlKey, metaKey, altKey } = event;
-    const step = { ArrowDown: 1, ArrowUp: suggestions.length - 1 }[key];
-    const editsLast = key === "ArrowUp" && !text && !targetSeq && !altKey && !timeline.hasNewer;
-    const last = editsLast && timeline.items.findLast(({ own, kind }) => own && kind === "content");
-    if (suggestion && step !== undefined) setActive((active + step) % suggestions.length);
-    else if (suggestion && !shiftKey && (key === "Enter" || key === "Tab")) mention(suggestion);
-    else if (last && onEdit && permissions.message(last).edit) onEdit(last);
-    else if (key === "Enter" && (ctrlKey || metaKey || !(shiftKey || isTouchScreen()))) submit();
-    else return;
-    event.preventDefault();
-  }
-
-  return (
-    <>
-      {failure && (
-        <p className="carillon-error" role="alert">
-          {texts.error(failure)}
-        </p>
-      )}
-      {obstacle && (
-        <p className="carillon-obstacle" role={slowSeconds ? "timer" : "alert"}>
-          {obstacle}
-        </p>
-      )}
-      {targetSeq && (
-        <div className="carillon-composer-line">
-          <div className="carillon-reply" id={`${listId}-target`}>
-            <TargetQuote timeline={timeline} seq={targetSeq} isEdit={Boolean(editing)} />
-          </div>
-          <IconButton path={ICONS.close} label={texts.cancel} onClick={cancelTarget} />
-        </div>
-      )}
-      {!editing && files.length > 0 && (
-        <FileList files={files} onChange={setFiles} asFiles={asFiles} onAsFiles={setAsFiles} />
-      )}
-      {suggestion && <SuggestionList id={listId} users={suggestions} active={suggestion} onPick={mention} />}
-      <div className="carillon-composer-line">
-        <input
-          ref={chooser}
-          type="file"
-          multiple
-          hidden
-          onChange={({ target: input }) => {
-            addFiles(input.files ?? []);
-            input.value = "";
-          }}
-        />
-        <ComposerButtons
-          conversationId={id}
-          insert={part => replace(field.current!.selectionStart, field.current!.selectionEnd, part)}
-          addFiles={canAttach ? addFiles : undefined}
-          chooseFiles={canAttach ? () => chooser.current?.click() : undefined}
-          schedule={canSchedule ? () => setDialog("schedule") : undefined}
-          showScheduled={() => setDialog("scheduled")}
-        />
-        <textarea
-          ref={field}
-          className="carillon-input"
-          rows={1}
-          dir={text ? "auto" : undefined}
-          value={text}
-          placeholder={texts.message}
-          aria-label={texts.message}
-          aria-describedby={targetSeq ? `${listId}-target` : undefined}
-          aria-autocomplete="list"
-          aria-controls={suggestion && listId}
-          aria-activedescendant={suggestion && `${listId}-${suggestions.indexOf(suggestion)}`}
-          onChange={({ target: input }) => change(input.value, input.selectionStart)}
-          onSelect={event => setCaret(event.currentTarget.selectionStart)}
-          onKeyDown={onKeyDown}
-          onPaste={event => {
-            const { files } = event.clipboardData;
-            if (!files.length || isCopiedText(event.clipboardData) || !canAttach) return;
-            event.preventDefault();
-            addFiles(files);
-          }}
-        />
-        <IconButton
-          className="carillon-send"
-          path={editing ? ICONS.sent : ICONS.send}
-          label={editing ? texts.save : texts.send}
-          disabled={!canSend}
-          onClick={submit}
-        />
-      </div>
-      {dialog === "schedule" && <ScheduleDialog onSchedule={schedule} onClose={() => setDialog(undefined)} />}
-      {dialog === "scheduled" && <ScheduledDialog id={id} onClose={() => setDialog(undefined)} />}
-    </>
-  );
+  return { submit, schedule };
 }

@@ -52,6 +52,7 @@ export function ChatProvider(props: ChatProviderProps) {
     children,
     ...rest
   } = props;
+
   const { loading, renderError, ...options } = rest as Opening;
   const opened = useOpenChat(props.chat ? undefined : options);
   const chat = props.chat ?? opened.chat;
@@ -66,6 +67,7 @@ export function ChatProvider(props: ChatProviderProps) {
   if (value) return <Context value={value}>{children}</Context>;
   if (!opened.error) return loading;
   if (renderError) return renderError(opened.error, opened.retry);
+
   return (
     <p className="carillon carillon-empty" role="alert" dir={texts.dir}>
       <span>{texts.error(opened.error)}</span>

@@ -50,6 +50,7 @@ function usePlace({ id, around }: ConversationViewProps) {
   return { ...place, open };
 }
 
+/** A conversation, and beside it the open thread, if there is one. */
 function WithThread(props: ConversationViewProps) {
   const { renderHeader, autoFocus = true, className = "" } = props;
   const { texts } = useEnvironment();
@@ -59,6 +60,7 @@ function WithThread(props: ConversationViewProps) {
   const [focusesParent] = useState(autoFocus && !root);
   const element = useRef<HTMLDivElement>(null);
   const messages = useRef<TimelineHandle>(null);
+
   const onSelect = useRef(props.onSelect);
   useEffect(() => void (onSelect.current = props.onSelect));
   /** The element that had the focus when the user opened the thread. */
@@ -76,6 +78,8 @@ function WithThread(props: ConversationViewProps) {
     select(parentId);
   };
   const jumpTo = useCallback((seq: number) => void messages.current?.scrollTo(seq), []);
+
+  // When the thread closes, the focus returns to the element that has opened it.
   useEffect(() => {
     if (root || !opener.current) return;
     opener.current.focus({ preventScroll: true });
@@ -122,6 +126,7 @@ interface OpenConversationProps extends ConversationViewProps {
   messages?: RefObject<TimelineHandle | null>;
 }
 
+/** One timeline with its header and its composer: the parent's, or the thread's. */
 function OpenConversation(props: OpenConversationProps) {
   const { id, around, renderHeader, autoFocus, onThread } = props;
   const { chat, texts } = useEnvironment();

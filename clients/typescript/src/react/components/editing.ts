@@ -24,6 +24,7 @@ export function useEdit(conversation: string, target: ComposerTarget | undefined
   }, [target?.action, target?.item.seq]);
 
   const isFree = !editing && !target && !isWriting;
+
   useEffect(() => {
     if (!isFree) return;
     let isCurrent = true;

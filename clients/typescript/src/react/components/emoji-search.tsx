@@ -72,6 +72,7 @@ export function EmojiSearch({ onPick }: EmojiPickerProps) {
 
   const categories = GROUPS.map((index, place) => ({ index, label: texts.emojiGroups[place] ?? "" }));
   const skinTones = byTone(() => "");
+
   return (
     <EmojiPicker.Root
       columns={COLUMNS}

@@ -24,6 +24,7 @@ export function createFormats(locale: string | undefined) {
   const longDate = dates({ dateStyle: "long" });
   const relative = new Intl.RelativeTimeFormat(locale, { numeric: "auto" });
   const lists = new Intl.ListFormat(locale);
+
   return {
     time,
     dateTime: dates({ dateStyle: "medium", timeStyle: "short" }),
@@ -32,8 +33,6 @@ export function createFormats(locale: string | undefined) {
       const [unit, length] = Object.entries(UNIT_SECONDS).find(([, length]) => seconds % length === 0)!;
       return (seconds / length).toLocaleString(locale, { style: "unit", unit, unitDisplay: "long" });
     },
-    /** The date with its time. */
-    moment: dates({ dateStyle: "medium", timeStyle: "short" }),
     list: (parts: string[]) => lists.format(parts),
     /** "Today", "Yesterday" or the date. */
     day(ms: number) {

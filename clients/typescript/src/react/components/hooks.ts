@@ -4,7 +4,7 @@ import type { Chat } from "../../api.ts";
 import { useMediaUrl } from "../views.ts";
 import { useChat, useEnvironment } from "./context.tsx";
 
-/** Beyond this many values of a chat, `useMemory` forgets the oldest. */
+/** Beyond this many values of a chat, `useMemory` evicts the oldest. */
 const KEPT_VALUES_MAX = 1_000;
 const kept = new WeakMap<Chat, Map<string, unknown>>();
 

@@ -12,7 +12,7 @@ import { mentionStarts, toContent, type Mentionable } from "./markup.ts";
 /** The draft is stored when the text has not changed for this time. */
 const DRAFT_DELAY_MS = 1000;
 const SUGGESTIONS_MAX = 6;
-/** A word after `@` that is no longer is a name. The cluster searches at most 100 characters. */
+/** A word after `@` counts as a name up to this length. The cluster searches at most 100 characters. */
 const NAME = /^[^\s@]{0,64}$/;
 const NAME_START = /^[\p{L}\p{M}\p{N}_.-]{0,63}[\p{L}\p{M}\p{N}]/u;
 /** A message looks up this many unknown names. */
@@ -59,12 +59,14 @@ export function useDraft({ draft, setDraft }: LiveTimeline, onError: (error: Err
     const timer = setTimeout(save, typed?.text ? DRAFT_DELAY_MS : 0);
     return () => clearTimeout(timer);
   }, [typed, save]);
+
   // The user has gone on in another tab or on another device, and may have sent the text there.
   useEffect(() => {
     if (document.hasFocus() || unsaved.current || isSame(stored, saved.current)) return;
     saved.current = undefined;
     setTyped(undefined);
   }, [stored.text, stored.replyTo]);
+
   useEffect(() => {
     const controller = new AbortController();
     for (const type of ["beforeunload", "visibilitychange"]) {
@@ -72,7 +74,9 @@ export function useDraft({ draft, setDraft }: LiveTimeline, onError: (error: Err
     }
     return () => (controller.abort(), save());
   }, [save]);
+
   const update = (change: Partial<Typed>) => setTyped((now = stored) => ({ ...now, ...change }));
+
   return [typed ?? stored, update] as const;
 }
 
@@ -121,6 +125,7 @@ export async function prepare(chat: Chat, id: string, text: string, known: Menti
     .filter(start => !named.includes(start))
     .flatMap(start => NAME_START.exec(text.slice(start + 1))?.[0] ?? []);
   const queries = chat.status.getSnapshot().state === "online" ? [...new Set(unknown)] : [];
+
   const lookups = queries.slice(0, LOOKUPS_MAX).map(async query => {
     const { members = [], profiles = [] } = await chat.call("ListMembers", {
       conversation_id: parentOf(id),
@@ -130,12 +135,16 @@ export async function prepare(chat: Chat, id: string, text: string, known: Menti
       users.push({ id, name: profiles.find(profile => profile.user_id === id)?.name || id });
     }
   });
+
+  // Wait for the lookups and the Markdown parser, but only for a limited time.
   let timer: ReturnType<typeof setTimeout> | undefined;
   await Promise.race([
     Promise.allSettled([...lookups, hasMarks(text) && MARKDOWN.load()]),
     new Promise(resolve => (timer = setTimeout(resolve, PREPARE_MS_MAX))),
   ]);
   clearTimeout(timer);
+
   const others = users.filter(({ id }) => id !== chat.user);
+
   return toContent(text, MARKDOWN.module?.findStyles(text) ?? [], others);
 }

@@ -5,7 +5,10 @@ import { useEscape } from "./hooks.ts";
 /** The open layers. The last one is on top. */
 const layers: HTMLElement[] = [];
 
-/** The nearest component around `origin`. Rows come and go, and a form cannot hold another one. */
+/**
+ * The element that gets an overlay: the nearest visible component around `origin`. It is not the origin's
+ * row, which may leave the page. It is outside of any form, because a form cannot hold the form of a dialog.
+ */
 function hostOf(origin: HTMLElement): Element {
   let host = origin.parentElement?.closest(".carillon, .carillon-layer") ?? origin.parentElement;
   while (host && (host.closest("[inert], form:not(:has(dialog:modal))") || !host.checkVisibility()))

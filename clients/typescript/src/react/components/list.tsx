@@ -48,7 +48,6 @@ export function ConversationListView({
   const { chat, texts } = useEnvironment();
   const { rows: listed, loading, hasMore, loadMore } = useConversations(chat, { archived });
   const { rows, nestedIds } = useMemo(() => nestThreads(listed), [listed]);
-  const { state } = useStatus(chat);
   const scroller = useRef<HTMLDivElement>(null);
   const activeElementId = useId();
   const [activeId, setActiveId] = useState<string>();
@@ -65,14 +64,17 @@ export function ConversationListView({
   const nearEnd = hasMore && (virtualizer.range?.endIndex ?? 0) >= rows.length - PRELOAD_ROWS;
   useEffect(() => void (nearEnd && loadMore(LOAD_ROWS)), [nearEnd, rows.length, loadMore]);
 
+  // The active row is the one that the keys have moved to, else the open conversation.
   const activeIndex = Math.max(
     0,
     rows.findIndex(row => row.id === (activeId ?? selectedId)),
   );
+
   function select(row: ConversationRow) {
     setActiveId(undefined);
     onSelect(row.id, row);
   }
+
   function onKeyDown(event: KeyboardEvent) {
     const steps = { ArrowDown: 1, ArrowUp: -1, PageDown: PAGE_KEY_ROWS, PageUp: -PAGE_KEY_ROWS };
     const step = { ...steps, Home: -rows.length, End: rows.length }[event.key];
@@ -85,18 +87,9 @@ export function ConversationListView({
     event.preventDefault();
   }
 
-  function renderEmpty() {
-    // Only the cluster knows that there are no conversations.
-    if (state !== "online" && state !== "connecting")
-      return <EmptyState kind="offline" text={texts.listNotLoaded} />;
-    if (loading || state === "connecting") return <EmptyState kind="loading" text={texts.loading} />;
-    if (archived) return <EmptyState kind="archive" text={texts.nothingArchived} />;
-    return <EmptyState kind="conversations" text={texts.noConversations} />;
-  }
-
   return (
     <div className={`carillon carillon-list ${className}`} dir={texts.dir}>
-      {!rows.length && renderEmpty()}
+      {!rows.length && <NoRows loading={loading} archived={archived} />}
       <div
         ref={scroller}
         className="carillon-scroller"
@@ -136,7 +129,23 @@ export function ConversationListView({
   );
 }
 
-/** Keeps the rows of a scrolled list in place while others move to the top, above all the one under the pointer. */
+/** Says why the list has no rows. */
+function NoRows({ loading, archived }: { loading: boolean; archived: boolean | undefined }) {
+  const { chat, texts } = useEnvironment();
+  const { state } = useStatus(chat);
+  // Only the cluster knows that there are no conversations.
+  if (state !== "online" && state !== "connecting")
+    return <EmptyState kind="offline" text={texts.listNotLoaded} />;
+  if (loading || state === "connecting") return <EmptyState kind="loading" text={texts.loading} />;
+  if (archived) return <EmptyState kind="archive" text={texts.nothingArchived} />;
+  return <EmptyState kind="conversations" text={texts.noConversations} />;
+}
+
+/**
+ * Keeps the rows of a scrolled list in place while other rows move to the top. The row under the pointer
+ * matters most, because the user may be about to click it. The caller stores the pointer's position in the
+ * result.
+ */
 function useSteadyRows(virtualizer: Virtualizer<HTMLDivElement, Element>, rows: readonly ConversationRow[]) {
   const visible = virtualizer.getVirtualItems();
   const pointerY = useRef(0);
@@ -146,6 +155,8 @@ function useSteadyRows(virtualizer: Virtualizer<HTMLDivElement, Element>, rows: 
     shown.current = { rows, visible };
     const element = virtualizer.scrollElement;
     if (before.rows === rows || !element?.scrollTop) return;
+
+    // The anchor is the first row from the pointer on that has not changed its own place in the order.
     const offset = element.scrollTop + Math.max(0, pointerY.current - element.getBoundingClientRect().top);
     const anchors = [...before.visible.filter(({ end }) => end > offset), ...before.visible];
     for (const { index, start } of anchors) {
@@ -187,6 +198,7 @@ export function DefaultConversationRow({ row, nested }: ConversationRowProps) {
   const name = useDistinctName(userId, row.title);
   const rootText = useSummary(row.root?.preview ? row.summary.root?.content : undefined) || texts.thread;
   const title = !row.root ? name : nested ? rootText : texts.threadTitle(name, rootText);
+
   return (
     <>
       {nested ? (

@@ -55,6 +55,7 @@ export const MarkdownView = memo(function MarkdownView(props: { text: string; wi
   );
 });
 
+/** Turns a token and its children into elements. Without `withLinks`, a link shows only its label. */
 function render(token: MarkedToken, withLinks: boolean, depth: number): ReactNode {
   if (depth > DEPTH_MAX) return token.raw;
   const all = (tokens: Token[], links = withLinks) =>
@@ -62,6 +63,7 @@ function render(token: MarkedToken, withLinks: boolean, depth: number): ReactNod
   const cell = ({ header, align, tokens }: Tokens.TableCell, key: number) =>
     createElement(header ? "th" : "td", { key, style: { textAlign: align ?? "start" } }, all(tokens));
   const row = (cells: Tokens.TableCell[], key: number) => <tr key={key}>{cells.map(cell)}</tr>;
+
   switch (token.type) {
     case "text":
       return token.tokens ? all(token.tokens) : decode(token.text);
@@ -82,6 +84,7 @@ function render(token: MarkedToken, withLinks: boolean, depth: number): ReactNod
     case "checkbox":
       return token.checked ? "☑ " : "☐ ";
     case "table":
+      // A table with more cells than characters consists mostly of cells that the parser has filled in.
       if (token.header.length * token.rows.length > token.raw.length) return token.raw;
       return (
         <table tabIndex={0}>

@@ -84,6 +84,7 @@ export function applyEdit(before: Content, edited: Content): Content {
 
   // The edited text has its own marks, so only the styles without marks move.
   const unmarked = toSpans(before.styles).filter(span => !marksOf(before.text ?? "", span).length);
+
   const styles = unmarked.flatMap(({ start, end, ...style }): TextStyle[] => {
     const length = end - start;
     if (end <= from) return [{ ...style, start, length }];
@@ -94,12 +95,16 @@ export function applyEdit(before: Content, edited: Content): Content {
     const last = end >= to ? end + growth : from;
     return last > first ? [{ ...style, start: first, length: last - first }] : [];
   });
+
   const isNew = ({ start, user_id }: TextStyle) =>
     !user_id || !styles.some(style => style.user_id && style.start === start);
   styles.push(...(edited.styles ?? []).filter(isNew));
+
+  // A mention that had no style in the text stays.
   const named = mentionedIn(before.styles ?? []);
   const unnamed = (before.mentioned_user_ids ?? []).filter(id => !named.includes(id));
   const mentioned_user_ids = [...new Set([...unnamed, ...mentionedIn(styles)])];
+
   // Only an API key may send Markdown.
   return { ...before, markdown: undefined, text: edited.text, styles, mentioned_user_ids };
 }

@@ -59,6 +59,7 @@ export function DefaultMessage({ children, ...props }: MessageProps & { children
   const { MessageActions = DefaultMessageActions } = parts;
   const { content, delivery, own } = item;
   const mentioned = !own && (content?.mentions_all || content?.mentioned_user_ids?.includes(chat.user));
+
   return (
     <article
       className="carillon-message"
@@ -119,6 +120,7 @@ export function BubbleContent({ item, commands, first, withSender, readCount }: 
   const { content, own } = item;
   const name = useDistinctName(item.sender, item.senderName);
   const showsName = withSender && !own && first;
+
   return (
     <>
       <div className="carillon-bubble-content">
@@ -140,7 +142,7 @@ export function BubbleContent({ item, commands, first, withSender, readCount }: 
         )}
         <ExpirySign item={item} />
         {item.edited && content && <span>{texts.edited}</span>}
-        <time dir="auto" title={formats.moment(item.sentAtMs)}>
+        <time dir="auto" title={formats.dateTime(item.sentAtMs)}>
           {formats.time(item.sentAtMs)}
         </time>
         {own && content && !item.partial && <DeliverySign item={item} readCount={readCount} />}
@@ -167,7 +169,7 @@ function ExpirySign({ item: { expiresAtMs, expiresAfterReadSeconds: seconds } }:
   const { texts, formats } = useEnvironment();
   if (!expiresAtMs && !seconds) return null;
   const label = expiresAtMs
-    ? texts.disappearsAt(formats.moment(expiresAtMs))
+    ? texts.disappearsAt(formats.dateTime(expiresAtMs))
     : texts.disappearsAfterRead(formats.duration(seconds!));
   return (
     <Sign className="carillon-delivery" label={label}>
@@ -220,6 +222,7 @@ function Replies({ item: { thread }, commands }: MessageActionsProps) {
   if (!open) return null;
   const { replyCount = 0, lastReplyAtMs = 0, replierIds = [] } = thread ?? {};
   const count = hasComments ? texts.commentCount : texts.replyCount;
+
   return (
     <button type="button" className="carillon-replies" onClick={open}>
       {replyCount ? (
@@ -228,7 +231,7 @@ function Replies({ item: { thread }, commands }: MessageActionsProps) {
             <Replier key={id} id={id} />
           ))}
           <bdi>{count(replyCount)}</bdi>
-          <time dir="auto" title={formats.moment(lastReplyAtMs)}>
+          <time dir="auto" title={formats.dateTime(lastReplyAtMs)}>
             {formats.recent(lastReplyAtMs)}
           </time>
         </>

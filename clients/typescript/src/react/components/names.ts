@@ -4,7 +4,7 @@ import type { Chat } from "../../api.ts";
 import { useNames } from "../views.ts";
 import { useEnvironment } from "./context.tsx";
 
-/** Beyond this many names, a chat forgets the oldest. */
+/** Beyond this many names, a chat evicts the oldest. */
 const SEEN_NAMES_MAX = 10_000;
 /** The part of a name that counts. A longer one could push a difference, or the id, out of view. */
 const NAME_CHARACTERS_MAX = 24;
@@ -14,7 +14,7 @@ const DECEPTIVE =
 
 const startOf = (name: string) => [...name].slice(0, NAME_CHARACTERS_MAX).join("");
 
-/** What remains of a name at a glance. */
+/** A form of a name in which similar ones are equal: "Bill", "B1ll" and "bill." all become "blll". */
 function looksOf(name: string) {
   const letters = name
     .normalize("NFKD")

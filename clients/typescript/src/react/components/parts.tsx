@@ -21,7 +21,7 @@ export interface Parts {
 }
 
 export interface EmptyStateProps {
-  /** What is empty. With `loading` and `offline`, nobody knows yet whether it is. */
+  /** What is empty. With `loading` and `offline`, that is not known yet. */
   kind: "conversations" | "archive" | "messages" | "loading" | "offline";
   /** The default text. */
   text: string;

@@ -62,6 +62,7 @@ function Tile({ image, preview, label, isAlone, onShow }: Picture & { isAlone: b
   };
   // A picture that has loaded stays, also if its renewed URL fails.
   const shown = url && url !== failedUrl ? url : loadedUrl !== failedUrl ? loadedUrl : undefined;
+
   return (
     <div className="carillon-picture" style={style}>
       {button || (

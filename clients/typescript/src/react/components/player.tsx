@@ -90,6 +90,7 @@ export function Player({ kind, place, itemId, media, poster, style, fallback }: 
   }, [dock, kind, place, itemId, setPausedSeconds]);
 
   const label = shorten(media?.name || texts.attachment);
+
   useEffect(() => {
     if (!element) return;
     element.ariaLabel = label;
@@ -98,6 +99,7 @@ export function Player({ kind, place, itemId, media, poster, style, fallback }: 
   }, [element, url, label, poster]);
 
   const [hasFailed, setFailed] = useState(false);
+
   useEffect(() => {
     const controller = new AbortController();
     for (const type of ["error", "loadedmetadata"]) {
@@ -105,6 +107,7 @@ export function Player({ kind, place, itemId, media, poster, style, fallback }: 
     }
     return () => controller.abort();
   }, [element]);
+
   return (
     <>
       <div ref={box} className="carillon-player" data-kind={kind} style={style} />
@@ -118,6 +121,7 @@ export function PlayerDock({ items, children }: { items: readonly TimelineItem[]
   const { chat, texts } = useEnvironment();
   const box = useRef<HTMLDivElement>(null);
   const [playback, setPlayback] = useState<Playback>();
+
   const [dock] = useState(() => {
     let docked: Playback | undefined;
     const set = (next?: Playback) => setPlayback((docked = next));
@@ -135,10 +139,12 @@ export function PlayerDock({ items, children }: { items: readonly TimelineItem[]
       },
     };
   });
+
   const url = useMediaUrl(chat, playback?.media?.url);
   useEffect(() => playback && renew(playback.element, url), [playback, url]);
   const isDeleted = items.some(({ id, kind }) => id === playback?.itemId && kind === "deleted");
   useEffect(() => void (isDeleted && dock.put()), [isDeleted, dock]);
+
   return (
     <DockContext value={dock}>
       {children}

@@ -1,6 +1,8 @@
-// Where a timeline scrolls to, and when it loads pages.
-import { defaultRangeExtractor, useVirtualizer, type Range } from "@tanstack/react-virtual";
+// Where a timeline scrolls to, and when it loads pages. The window is the range of messages that the SDK's
+// timeline has loaded. The screen is the part of the window that the user sees.
+import { defaultRangeExtractor, useVirtualizer, type Range, type Virtualizer } from "@tanstack/react-virtual";
 import { useCallback, useEffect, useLayoutEffect, useRef, useState } from "react";
+import type { Dispatch, RefObject, SetStateAction } from "react";
 import type { LiveTimeline } from "../views.ts";
 import { useMemory } from "./hooks.ts";
 import { useAttention, useFirstUnread } from "./reading.ts";
@@ -21,20 +23,108 @@ type Target = { place: "unread" | "end" } | { place: "message"; seq: number } | 
 /** Where the user has left a conversation: the first message on the screen, and its distance from the top. */
 type Left = { place: "left"; seq: number; topPx: number };
 
-/** `keptId` is an item that stays rendered when it leaves the screen. */
+/** What the hooks of this file share. */
+interface Scroll {
+  timeline: LiveTimeline;
+  /** The newest `timeline`, for callbacks that outlive a render. */
+  latest: RefObject<LiveTimeline>;
+  scroller: RefObject<HTMLDivElement | null>;
+  virtualizer: Virtualizer<HTMLDivElement, Element>;
+  /** Whether the user is at the end, so that the screen follows new messages. */
+  following: RefObject<boolean>;
+  /** Unset once the screen has reached it, or the user has interrupted the scroll. */
+  target: Target | undefined;
+  setTarget: Dispatch<SetStateAction<Target | undefined>>;
+  /** Whether the window of loaded messages is moving to a far message. */
+  moving: boolean;
+  /** Whether nothing but the user moves the screen: the window has loaded, and has no target. */
+  settled: boolean;
+}
+
+type Unread = ReturnType<typeof useFirstUnread>;
+
+/**
+ * Scrolls a timeline. It opens at the message `around`, else where the user has left it, else at the first
+ * unread message, else at the end. `keptId` is an item that stays rendered when it leaves the screen.
+ */
 export function useScrolling(timeline: LiveTimeline, around: number | undefined, keptId: string | undefined) {
-  const { items, loading, hasOlder, hasNewer, loadOlder, loadNewer, jumpTo, row } = timeline;
-  const { firstUnread, unloadedSeq, restart } = useFirstUnread(timeline);
-  const keptIndex = items.findIndex(({ id }) => id === keptId);
+  const { items, loading, hasOlder, hasNewer, loadOlder, loadNewer, jumpTo } = timeline;
+  const unread = useFirstUnread(timeline);
   const scroller = useRef<HTMLDivElement>(null);
-  const hadNewer = useRef(false);
   const following = useRef(false);
+  const latest = useRef(timeline);
+  useEffect(() => void (latest.current = timeline));
+
   const left = useMemory<Left>(`place ${timeline.id}`);
   const [target, setTarget] = useState<Target | undefined>(
     around ? { place: "message", seq: around } : (left.get() ?? { place: "unread" }),
   );
   const [moving, setMoving] = useState(false);
   const [highlightedSeq, setHighlightedSeq] = useState(around);
+  const settled = !loading && !moving && !(target && items.length);
+  const virtualizer = useItemVirtualizer(timeline, scroller, target, keptId);
+  const scroll = { timeline, latest, scroller, virtualizer, following, target, setTarget, moving, settled };
+
+  const begun = useScrollToTarget(scroll, unread);
+  useEndInView(scroller);
+
+  // Load the next page before the user reaches an end of the window.
+  const visible = virtualizer.getVirtualItems();
+  const { startIndex = 0, endIndex = -1 } = virtualizer.range ?? {};
+  const nearStart = settled && hasOlder && startIndex < PRELOAD_ITEMS;
+  const nearEnd = settled && hasNewer && endIndex >= items.length - PRELOAD_ITEMS;
+  const [firstId, lastId] = [items[0]?.id, items.at(-1)?.id];
+  useEffect(() => void (nearStart && loadOlder()), [nearStart, firstId, loadOlder]);
+  useEffect(() => void (nearEnd && loadNewer()), [nearEnd, lastId, loadNewer]);
+
+  useFollowing(scroll, begun);
+  // In a busy room, new messages would push what the user reads out of the window within a second.
+  useEffect(() => timeline.keep(following.current || !settled ? undefined : items[startIndex]?.seq));
+  useRememberedPlace(scroll, left);
+  const isWatching = useReturnToUnread(scroll, unread);
+
+  /** Scrolls to a message, or to the end. Moves the window if it lacks that place. */
+  const scrollTo = useCallback(
+    async (seq?: number) => {
+      const { items, hasNewer } = latest.current;
+      if (seq ? !items.some(item => item.seq === seq) : hasNewer) {
+        setMoving(true);
+        await jumpTo(seq);
+        setMoving(false);
+      }
+      setHighlightedSeq(seq);
+      setTarget(seq ? { place: "message", seq } : { place: "end" });
+    },
+    [jumpTo],
+  );
+
+  const lastSeen =
+    settled && isWatching ? items.findLast((item, index) => index <= endIndex && item.seq) : undefined;
+  const atEnd = !hasNewer && endIndex >= items.length - 1;
+
+  return {
+    scroller,
+    virtualizer,
+    visible,
+    scrollTo,
+    firstUnread: unread.firstUnread,
+    highlightedSeq,
+    topItem: virtualizer.scrollOffset ? items[startIndex] : undefined,
+    seenSeq: lastSeen?.seq,
+    showsEnd: atEnd || !settled,
+  };
+}
+
+/** Decides which items are rendered, and keeps the screen still while pages arrive. */
+function useItemVirtualizer(
+  { items, hasNewer }: LiveTimeline,
+  scroller: Scroll["scroller"],
+  target: Target | undefined,
+  keptId: string | undefined,
+) {
+  const keptIndex = items.findIndex(({ id }) => id === keptId);
+  const hadNewer = useRef(false);
+
   const virtualizer = useVirtualizer({
     count: items.length,
     getScrollElement: () => scroller.current,
@@ -56,16 +146,28 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
     followOnAppend: !hasNewer && !hadNewer.current,
     scrollEndThreshold: END_DISTANCE_PX_MAX,
   });
+
   // An older page changes the height of the message after it. By default the virtualizer ignores that
   // while the user scrolls up, and the screen jumps.
   virtualizer.shouldAdjustScrollPositionOnItemSizeChange = (item, _, { scrollOffset }) =>
     item.start < (scrollOffset ?? 0);
   useEffect(() => void (hadNewer.current = hasNewer));
 
+  return virtualizer;
+}
+
+/**
+ * Loads the messages at the target, and scrolls to it. Returns a ref with the target whose scroll has begun.
+ */
+function useScrollToTarget(scroll: Scroll, { firstUnread, unloadedSeq }: Unread) {
+  const { latest, virtualizer, following, target, setTarget } = scroll;
+  const { items, loading, jumpTo } = scroll.timeline;
+
   // The window opens at the end, which may be far from the target. One try is enough.
   const [loadedFor, setLoadedFor] = useState<Target>();
   const farSeq = target?.place === "left" ? target.seq : target?.place === "unread" ? unloadedSeq : undefined;
   const seqToLoad = target !== loadedFor && !loading ? farSeq : undefined;
+
   useEffect(
     () => void (seqToLoad && jumpTo(seqToLoad).then(() => setLoadedFor(target))),
     [seqToLoad, target, jumpTo],
@@ -73,10 +175,12 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
 
   /** The user can interrupt only a scroll that has begun. Else the unread messages would load and scroll by. */
   const begun = useRef<Target>(undefined);
+
   useLayoutEffect(() => {
     begun.current = undefined;
     if (!target || loading || seqToLoad || !items.length) return;
     begun.current = target;
+
     // New items repeat the scroll, which ends the previous one.
     let replaced = false;
     const onSettled = () => replaced || setTarget(now => (now === target ? undefined : now));
@@ -102,7 +206,11 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
     return () => void (replaced = true);
   }, [target, loading, seqToLoad, unloadedSeq, items, firstUnread, virtualizer]);
 
-  // The end stays in view when the composer grows, or a phone shows its keyboard.
+  return begun;
+}
+
+/** Keeps the end in view when the composer grows, or a phone shows its keyboard. */
+function useEndInView(scroller: Scroll["scroller"]) {
   useEffect(() => {
     const element = scroller.current!;
     let height = element.clientHeight;
@@ -115,21 +223,19 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
     observer.observe(element);
     return () => observer.disconnect();
   }, []);
+}
 
-  const visible = virtualizer.getVirtualItems();
-  const { startIndex = 0, endIndex = -1 } = virtualizer.range ?? {};
-  const settled = !loading && !moving && !(target && items.length);
-  const nearStart = settled && hasOlder && startIndex < PRELOAD_ITEMS;
-  const nearEnd = settled && hasNewer && endIndex >= items.length - PRELOAD_ITEMS;
-  const [firstId, lastId] = [items[0]?.id, items.at(-1)?.id];
-  useEffect(() => void (nearStart && loadOlder()), [nearStart, firstId, loadOlder]);
-  useEffect(() => void (nearEnd && loadNewer()), [nearEnd, lastId, loadNewer]);
-
-  const latest = useRef(timeline);
-  useEffect(() => void (latest.current = timeline));
+/**
+ * Scrolls to each new message while the user is at the end. Scrolling by the user also cancels a `begun`
+ * target.
+ */
+function useFollowing(scroll: Scroll, begun: RefObject<Target | undefined>) {
+  const { latest, scroller, virtualizer, following, target, setTarget, moving } = scroll;
+  const lastId = scroll.timeline.items.at(-1)?.id;
 
   // The running scroll to a new message. A busy room nearly always has one, so the user's input overrides it.
   const ownScroll = useRef<{ topPx: number }>(undefined);
+
   useEffect(() => {
     const listeners = new AbortController();
     function onInput(event: Event) {
@@ -158,20 +264,26 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
     element.addEventListener("scroll", update);
     return () => element.removeEventListener("scroll", update);
   }, [target, moving]);
+
   const widthPx = virtualizer.scrollRect?.width;
+
   useLayoutEffect(() => {
     if (!following.current) return;
-    const scroll = (ownScroll.current = { topPx: 0 });
+    const started = (ownScroll.current = { topPx: 0 });
     virtualizer.scrollToEnd({
-      onSettled: () => ownScroll.current === scroll && (ownScroll.current = undefined),
+      onSettled: () => ownScroll.current === started && (ownScroll.current = undefined),
     });
-    scroll.topPx = scroller.current!.scrollTop;
+    started.topPx = scroller.current!.scrollTop;
     // Messages wrap and grow when the timeline becomes narrower, such as on a phone that turns.
   }, [lastId, widthPx, virtualizer]);
+}
 
-  // In a busy room, new messages would push what the user reads out of the window within a second.
-  useEffect(() => timeline.keep(following.current || !settled ? undefined : items[startIndex]?.seq));
-
+/**
+ * Stores the first message on the screen, so that the conversation opens there again. The end is not stored.
+ */
+function useRememberedPlace(scroll: Scroll, left: ReturnType<typeof useMemory<Left>>) {
+  const { scroller, virtualizer, following, settled } = scroll;
+  const { items, hasNewer } = scroll.timeline;
   useEffect(() => {
     if (!settled) return;
     const element = scroller.current!;
@@ -188,8 +300,15 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
     element.addEventListener("scroll", remember);
     return () => element.removeEventListener("scroll", remember);
   }, [settled, items, hasNewer, left, virtualizer]);
+}
 
-  // Messages that came while the user was away have scrolled by unseen, so the timeline returns to the first.
+/**
+ * Returns to the first unread message when the user comes back, because the messages that came meanwhile have
+ * scrolled by unseen. The result says whether the user watches the timeline.
+ */
+function useReturnToUnread(scroll: Scroll, { firstUnread, unloadedSeq, restart }: Unread) {
+  const { scroller, following, target, setTarget } = scroll;
+  const { row } = scroll.timeline;
   const { isWatching, isOnline } = useAttention(scroller);
   const wasAway = useRef(true);
   const unread = row?.unread ?? 0;
@@ -206,33 +325,5 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
     if (returns) setTarget({ place: "unread" });
   }, [isWatching, isOnline, unread, isOpening, hasMarker, restart]);
 
-  /** Scrolls to a message, or to the end. Moves the window if it lacks that place. */
-  const scrollTo = useCallback(
-    async (seq?: number) => {
-      const { items, hasNewer } = latest.current;
-      if (seq ? !items.some(item => item.seq === seq) : hasNewer) {
-        setMoving(true);
-        await jumpTo(seq);
-        setMoving(false);
-      }
-      setHighlightedSeq(seq);
-      setTarget(seq ? { place: "message", seq } : { place: "end" });
-    },
-    [jumpTo],
-  );
-
-  const lastSeen =
-    settled && isWatching ? items.findLast((item, index) => index <= endIndex && item.seq) : undefined;
-  const atEnd = !hasNewer && endIndex >= items.length - 1;
-  return {
-    scroller,
-    virtualizer,
-    visible,
-    scrollTo,
-    firstUnread,
-    highlightedSeq,
-    topItem: virtualizer.scrollOffset ? items[startIndex] : undefined,
-    seenSeq: lastSeen?.seq,
-    showsEnd: atEnd || !settled,
-  };
+  return isWatching;
 }

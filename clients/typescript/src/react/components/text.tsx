@@ -26,7 +26,7 @@ const ELEMENTS: Partial<Record<Emphasis, "strong" | "em" | "u" | "s" | "code">> 
 
 /**
  * The rest of a text waits for a click. The time to lay out changes of direction grows with their
- * square, so a sender could freeze the page.
+ * square, so a sender could block the page.
  */
 const SHOWN_LENGTH_MAX = 2_000;
 const SHOWN_LINES_MAX = 50;
@@ -163,6 +163,7 @@ function wrap(span: Span, children: ReactNode): ReactNode {
     );
   const href = safeLink(span.link_url);
   if (!href) return children;
+
   return (
     <a href={href} dir="auto" title={href} target="_blank" rel="noreferrer">
       {children}

@@ -3,7 +3,7 @@ import type { TimelineItem } from "../../api.ts";
 import { parentOf } from "../../ids.ts";
 import { useMembers } from "../index.ts";
 import { useStatus, type LiveTimeline } from "../views.ts";
-import { useCommands } from "./actions.tsx";
+import { useCommands, type CommandSource } from "./actions.tsx";
 import { ViewerHost } from "./attachments.tsx";
 import { useEnvironment } from "./context.tsx";
 import { daysBetween } from "./formats.ts";
@@ -59,11 +59,11 @@ export function TimelineView(props: TimelineViewProps) {
 
 function OpenTimeline({ timeline, around, onReply, onEdit, onThread, ref }: TimelineViewProps) {
   const { chat, texts, formats } = useEnvironment();
-  const { id, items, receipts, typing, loading, hasOlder, row, readSeq } = timeline;
+  const { id, items, typing, loading, row } = timeline;
   /** The message that had the focus last. It stays rendered, because its menu may be open. */
   const [currentId, setCurrentId] = useState<string>();
   const scrolling = useScrolling(timeline, around, currentId);
-  const { scroller, virtualizer, scrollTo, firstUnread, topItem } = scrolling;
+  const { scroller, virtualizer, scrollTo, topItem } = scrolling;
   const { source, dialog, ...change } = useCommands(timeline, {
     jumpTo: scrollTo,
     onReply,
@@ -76,41 +76,17 @@ function OpenTimeline({ timeline, around, onReply, onEdit, onThread, ref }: Time
   const typingNames = useNameList(typing);
   const { state } = useStatus(chat);
 
-  function renderItem(index: number) {
-    const [item, previous] = [items[index]!, items[index - 1]];
-    const startsDay = previous ? daysBetween(previous.sentAtMs, item.sentAtMs) > 0 : !hasOlder;
-    const continuesRun =
-      previous?.sender === item.sender &&
-      previous.kind !== "system" &&
-      item.sentAtMs - previous.sentAtMs <= RUN_GAP_MS_MAX;
-    const readers = item.own ? receipts.filter(({ read_seq = 0 }) => read_seq >= (item.seq ?? Infinity)) : [];
-    return (
-      <>
-        {startsDay && <div className="carillon-day">{formats.day(item.sentAtMs)}</div>}
-        {index === firstUnread && <div className="carillon-unread">{texts.newMessages}</div>}
-        <Item
-          item={item}
-          source={source}
-          first={!continuesRun || startsDay || index === firstUnread}
-          withSender={!parentOf(id).startsWith("direct:")}
-          readCount={readers.length}
-          highlighted={item.seq !== undefined && item.seq === scrolling.highlightedSeq}
-        />
-      </>
-    );
-  }
-
   function renderEmpty() {
     if (loading) return <EmptyState kind="loading" text={texts.loading} />;
-    if (isWaiting || state !== "online") return <EmptyState kind="offline" text={texts.notLoaded} />;
+    if (isRetrying || state !== "online") return <EmptyState kind="offline" text={texts.notLoaded} />;
     return <EmptyState kind="messages" text={texts.noMessages} />;
   }
 
-  const isWaiting = timeline.error?.isTransient;
+  const isRetrying = timeline.error?.isTransient;
   // The composer's place tells an invited user why there are no messages.
   const isInvited = permissions.sendDenied === "invited";
-  const error = change.error ?? (isWaiting || isInvited ? undefined : timeline.error);
-  const mentionSeq = (row?.mentions && row.summary.state?.next_mention_seq) || 0;
+  const error = change.error ?? (isRetrying || isInvited ? undefined : timeline.error);
+
   return (
     <>
       {error && (
@@ -146,7 +122,7 @@ function OpenTimeline({ timeline, around, onReply, onEdit, onThread, ref }: Time
               data-current={key === currentId}
               onFocus={() => setCurrentId(items[index]!.id)}
             >
-              {renderItem(index)}
+              <Entry {...{ timeline, scrolling, source, index }} />
             </div>
           ))}
         </div>
@@ -156,24 +132,68 @@ function OpenTimeline({ timeline, around, onReply, onEdit, onThread, ref }: Time
           {texts.typing(typingNames, typing.length)}
         </div>
       )}
-      <div className="carillon-jumps">
-        {mentionSeq > Math.max(readSeq, scrolling.seenSeq ?? 0) && (
-          <span data-count={row!.mentions}>
-            <IconButton path={ICONS.mention} label={texts.toMention} onClick={() => scrollTo(mentionSeq)} />
-          </span>
-        )}
-        {!scrolling.showsEnd && (
-          <span data-count={row?.unread || undefined}>
-            <IconButton path={ICONS.down} label={texts.toNewest} onClick={() => scrollTo()} />
-          </span>
-        )}
-      </div>
+      <JumpButtons timeline={timeline} scrolling={scrolling} />
       <KnownNames
         groupId={permissions.listMembers && row?.summary.kind === "CONVERSATION_KIND_GROUP" ? id : undefined}
       />
       <Announcement timeline={timeline} />
       {dialog}
     </>
+  );
+}
+
+interface PartProps {
+  timeline: LiveTimeline;
+  scrolling: ReturnType<typeof useScrolling>;
+}
+
+/** One item, below the date if it starts a day, and below a marker if it is the first unread one. */
+function Entry({ timeline, scrolling, source, index }: PartProps & { source: CommandSource; index: number }) {
+  const { texts, formats } = useEnvironment();
+  const { id, items, receipts, hasOlder } = timeline;
+  const { firstUnread } = scrolling;
+
+  const [item, previous] = [items[index]!, items[index - 1]];
+  const startsDay = previous ? daysBetween(previous.sentAtMs, item.sentAtMs) > 0 : !hasOlder;
+  const continuesRun =
+    previous?.sender === item.sender &&
+    previous.kind !== "system" &&
+    item.sentAtMs - previous.sentAtMs <= RUN_GAP_MS_MAX;
+  const readers = item.own ? receipts.filter(({ read_seq = 0 }) => read_seq >= (item.seq ?? Infinity)) : [];
+  return (
+    <>
+      {startsDay && <div className="carillon-day">{formats.day(item.sentAtMs)}</div>}
+      {index === firstUnread && <div className="carillon-unread">{texts.newMessages}</div>}
+      <Item
+        item={item}
+        source={source}
+        first={!continuesRun || startsDay || index === firstUnread}
+        withSender={!parentOf(id).startsWith("direct:")}
+        readCount={readers.length}
+        highlighted={item.seq !== undefined && item.seq === scrolling.highlightedSeq}
+      />
+    </>
+  );
+}
+
+/** The buttons that scroll to the next mention that the user has not seen, and to the newest message. */
+function JumpButtons({ timeline: { row, readSeq }, scrolling }: PartProps) {
+  const { texts } = useEnvironment();
+  const { scrollTo } = scrolling;
+  const mentionSeq = (row?.mentions && row.summary.state?.next_mention_seq) || 0;
+  return (
+    <div className="carillon-jumps">
+      {mentionSeq > Math.max(readSeq, scrolling.seenSeq ?? 0) && (
+        <span data-count={row!.mentions}>
+          <IconButton path={ICONS.mention} label={texts.toMention} onClick={() => scrollTo(mentionSeq)} />
+        </span>
+      )}
+      {!scrolling.showsEnd && (
+        <span data-count={row?.unread || undefined}>
+          <IconButton path={ICONS.down} label={texts.toNewest} onClick={() => scrollTo()} />
+        </span>
+      )}
+    </div>
   );
 }
 
@@ -193,7 +213,10 @@ function moveFocus(event: KeyboardEvent<HTMLElement>) {
   event.preventDefault();
 }
 
-/** A sender may have the name of the user, or of a member who has no message on the screen. */
+/**
+ * Renders nothing. It registers the names of the user and of the group's members with `useDistinctNames`, so
+ * that a sender who imitates one of them is shown with the id.
+ */
 const KnownNames = memo(function KnownNames({ groupId }: { groupId: string | undefined }) {
   const { chat } = useEnvironment();
   useUserNames(chat, [chat.user]);

@@ -24,12 +24,15 @@ export function PictureViewer({ pictures, start, onClose }: PictureViewerProps) 
   const { length } = pictures;
   const step = (count: number) => setIndex(index => (index + count + length) % length);
   const stepRight = (count: number) => step(stage.current?.matches(":dir(rtl)") ? -count : count);
+
   useEffect(() => {
     const onKeyDown = ({ key }: KeyboardEvent) => stepRight({ ArrowRight: 1, ArrowLeft: -1 }[key] ?? 0);
     addEventListener("keydown", onKeyDown);
     return () => removeEventListener("keydown", onKeyDown);
   });
+
   const picture = pictures[index]!;
+
   return (
     <Dialog title={picture.label} className="carillon-viewer" onClose={onClose}>
       <div
@@ -63,6 +66,7 @@ function FullPicture({ image: { media }, label }: Picture) {
   const [failedUrl, setFailedUrl] = useState<string>();
   // A local file has the page's origin, so an SVG must not open as a page.
   const href = safeLink(url);
+
   return (
     button || (
       <>

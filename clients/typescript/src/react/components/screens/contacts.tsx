@@ -28,29 +28,107 @@ function useContactActions() {
 
 export function ContactsDialog({ onSelect, onClose }: SelectProps & Closable) {
   const { chat, texts } = useEnvironment();
-  const allows = useAllows(chat);
   const contacts = useContacts(chat, "contacts");
   const received = useContacts(chat, "received");
   const sent = useContacts(chat, "sent");
   const blocked = useContacts(chat, "blocked");
-  const { remove, block, unblock, feedback } = useContactActions();
+  const actions = useContactActions();
+  const { unblock, feedback } = actions;
   const [adding, setAdding] = useState<"contact" | "block">();
+
   function open(user: string) {
     onClose();
     onSelect(chat.timeline(`@${user}`).id);
   }
 
   const all = (
+    <AllContacts {...{ contacts, sent, actions }} onAdd={() => setAdding("contact")} onOpen={open} />
+  );
+
+  const requests = (
+    <List pages={received} empty={texts.noRequests}>
+      {user => (
+        <Person key={user.user_id} user={user}>
+          <Answer
+            needs={["AddContact", "DeleteContact"]}
+            accept={() => addContact(chat, user.user_id)}
+            decline={() => deleteContact(chat, user.user_id)}
+          />
+        </Person>
+      )}
+    </List>
+  );
+
+  const blocks = (
+    <>
+      <Command
+        path={PATHS.block}
+        needs={["BlockUser"]}
+        label={texts.blockPeople}
+        onClick={() => setAdding("block")}
+      />
+      <List pages={blocked} empty={texts.noBlocked}>
+        {user => (
+          <Person key={user.user_id} user={user}>
+            <Button needs={["UnblockUser"]} onClick={() => unblock(user.user_id)}>
+              {texts.unblock}
+            </Button>
+          </Person>
+        )}
+      </List>
+    </>
+  );
+
+  const waiting = received.items.length;
+  const listed = adding === "block" ? blocked.items : [...contacts.items, ...sent.items, ...blocked.items];
+
+  return (
+    <Dialog title={texts.contacts} onClose={onClose}>
+      <Tabs
+        tabs={{
+          all: [texts.contacts, all],
+          requests: [waiting ? `${texts.requests} (${waiting})` : texts.requests, requests],
+          blocked: [texts.blockedPeople, blocks],
+        }}
+      />
+      {feedback}
+      {adding && (
+        <AddPeopleDialog
+          title={adding === "block" ? texts.blockPeople : texts.addContact}
+          excluded={listed.map(user => user.user_id)}
+          add={users =>
+            Promise.all(users.map(user => (adding === "block" ? blockUser : addContact)(chat, user)))
+          }
+          onClose={() => setAdding(undefined)}
+        />
+      )}
+    </Dialog>
+  );
+}
+
+interface AllContactsProps {
+  contacts: ReturnType<typeof useContacts>;
+  sent: ReturnType<typeof useContacts>;
+  actions: ReturnType<typeof useContactActions>;
+  onAdd(): void;
+  onOpen(userId: string): void;
+}
+
+/** The user's contacts, followed by the requests that the user has sent. */
+function AllContacts({ contacts, sent, actions: { remove, block }, onAdd, onOpen }: AllContactsProps) {
+  const { chat, texts } = useEnvironment();
+  const allows = useAllows(chat);
+  return (
     <>
       <Command
         path={PATHS.person}
         needs={["AddContact", "CONVERSATION_KIND_DIRECT"]}
         label={texts.addContact}
-        onClick={() => setAdding("contact")}
+        onClick={onAdd}
       />
       <List pages={contacts} empty={sent.items.length ? "" : texts.noContacts}>
         {user => (
-          <Person key={user.user_id} user={user} detail={user.nickname} onClick={() => open(user.user_id)}>
+          <Person key={user.user_id} user={user} detail={user.nickname} onClick={() => onOpen(user.user_id)}>
             <MenuButton
               label={texts.actionsFor(nameOf(user))}
               items={[
@@ -81,62 +159,6 @@ export function ContactsDialog({ onSelect, onClose }: SelectProps & Closable) {
       )}
     </>
   );
-  const requests = (
-    <List pages={received} empty={texts.noRequests}>
-      {user => (
-        <Person key={user.user_id} user={user}>
-          <Answer
-            needs={["AddContact", "DeleteContact"]}
-            accept={() => addContact(chat, user.user_id)}
-            decline={() => deleteContact(chat, user.user_id)}
-          />
-        </Person>
-      )}
-    </List>
-  );
-  const blocks = (
-    <>
-      <Command
-        path={PATHS.block}
-        needs={["BlockUser"]}
-        label={texts.blockPeople}
-        onClick={() => setAdding("block")}
-      />
-      <List pages={blocked} empty={texts.noBlocked}>
-        {user => (
-          <Person key={user.user_id} user={user}>
-            <Button needs={["UnblockUser"]} onClick={() => unblock(user.user_id)}>
-              {texts.unblock}
-            </Button>
-          </Person>
-        )}
-      </List>
-    </>
-  );
-  const waiting = received.items.length;
-  const listed = adding === "block" ? blocked.items : [...contacts.items, ...sent.items, ...blocked.items];
-  return (
-    <Dialog title={texts.contacts} onClose={onClose}>
-      <Tabs
-        tabs={{
-          all: [texts.contacts, all],
-          requests: [waiting ? `${texts.requests} (${waiting})` : texts.requests, requests],
-          blocked: [texts.blockedPeople, blocks],
-        }}
-      />
-      {feedback}
-      {adding && (
-        <AddPeopleDialog
-          title={adding === "block" ? texts.blockPeople : texts.addContact}
-          excluded={listed.map(user => user.user_id)}
-          add={users =>
-            Promise.all(users.map(user => (adding === "block" ? blockUser : addContact)(chat, user)))
-          }
-          onClose={() => setAdding(undefined)}
-        />
-      )}
-    </Dialog>
-  );
 }
 
 /** What the user can do about another one, in the details of their direct conversation. */
@@ -148,6 +170,7 @@ export function ContactCommands({ userId, name }: { userId: string; name: string
   const isBlocked = contact.block_mode === "BLOCK_MODE_REJECT" || contact.block_mode === "BLOCK_MODE_SHADOW";
   const isReceived = contact.state === "CONTACT_STATE_REQUEST_RECEIVED";
   const isSent = contact.state === "CONTACT_STATE_REQUEST_SENT";
+
   return (
     <>
       {isSent || contact.state === "CONTACT_STATE_CONTACT" ? (

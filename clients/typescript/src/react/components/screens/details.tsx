@@ -1,10 +1,14 @@
 import { useRef, useState } from "react";
 import type { ConversationRow, StateUpdate } from "../../../api.ts";
 import type { Conversation, ConversationUpdate, JoinRule } from "../../../contract.ts";
-import { deleteConversation, leaveConversation, updateConversation } from "../../../messenger/index.ts";
+import {
+  deleteConversation,
+  leaveConversation,
+  updateConversation,
+  type Permissions,
+} from "../../../messenger/index.ts";
 import { useAllows, useConversation, usePermissions, useStatus, useTimeline } from "../../index.ts";
 import { Dialog, Tabs } from "../ariakit.tsx";
-import { Avatar } from "../avatar.tsx";
 import { useEnvironment } from "../context.tsx";
 import { describeSize } from "../size.ts";
 import { otherUser } from "../direct.ts";
@@ -28,7 +32,7 @@ import { PinsDialog } from "./messages.tsx";
 import { PATHS } from "./paths.ts";
 import type { DetailsDialogProps } from "./props.ts";
 import { ReportDialog } from "./report.tsx";
-import { useTitle } from "./rows.tsx";
+import { Identity, useTitle } from "./rows.tsx";
 import { ScheduledDialog } from "./schedule.tsx";
 
 const SLOW_MODE_SECONDS = [0, 10, 30, 60, 300, 3_600, 21_600];
@@ -52,12 +56,11 @@ export function DetailsDialog({ id, pageUrl, onSelect, onLeft, onClose }: Detail
   const [dialog, setDialog] = useState<"pins" | "scheduled" | "reporting">();
   const { ask, feedback } = useAction();
   const back = () => setDialog(undefined);
+
   function open(id: string, seq?: number) {
     onClose();
     onSelect(id, seq);
   }
-  const end = (label: string, text: string, call: typeof leaveConversation) => () =>
-    ask({ label, text, action: () => call(chat, id).then(() => (onClose(), onLeft?.())) });
 
   const overview = (
     <>
@@ -81,25 +84,11 @@ export function DetailsDialog({ id, pageUrl, onSelect, onLeft, onClose }: Detail
             onClick={() => setDialog("reporting")}
           />
         )}
-        {may.leave && (
-          <Command
-            path={PATHS.leave}
-            label={texts.leaveGroup}
-            danger
-            onClick={end(texts.leaveGroup, texts.askLeave(title), leaveConversation)}
-          />
-        )}
-        {may.deleteConversation && (
-          <Command
-            path={ICONS.delete}
-            label={texts.deleteGroup}
-            danger
-            onClick={end(texts.deleteGroup, texts.askDeleteGroup(title), deleteConversation)}
-          />
-        )}
+        <ExitCommands {...{ id, title, may, ask }} onDone={() => (onClose(), onLeft?.())} />
       </div>
     </>
   );
+
   const members = (
     <>
       <JoinRequestList id={id} />
@@ -108,18 +97,17 @@ export function DetailsDialog({ id, pageUrl, onSelect, onLeft, onClose }: Detail
       <MemberList id={id} onSelect={open} />
     </>
   );
+
   const requests = may.addMembers && group?.join_requests;
+
   return (
     <Dialog title={texts.details} onClose={onClose}>
-      <div className="carillon-identity">
-        <Avatar name={title} userId={otherId} picture={picture} />
-        <div>
-          <bdi>{title}</bdi>
-          <small>
-            <bdi>{group ? describeSize(group, texts) : otherId}</bdi>
-          </small>
-        </div>
-      </div>
+      <Identity
+        name={title}
+        userId={otherId}
+        picture={picture}
+        detail={group ? describeSize(group, texts) : otherId}
+      />
       <Tabs
         tabs={{
           overview: [texts.overview, overview],
@@ -139,6 +127,42 @@ export function DetailsDialog({ id, pageUrl, onSelect, onLeft, onClose }: Detail
   );
 }
 
+interface ExitCommandsProps {
+  id: string;
+  title: string;
+  may: Permissions;
+  ask: ReturnType<typeof useAction>["ask"];
+  onDone(): void;
+}
+
+/** Leaves or deletes the group, after the user has confirmed it. */
+function ExitCommands({ id, title, may, ask, onDone }: ExitCommandsProps) {
+  const { chat, texts } = useEnvironment();
+  const confirm = (label: string, text: string, call: typeof leaveConversation) => () =>
+    ask({ label, text, action: () => call(chat, id).then(onDone) });
+  return (
+    <>
+      {may.leave && (
+        <Command
+          path={PATHS.leave}
+          label={texts.leaveGroup}
+          danger
+          onClick={confirm(texts.leaveGroup, texts.askLeave(title), leaveConversation)}
+        />
+      )}
+      {may.deleteConversation && (
+        <Command
+          path={ICONS.delete}
+          label={texts.deleteGroup}
+          danger
+          onClick={confirm(texts.deleteGroup, texts.askDeleteGroup(title), deleteConversation)}
+        />
+      )}
+    </>
+  );
+}
+
+/** The settings of a conversation that only this user has. */
 function OwnState({ row }: { row: ConversationRow }) {
   const { chat, texts } = useEnvironment();
   const { archived = false } = row.summary.state ?? {};
@@ -169,6 +193,7 @@ function GroupSettings({ id, group }: { id: string; group: Conversation }) {
   const isChannel = group.kind === "CONVERSATION_KIND_CHANNEL";
   // The fields keep their first values, so an untouched one must not undo another admin's change.
   const saved = useRef({ name, announcement });
+
   async function save(fields: FormData) {
     const changed = (["name", "announcement"] as const).filter(
       key => textOf(fields, key) !== (saved.current[key] ?? ""),
@@ -177,6 +202,7 @@ function GroupSettings({ id, group }: { id: string; group: Conversation }) {
     if (changed.length) await update(change);
     Object.assign(saved.current, change);
   }
+
   const onlyAdmins = (label: string, rule: keyof ConversationUpdate & `${string}_permission`) => (
     <Switch
       label={label}
@@ -184,6 +210,7 @@ function GroupSettings({ id, group }: { id: string; group: Conversation }) {
       save={on => update({ [rule]: on ? "GROUP_PERMISSION_ADMINS" : "GROUP_PERMISSION_EVERYONE" })}
     />
   );
+
   return (
     <>
       <PictureField name={name || id} picture={avatar_url} save={avatar_url => update({ avatar_url })} />

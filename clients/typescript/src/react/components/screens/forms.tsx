@@ -39,6 +39,7 @@ interface Question {
 export function useAction() {
   const [{ busy, error }, setState] = useState<{ busy?: true; error?: Error }>({});
   const [question, ask] = useState<Question>();
+
   async function run(action: Action) {
     setState({ busy: true });
     try {
@@ -48,7 +49,9 @@ export function useAction() {
       setState({ error: error as Error });
     }
   }
+
   const close = () => ask(undefined);
+
   const feedback = (
     <>
       <ErrorLine error={error} />
@@ -67,6 +70,7 @@ export function useAction() {
       )}
     </>
   );
+
   return { run, ask, busy, error, feedback };
 }
 
@@ -90,7 +94,7 @@ export function Button({ kind, busy, onClick, needs = [], ...button }: ButtonPro
   );
 }
 
-/** A line of a dialog that does something. */
+/** A button that fills a line of a dialog, with an icon and a label. */
 export function Command(props: Needs & { path: string; label: string; danger?: boolean; onClick(): void }) {
   const allows = useAllows(useChat());
   if (!allows(...(props.needs ?? []))) return null;

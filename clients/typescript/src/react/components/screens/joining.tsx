@@ -146,6 +146,7 @@ export function InviteLink({ id, pageUrl = location.origin + location.pathname }
   const link = code && messenger.inviteLink(pageUrl, id, code);
   if (!link && !(mayChange && allows("CreateInviteCode"))) return null;
   const revoke = () => messenger.deleteInviteCode(chat, id);
+
   return (
     <div className="carillon" dir={texts.dir}>
       <Section title={texts.inviteLink}>
@@ -195,12 +196,14 @@ export function JoinDialog({ id, inviteCode, onSelect, onClose }: JoinDialogProp
   const allows = useAllows(chat);
   const [outcome, setOutcome] = useState<"joined" | "requested" | "invalid">();
   const isMember = Boolean(usePermissions(chat, id).role) || outcome === "joined";
+
   useEffect(() => {
     if (!isMember) return;
     onClose();
     onSelect(id);
     // The callbacks may be new in each render, and must run once.
   }, [isMember, id]);
+
   async function join() {
     try {
       setOutcome((await messenger.joinConversation(chat, id, { inviteCode })) ? "joined" : "requested");
@@ -209,6 +212,7 @@ export function JoinDialog({ id, inviteCode, onSelect, onClose }: JoinDialogProp
       setOutcome("invalid");
     }
   }
+
   return (
     <Dialog title={texts.joinGroup} onClose={onClose} className="carillon-question">
       {outcome === "requested" || outcome === "invalid" ? (

@@ -1,6 +1,12 @@
 import { useState } from "react";
 import type { MemberRole } from "../../../contract.ts";
-import { addMembers, muteMember, removeMembers, setRole } from "../../../messenger/index.ts";
+import {
+  addMembers,
+  muteMember,
+  removeMembers,
+  setRole,
+  type Permissions,
+} from "../../../messenger/index.ts";
 import { useAllows, useMembers, usePermissions, type MemberWithProfile } from "../../index.ts";
 import { useEnvironment } from "../context.tsx";
 import { MenuButton, type MenuItem } from "../overlays.tsx";
@@ -16,15 +22,65 @@ const MUTE_SECONDS = [3_600, DAY_SECONDS, 7 * DAY_SECONDS, 30 * DAY_SECONDS];
 /** A longer list has a search field. */
 const UNSEARCHED_MEMBERS_MAX = 8;
 
+const isMuted = (member: MemberWithProfile) => (member.muted_until_ms ?? 0) > Date.now();
+
 export function MemberList({ id, onSelect }: ConversationProps & Partial<SelectProps>) {
   const { chat, texts, formats } = useEnvironment();
-  const allows = useAllows(chat);
   const [query, setQuery] = useState<string>();
   const [isAdding, setAdding] = useState(false);
   const members = useMembers(chat, id, { query });
   const may = usePermissions(chat, id);
+  const { menuOf, feedback } = useMemberMenu(id, may, onSelect);
+
+  const roles: Partial<Record<MemberRole, string>> = {
+    MEMBER_ROLE_OWNER: texts.owner,
+    MEMBER_ROLE_ADMIN: texts.admin,
+  };
+
+  return (
+    <div className="carillon carillon-stack carillon-members" dir={texts.dir}>
+      {(query !== undefined || members.items.length > UNSEARCHED_MEMBERS_MAX) && (
+        <SearchField label={texts.findMembers} value={query ?? ""} onChange={setQuery} />
+      )}
+      {may.addMembers && (
+        <Command path={PATHS.person} label={texts.addMembers} onClick={() => setAdding(true)} />
+      )}
+      {feedback}
+      <List pages={members} empty={texts.noResults}>
+        {member => (
+          <Person
+            key={member.user_id}
+            user={member}
+            tag={member.role && roles[member.role]}
+            detail={
+              isMuted(member)
+                ? texts.mutedUntilTime(formats.dateTime(member.muted_until_ms!))
+                : member.user_id === chat.user && texts.you
+            }
+          >
+            <MenuButton label={texts.actionsFor(nameOf(member))} items={menuOf(member)} />
+          </Person>
+        )}
+      </List>
+      {isAdding && (
+        <AddPeopleDialog
+          title={texts.addMembers}
+          excluded={members.items.map(member => member.user_id)}
+          add={users => addMembers(chat, id, users)}
+          onClose={() => setAdding(false)}
+        />
+      )}
+    </div>
+  );
+}
+
+/**
+ * `menuOf` returns what the user may do to a member. Render `feedback`: it has the questions and the errors.
+ */
+function useMemberMenu(id: string, may: Permissions, onSelect: SelectProps["onSelect"] | undefined) {
+  const { chat, texts, formats } = useEnvironment();
+  const allows = useAllows(chat);
   const { run, ask, feedback } = useAction();
-  const isMuted = (member: MemberWithProfile) => (member.muted_until_ms ?? 0) > Date.now();
 
   /** Asks for a time, and then applies a sanction. */
   function sanction(label: string, text: string, times: number[], apply: (s: number) => Promise<unknown>) {
@@ -43,7 +99,7 @@ export function MemberList({ id, onSelect }: ConversationProps & Partial<SelectP
     return () => ask({ label, text, children, action: fields => apply(Number(fields.get("seconds"))) });
   }
 
-  function actions(member: MemberWithProfile): MenuItem[] {
+  function menuOf(member: MemberWithProfile): MenuItem[] {
     const { user_id: user, role } = member;
     const name = nameOf(member);
     const { remove, mute, changeRole } = may.member(member);
@@ -81,43 +137,5 @@ export function MemberList({ id, onSelect }: ConversationProps & Partial<SelectP
     return user === chat.user ? [] : items.filter(item => !!item);
   }
 
-  const roles: Partial<Record<MemberRole, string>> = {
-    MEMBER_ROLE_OWNER: texts.owner,
-    MEMBER_ROLE_ADMIN: texts.admin,
-  };
-  return (
-    <div className="carillon carillon-stack carillon-members" dir={texts.dir}>
-      {(query !== undefined || members.items.length > UNSEARCHED_MEMBERS_MAX) && (
-        <SearchField label={texts.findMembers} value={query ?? ""} onChange={setQuery} />
-      )}
-      {may.addMembers && (
-        <Command path={PATHS.person} label={texts.addMembers} onClick={() => setAdding(true)} />
-      )}
-      {feedback}
-      <List pages={members} empty={texts.noResults}>
-        {member => (
-          <Person
-            key={member.user_id}
-            user={member}
-            tag={member.role && roles[member.role]}
-            detail={
-              isMuted(member)
-                ? texts.mutedUntilTime(formats.dateTime(member.muted_until_ms!))
-                : member.user_id === chat.user && texts.you
-            }
-          >
-            <MenuButton label={texts.actionsFor(nameOf(member))} items={actions(member)} />
-          </Person>
-        )}
-      </List>
-      {isAdding && (
-        <AddPeopleDialog
-          title={texts.addMembers}
-          excluded={members.items.map(member => member.user_id)}
-          add={users => addMembers(chat, id, users)}
-          onClose={() => setAdding(false)}
-        />
-      )}
-    </div>
-  );
+  return { menuOf, feedback };
 }

@@ -63,6 +63,7 @@ export function ForwardDialog({ items, onClose }: ForwardDialogProps) {
   const found = useConversationSearch(chat, query);
   // A second try after a failure skips the conversations that have the messages.
   const done = useRef(new Set<string>()).current;
+
   async function forward() {
     for (const id of selected) {
       if (!done.has(id)) await forwardMessages(chat, id, [...items]);
@@ -70,6 +71,8 @@ export function ForwardDialog({ items, onClose }: ForwardDialogProps) {
     }
     onClose();
   }
+
+  // The targets are the search's matches, or without a query the user's list without its threads.
   const matches = found.items.map(({ conversation: { conversation_id: id = "", ...group } = {}, other }) => ({
     id,
     title: group.name || other?.name || other?.user_id || id,
@@ -78,6 +81,7 @@ export function ForwardDialog({ items, onClose }: ForwardDialogProps) {
   const source = query.trim()
     ? { ...found, items: matches }
     : { ...found, ...list, items: list.rows.filter(row => !row.root) };
+
   const pages = {
     ...source,
     items: source.items.slice(0, count) as typeof matches,
@@ -87,6 +91,7 @@ export function ForwardDialog({ items, onClose }: ForwardDialogProps) {
       if (source.items.length < count + TARGETS_STEP) source.loadMore();
     },
   };
+
   return (
     <Dialog title={texts.forward} onClose={onClose}>
       <Form submit={texts.forward} disabled={!selected.length} onSubmit={forward}>

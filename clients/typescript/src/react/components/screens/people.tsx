@@ -53,6 +53,7 @@ export function PeoplePicker({ selected, onChange, excluded = [] }: PeoplePicker
     ({ user_id, profile }) => user_id !== chat.user && !excluded.includes(user_id) && !profile?.deleted,
   );
   const pick = (id: string) => onChange(toggled(selected ?? [], id));
+
   return (
     <div className="carillon carillon-stack carillon-picker" dir={texts.dir}>
       <SearchField

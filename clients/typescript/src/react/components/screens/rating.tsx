@@ -20,10 +20,12 @@ function Stars({ id, rating = 0, comment }: SupportStatus & { id: string }) {
   const { chat, texts } = useEnvironment();
   const { run, feedback } = useAction();
   const [given, setGiven] = useState<number>();
+
   async function rate(rating: number, comment: string | undefined) {
     await chat.call("RateSupportConversation", { conversation_id: id, rating, comment });
     setGiven(rating);
   }
+
   return (
     <div className="carillon carillon-rating" dir={texts.dir}>
       <div role="status">{given ? texts.rated : texts.askRating}</div>

@@ -21,13 +21,16 @@ const REASONS = [
 export function ReportDialog({ subject, onClose }: ReportDialogProps) {
   const { chat, texts } = useEnvironment();
   const [isSent, setSent] = useState(false);
+
   async function send(fields: FormData) {
     const reason = fields.get("reason") as NewReport["reason"];
     await createReport(chat, { ...subject, reason, comment: textOf(fields, "comment") });
     setSent(true);
   }
+
   const aboutOthers = subject.userId ? texts.reportUser : texts.reportConversation;
   const title = subject.messages?.length ? texts.reportMessage : aboutOthers;
+
   return (
     <Dialog title={title} onClose={onClose} className="carillon-report">
       {isSent ? (

@@ -3,7 +3,7 @@ import type { ReactNode } from "react";
 import type { Profile } from "../../../contract.ts";
 import { parentOf } from "../../../ids.ts";
 import { useConversation, useProfile, useStatus, type Pages } from "../../index.ts";
-import { Avatar } from "../avatar.tsx";
+import { Avatar, type AvatarProps } from "../avatar.tsx";
 import { useEnvironment } from "../context.tsx";
 import { otherUser } from "../direct.ts";
 import { useDistinctName } from "../names.ts";
@@ -17,7 +17,9 @@ interface ListProps<Item> {
   children(item: Item): ReactNode;
 }
 
-/** The items of pages, and why there are none: they load, nothing can connect, or a call has failed. */
+/**
+ * Shows the loaded items, or why there are none: they still load, the chat is offline, or a call has failed.
+ */
 export function List<Item>({ pages, empty, children }: ListProps<Item>) {
   const { chat, texts } = useEnvironment();
   const { items, loading, error, hasMore, loadMore, reload } = pages;
@@ -69,6 +71,7 @@ export function Row({ title, userId, picture, icon, tag, detail, onClick, checke
       </span>
     </>
   );
+
   return (
     <li className="carillon-entry">
       {checked !== undefined ? (
@@ -85,6 +88,21 @@ export function Row({ title, userId, picture, icon, tag, detail, onClick, checke
       )}
       {children && <span className="carillon-entry-buttons">{children}</span>}
     </li>
+  );
+}
+
+/** The head of a dialog about a user or a group: the picture, the name, and a line below it. */
+export function Identity({ detail, ...avatar }: AvatarProps & { detail: string | undefined }) {
+  return (
+    <div className="carillon-identity">
+      <Avatar {...avatar} />
+      <div>
+        <bdi>{avatar.name}</bdi>
+        <small>
+          <bdi>{detail}</bdi>
+        </small>
+      </div>
+    </div>
   );
 }
 

@@ -26,6 +26,7 @@ export function ScheduleDialog({ onSchedule, onClose }: ScheduleDialogProps) {
   const inAnHour = local(now + HOUR_MS);
   const morning = local(new Date(now).setHours(24 + MORNING_HOUR, 0, 0, 0));
   const [time, setTime] = useState(inAnHour);
+
   return (
     <Dialog title={texts.schedule} onClose={onClose} className="carillon-question">
       <Form
@@ -83,6 +84,7 @@ function Scheduled({
       <Summary content={content} />
     </>
   );
+
   return (
     <Row {...useTitle(conversation_id)} tag={formats.dateTime(send_at_ms ?? NaN)} detail={detail}>
       {allows("CancelScheduledMessage") && (

@@ -15,6 +15,7 @@ export function SearchResults({ query, conversationId, onSelect }: SearchResults
   const hits = useSearch(chat, searchesMessages ? query : "", { conversationId });
   const matches = useConversationSearch(chat, conversationId || query.length > QUERY_LENGTH_MAX ? "" : query);
   const hasMatches = matches.items.length > 0;
+
   return (
     <div className="carillon carillon-results" dir={texts.dir}>
       {(hasMatches || !searchesMessages) && (

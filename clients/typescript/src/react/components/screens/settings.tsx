@@ -26,6 +26,7 @@ export function SettingsDialog({ children, onClose }: SettingsDialogProps) {
   const allows = useAllows(chat);
   const profile = useProfile(chat, chat.user);
   const { name, avatar_url } = profile ?? {};
+
   const general = (
     <>
       <PictureField
@@ -51,6 +52,7 @@ export function SettingsDialog({ children, onClose }: SettingsDialogProps) {
       {children}
     </>
   );
+
   return (
     <Dialog title={texts.settings} onClose={onClose}>
       <Tabs
@@ -74,6 +76,7 @@ function Privacy() {
   const toggle = (label: string, name: "read_receipts" | "presence" | "searchable", otherwise: boolean) => (
     <Switch label={label} value={settings[name] ?? otherwise} save={on => update({ [name]: on })} />
   );
+
   const who = (label: string, name: "can_message" | "can_add") => (
     <Choice<Who>
       label={label}
@@ -86,6 +89,7 @@ function Privacy() {
       save={value => update({ [name]: value })}
     />
   );
+
   return (
     <div>
       {toggle(texts.showReceipts, "read_receipts", true)}
@@ -102,6 +106,7 @@ export function DeviceList() {
   const { ask, feedback } = useAction();
   const activity = ({ online, last_seen_ms }: Device) =>
     online ? texts.online : last_seen_ms ? texts.lastSeen(formats.dateTime(last_seen_ms)) : "";
+
   return (
     <div className="carillon" dir={texts.dir}>
       <List pages={useDevices(chat)}>

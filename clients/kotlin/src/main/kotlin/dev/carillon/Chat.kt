@@ -235,7 +235,8 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
     }
 }
 
-// A waiting coroutine is never collected, so these two functions must not capture the chat.
+// The garbage collector never frees a waiting coroutine, and so would never free a chat that one
+// has captured. That is why these two functions are outside of the class.
 
 private fun followStatus(updates: StatusUpdates, status: MutableStateFlow<Status>) =
     Follower(Reader(updates::take, updates::changed)) { status.value = it }

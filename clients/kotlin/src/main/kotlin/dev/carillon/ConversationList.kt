@@ -54,7 +54,8 @@ class ConversationList internal constructor(scope: CoroutineScope, open: suspend
                 is RowDiff.Remove -> rows.removeAt(diff.index)
             }
         }
-        // A collector may run within an assignment, and cause a newer snapshot.
+        // A collector may run within an assignment, and cause a newer snapshot. So each line reads
+        // the snapshot again.
         mutableSnapshot.value = ListSnapshot(rows, update.state)
         mutableRows.value = mutableSnapshot.value.rows
         mutableState.value = mutableSnapshot.value.state

@@ -84,7 +84,8 @@ class Feed internal constructor(scope: CoroutineScope, open: suspend () -> FeedH
                 is FeedDiff.Remove -> items.removeAt(diff.index)
             }
         }
-        // A collector may run within an assignment, and cause a newer snapshot.
+        // A collector may run within an assignment, and cause a newer snapshot. So each line reads
+        // the snapshot again.
         mutableSnapshot.value = FeedSnapshot(items, update.state)
         mutableItems.value = mutableSnapshot.value.items
         mutableState.value = mutableSnapshot.value.state

@@ -185,7 +185,8 @@ class Timeline internal constructor(scope: CoroutineScope, open: suspend () -> T
                 is ItemDiff.Remove -> items.removeAt(diff.index)
             }
         }
-        // A collector may run within an assignment, and cause a newer snapshot.
+        // A collector may run within an assignment, and cause a newer snapshot. So each line reads
+        // the snapshot again.
         mutableSnapshot.value = TimelineSnapshot(items, update.state)
         mutableItems.value = mutableSnapshot.value.items
         mutableState.value = mutableSnapshot.value.state

@@ -34,6 +34,8 @@ internal class Follower<U>(private val reader: Reader<U>, private val show: (U) 
 /**
  * What all views have in common. A view opens in the background, so that an app can create it on
  * its main thread. Its calls wait until it is open, and throw the error if it cannot open.
+ *
+ * [H] is the view's handle in the native library, and [U] is one batch of its changes.
  */
 internal class View<H, U>(
     private val scope: CoroutineScope,
@@ -58,7 +60,7 @@ internal class View<H, U>(
         }
     }
 
-    /** The batches, for each collector from a reset on. */
+    /** The batches of changes. Each collector has its own reader, which starts with a reset. */
     val updates: Flow<U> = flow { read(opened.await().handle).batches().collect(this) }
 
     /** Makes a call, and shows its effect before it returns. */

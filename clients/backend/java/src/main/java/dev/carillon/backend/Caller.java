@@ -33,6 +33,7 @@ record Caller(Channels channels, Metadata headers, Duration timeout) {
     Message request = Ids.withRetryId(original);
     var keyed = new Metadata();
     keyed.merge(headers);
+
     long deadlineNs = System.nanoTime() + timeout.toNanos();
     for (int failures = 0; ; failures++) {
       Channels.Node node = channels.current();
@@ -47,6 +48,7 @@ record Caller(Channels channels, Metadata headers, Duration timeout) {
         if (!error.retryable() || isCancelled(node)) {
           throw error;
         }
+
         channels.leave(node);
         long waitNs = error.retryDelay().map(Duration::toNanos).orElse(backoffNs(failures));
         if (failures + 1 == ATTEMPTS_MAX || waitNs >= deadlineNs - System.nanoTime()) {

@@ -36,6 +36,8 @@ public final class CarillonException extends RuntimeException {
             .map(RetryInfo::getRetryDelay)
             .map(delay -> Duration.ofSeconds(delay.getSeconds(), delay.getNanos()))
             .orElse(null);
+
+    // An error without details does not come from a node, so another attempt may succeed.
     this.retryable = details.isEmpty() || retryDelay != null;
     Optional<Metadata> trailers = Optional.ofNullable(cause.getTrailers());
     this.requestId = trailers.map(all -> all.get(REQUEST_ID)).orElse("");

@@ -18,7 +18,7 @@ public final class Client implements AutoCloseable {
       Metadata.Key.of("carillon-reason", Metadata.ASCII_STRING_MARSHALLER);
   private static final Metadata.Key<String> ACTOR =
       Metadata.Key.of("carillon-actor", Metadata.ASCII_STRING_MARSHALLER);
-  // More than the audit log keeps, and too few for a node to reject the headers.
+  // Longer texts are cut. This is more than the audit log keeps, and less than a node rejects.
   private static final int AUDIT_TEXT_BYTES_MAX = 1_024;
 
   private final Channels channels;

@@ -10,7 +10,7 @@ import java.util.regex.Pattern;
 final class KeySource {
   static final Metadata.Key<String> HEADER =
       Metadata.Key.of("idempotency-key", Metadata.ASCII_STRING_MARSHALLER);
-  // Reads, sends and read marks.
+  // Reads, sends and read marks need no key, because a repetition changes nothing.
   private static final Pattern TAKES_NO_KEY =
       Pattern.compile(
           "/((Check|Explain|Get|Inspect|List|Search|Sync)\\w*|MarkRead|Send(Partial)?Message)$");
@@ -21,7 +21,7 @@ final class KeySource {
 
   private volatile Answer last;
 
-  /** Adds a key to the headers of a call, unless it has one, or it or the cluster takes none. */
+  /** Adds a key to the headers, unless they have one, or the call or the cluster takes none. */
   void addKey(String path, Metadata headers, Supplier<GetServerInfoResponse> ask) {
     if (headers.containsKey(HEADER) || TAKES_NO_KEY.matcher(path).find()) {
       return;

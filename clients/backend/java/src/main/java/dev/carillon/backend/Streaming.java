@@ -42,6 +42,8 @@ public final class Streaming {
   /** Has one response, or several if the text did not fit into one message. */
   public record Streamed(List<SendMessageResponse> sent, boolean stopped) {}
 
+  // While the text grows, readers get pieces with the new text, which the cluster does not store.
+  // A piece may be lost, so the whole text is repeated at intervals.
   private final Chat chat;
   private final SendMessageRequest request;
   private final List<SendMessageResponse> sent = new ArrayList<>();
@@ -77,6 +79,7 @@ public final class Streaming {
     var reader = new Thread(reading, "carillon-streaming");
     reader.setDaemon(true);
     reader.start();
+
     boolean stopped = false;
     try {
       while (!stopped && !(reading.isDone() && queue.isEmpty())) {
@@ -86,6 +89,7 @@ public final class Streaming {
     } finally {
       reader.interrupt();
     }
+
     writer.send(writer.text.length());
     if (!stopped) {
       reading.get();
@@ -115,6 +119,8 @@ public final class Streaming {
     text += chunk.text();
     status = start(chunk.status(), STATUS_CHARACTERS_MAX);
     changed = true;
+
+    // A full message ends after a line in its second half, or else between two characters.
     int otherBytes = request.getContent().getSerializedSize();
     int bytesMax = Math.max(TEXT_BYTES_MAX - otherBytes, TEXT_BYTES_MIN);
     while (text.getBytes(UTF_8).length > bytesMax) {
@@ -137,6 +143,7 @@ public final class Streaming {
       offset = 0;
       repeatAtNs = nowNs + REPEAT_INTERVAL.toNanos();
     }
+
     var piece = SendPartialMessageRequest.newBuilder();
     var partial = piece.setConversationId(request.getConversationId()).getPartialBuilder();
     partial.setClientMessageId(id).setMarkdown(request.getContent().getMarkdown());
@@ -146,6 +153,7 @@ public final class Streaming {
         .setStatus(status);
     offset += partial.getText().length();
     changed = false;
+
     try {
       var response = chat.withTimeout(REPEAT_INTERVAL).sendPartialMessage(piece.build());
       return response.getStoppedByIdsList();
