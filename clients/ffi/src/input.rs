@@ -88,12 +88,13 @@ pub struct NewFile {
     pub thumbnail: Option<Vec<u8>>,
 }
 
-/// Converts the argument `name` to the core's type.
+/// Converts a signed argument of the interface to the SDK's unsigned type. The error has `name`.
 pub(crate) fn unsigned<T: TryFrom<i64>>(name: &str, value: impl Into<i64>) -> Result<T> {
     let value = value.into();
     T::try_from(value).map_err(|_| HandleError::invalid(format!("{name} is negative: {value}")))
 }
 
+/// Parses a `Content` from its JSON.
 pub(crate) fn content(json: &str) -> Result<proto::Content> {
     serde_json::from_str(json)
         .and_then(json::from_value)
@@ -139,6 +140,7 @@ impl TryFrom<NewMessage> for sdk::NewMessage {
             Some(json) => content(&json)?,
             None => proto::Content::default(),
         };
+
         if !message.text.is_empty() {
             content.text = message.text;
         }
@@ -148,6 +150,7 @@ impl TryFrom<NewMessage> for sdk::NewMessage {
         if !message.mentioned_user_ids.is_empty() {
             content.mentioned_user_ids = message.mentioned_user_ids;
         }
+
         let expiry = match message.expiry {
             Some(expiry) => Some(proto::Expiry {
                 after_seconds: unsigned("after_seconds", expiry.after_seconds)?,

@@ -118,6 +118,7 @@ pub fn decrypt_payload(directory: String, payload: Vec<u8>) -> Result<Option<Pus
     Ok(sdk::decrypt_notification(directory, &payload)?.and_then(notification))
 }
 
+/// Returns `None` for a kind of notification that this SDK does not know.
 fn notification(all: proto::Notification) -> Option<PushNotification> {
     Some(PushNotification {
         kind: twin!(all.kind(), Kind => NotificationKind {

@@ -6,7 +6,7 @@ use carillon_sdk as sdk;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-/// Further requests wait until the SDK has taken this many.
+/// The capacity of the queue of requests. If it is full, the chat waits until the app takes one.
 const WAITING_REQUESTS_MAX: usize = 1;
 
 /// The requests of a chat for tokens. It does not hold the chat, so a task may wait here without

@@ -88,6 +88,7 @@ updates!(FeedUpdates, FeedUpdate, FeedDiff, TimelineItem, FeedState);
 #[derive(uniffi::Object)]
 pub struct PresenceHandle {
     list: sdk::PresenceList,
+    // The reader of the diffs, and the list with all diffs so far applied.
     updates: Mutex<(sdk::Updates<proto::Presence, ()>, Vec<proto::Presence>)>,
 }
 

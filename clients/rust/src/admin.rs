@@ -45,7 +45,7 @@ impl AdminClient {
     /// Creates a client that uses the client ports of these nodes, `host:port`, in turn. Must be
     /// called within a tokio runtime. Connects at the first call.
     pub fn new(endpoints: &[String]) -> Result<Self, ClientError> {
-        Self::made(endpoints, None, Credentials::default())
+        Self::with_identity(endpoints, None, Credentials::default())
     }
 
     /// Like [`AdminClient::new`], with a certificate that determines the caller's permissions. The
@@ -55,10 +55,10 @@ impl AdminClient {
         name: &str,
         credentials: Credentials,
     ) -> Result<Self, ClientError> {
-        Self::made(endpoints, Some((ACTOR_METADATA_KEY, name)), credentials)
+        Self::with_identity(endpoints, Some((ACTOR_METADATA_KEY, name)), credentials)
     }
 
-    fn made(
+    fn with_identity(
         endpoints: &[String],
         identity: Option<(&'static str, &str)>,
         credentials: Credentials,

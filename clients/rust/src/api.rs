@@ -274,6 +274,7 @@ pub(crate) fn owned(ids: &[&str]) -> Vec<String> {
     ids.iter().map(|id| (*id).to_owned()).collect()
 }
 
+/// Returns a part that the response to the call `what` must have.
 pub(crate) fn present<T>(part: Option<T>, what: &str) -> Result<T, ClientError> {
     part.ok_or_else(|| ClientError::Protocol(format!("the response to {what} is incomplete")))
 }

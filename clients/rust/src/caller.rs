@@ -51,6 +51,26 @@ pub(crate) struct Caller {
     attempt_timeout: Duration,
 }
 
+/// What each attempt of a call sends.
+struct Payload {
+    request: Bytes,
+    /// The history generation of the `seq` that the request names.
+    generation: Option<MetadataValue<Ascii>>,
+    /// For a reply: the same message without its reference.
+    ordinary_message: Option<Bytes>,
+}
+
+impl Payload {
+    /// Turns a reply into an ordinary message. Returns false if the request is no reply.
+    fn remove_reply(&mut self) -> bool {
+        let Some(ordinary) = self.ordinary_message.take() else {
+            return false;
+        };
+        (self.request, self.generation) = (ordinary, None);
+        true
+    }
+}
+
 impl Caller {
     /// Creates a caller. `identity`, a key and a name, becomes the metadata of every call.
     pub(crate) fn new(
@@ -138,18 +158,14 @@ impl Caller {
     async fn retry<T, F: Future<Output = Result<T, Status>>>(
         &self,
         path: &'static str,
-        mut request: Bytes,
+        request: Bytes,
         rpc: impl Fn(Transport, &'static str, Request<Bytes>) -> F,
     ) -> Result<T, ClientError> {
         let what = path.rsplit('/').next().unwrap_or(path);
-        let mut ordinary_message = self
-            .cursor
-            .as_ref()
-            .and_then(|_| without_reply(path, &request));
-        let names_seq = is_change_at_seq(path) || ordinary_message.is_some();
-        let mut generation = if names_seq { self.generation() } else { None };
         let extra = extra_time(path, &request);
+        let mut payload = self.payload(path, request);
         let key = takes_key(path).then(|| self.key.clone().unwrap_or_default());
+
         let attempt_timeout = self.attempt_timeout + extra;
         let began_at = Instant::now();
         let mut deadline = began_at + self.call_timeout + extra;
@@ -161,16 +177,12 @@ impl Caller {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let due_at = Instant::now() + left.min(attempt_timeout);
-            let upload_time = self.endpoints.uplink().add(request.len());
+            let upload_time = self.endpoints.uplink().add(payload.request.len());
             let this_try = left.min(attempt_timeout) + upload_time;
+
             let transport = self.endpoints.transport(index);
             let progress = transport.response.clone();
-            let mut attempt = self.request(request.clone(), this_try)?;
-            if let Some(generation) = &generation {
-                attempt
-                    .metadata_mut()
-                    .insert(HISTORY_GENERATION_METADATA_KEY, generation.clone());
-            }
+            let mut attempt = self.attempt_request(&payload, this_try)?;
             let is_key_new = key.as_ref().is_some_and(|key| key.0.lock().is_none());
             let response = pin!(async {
                 if let Some(key) = &key {
@@ -181,9 +193,11 @@ impl Caller {
             let answer = Self::receive(response, this_try, attempt_timeout, &progress).await;
             // The upload does not use up the time of later attempts.
             deadline += due_at.elapsed().min(upload_time);
+
             let (failure, requested_wait) = match answer {
                 Some(Ok(response)) => {
-                    // Otherwise the session may prefer another endpoint by now.
+                    // Only a call that had to move changes the preference. The session may have
+                    // chosen another endpoint since the call began.
                     if index != first {
                         self.endpoints.prefer(index);
                     }
@@ -193,25 +207,14 @@ impl Caller {
                     let error = ClientError::from_status(&status);
                     let Some(delay) = retry_delay(&status) else {
                         if error.reason() == Some(Reason::HistoryChanged.name())
-                            && let Some(ordinary) = ordinary_message.take()
+                            && payload.remove_reply()
                         {
-                            request = ordinary;
-                            generation = None;
                             continue;
                         }
-                        // The cluster answers this key with the same error from now on.
-                        if let Some(key) = key
-                            .as_ref()
-                            .filter(|_| status.code() != Code::Unauthenticated)
-                        {
-                            key.0.lock().take();
-                        }
-                        // The cluster's clock has jumped. Only an unused key is safe to replace.
-                        if error.reason() == Some(Reason::IdempotencyKeyExpired.name()) {
-                            self.endpoints.key_source.lock().take();
-                            if is_key_new && std::mem::take(&mut may_renew_key) {
-                                continue;
-                            }
+                        // Only a key that no earlier attempt has used is safe to replace.
+                        let has_expired = self.discard_key(key.as_ref(), &status, &error);
+                        if has_expired && is_key_new && std::mem::take(&mut may_renew_key) {
+                            continue;
                         }
                         return Err(error);
                     };
@@ -231,6 +234,7 @@ impl Caller {
                 error = ?failure,
                 "call attempt failed"
             );
+
             tries_in_round += 1;
             // The other endpoints are tried without a pause. A second round waits.
             let pause = if tries_in_round < self.endpoints.len() {
@@ -240,20 +244,77 @@ impl Caller {
                 backoff.next_wait().max(requested_wait)
             };
             if Instant::now() + pause >= deadline {
-                return Err(match failure {
-                    Some(message) => ClientError::Unavailable {
-                        what,
-                        endpoint: self.endpoints.name(index),
-                        message,
-                    },
-                    None => ClientError::Timeout {
-                        what,
-                        after: deadline - began_at,
-                    },
-                });
+                return Err(self.deadline_error(what, index, failure, deadline - began_at));
             }
             sleep(pause).await;
             index += 1;
+        }
+    }
+
+    /// Prepares a request. One that names a `seq` gets the history generation of that position.
+    fn payload(&self, path: &'static str, request: Bytes) -> Payload {
+        let ordinary_message = self
+            .cursor
+            .as_ref()
+            .and_then(|_| without_reply(path, &request));
+        let names_seq = is_change_at_seq(path) || ordinary_message.is_some();
+        Payload {
+            request,
+            generation: if names_seq { self.generation() } else { None },
+            ordinary_message,
+        }
+    }
+
+    fn attempt_request(
+        &self,
+        payload: &Payload,
+        time: Duration,
+    ) -> Result<Request<Bytes>, ClientError> {
+        let mut attempt = self.request(payload.request.clone(), time)?;
+        if let Some(generation) = &payload.generation {
+            attempt
+                .metadata_mut()
+                .insert(HISTORY_GENERATION_METADATA_KEY, generation.clone());
+        }
+        Ok(attempt)
+    }
+
+    /// Discards the idempotency key of a rejected attempt. Returns whether the key had expired.
+    fn discard_key(
+        &self,
+        key: Option<&IdempotencyKey>,
+        status: &Status,
+        error: &ClientError,
+    ) -> bool {
+        // The cluster answers this key with the same error from now on.
+        if let Some(key) = key.filter(|_| status.code() != Code::Unauthenticated) {
+            key.0.lock().take();
+        }
+
+        // The cluster's clock may have jumped, so the next key asks for its time again.
+        let has_expired = error.reason() == Some(Reason::IdempotencyKeyExpired.name());
+        if has_expired {
+            self.endpoints.key_source.lock().take();
+        }
+        has_expired
+    }
+
+    /// The error of a call without time for another attempt. `failure` is `None` if the last attempt,
+    /// at the endpoint `index`, has timed out.
+    fn deadline_error(
+        &self,
+        what: &'static str,
+        index: usize,
+        failure: Option<String>,
+        after: Duration,
+    ) -> ClientError {
+        match failure {
+            Some(message) => ClientError::Unavailable {
+                what,
+                endpoint: self.endpoints.name(index),
+                message,
+            },
+            None => ClientError::Timeout { what, after },
         }
     }
 

@@ -223,6 +223,7 @@ impl ClientBuilder {
             client: format!("{} {LIBRARY}", self.app).trim_start().to_owned(),
             zone: self.zone.clone(),
         });
+
         let store = std::mem::replace(&mut self.cursor, Box::new(MemoryCursor::default()));
         let (cursor, stored) = Cursor::load(store).map_err(|error| ClientError::CursorStore {
             what: "load",
@@ -242,6 +243,7 @@ impl ClientBuilder {
         cursor.begin_at(position);
         let cursor = Arc::new(cursor);
         let api = Api::new(start.caller.with_cursor(cursor.clone()));
+
         let (commands, command_queue) = mpsc::channel(SENDS_IN_FLIGHT_MAX);
         let (events, event_queue) = mpsc::channel(self.event_queue);
         let ended = Arc::new(OnceLock::new());
@@ -258,6 +260,7 @@ impl ClientBuilder {
             wants_live_messages: self.wants_live_messages,
         };
         tokio::spawn(Session::new(parts, connection, position).run());
+
         Client(Arc::new(Shared {
             api,
             identity,
@@ -277,6 +280,7 @@ impl ClientBuilder {
                 "no user is set; call ClientBuilder::user".to_owned(),
             ));
         }
+
         let mut names = self.endpoints.clone();
         if !self.prefer_first {
             let mut hasher = DefaultHasher::new();
@@ -348,7 +352,8 @@ impl FirstConnect<'_> {
 
             let pause = attempts.failed(&failure, self.endpoints.len());
             if Instant::now() + pause >= deadline {
-                // The application may call again at once, and would then skip the whole wait.
+                // An overloaded node has asked for a longer wait. An application that calls again at
+                // once would skip it, so the call uses up its time first.
                 if failure.spread().is_some() {
                     sleep_until(deadline).await;
                 }
@@ -502,6 +507,7 @@ impl Client {
             .await
     }
 
+    /// Waits until fewer than the maximum of sends are in flight, and passes a message to the session.
     async fn queue(
         &self,
         conversation: ConversationId,
@@ -519,6 +525,7 @@ impl Client {
                 after: self.0.send_timeout,
             })?
             .expect("the semaphore is never closed");
+
         let (reply, answer) = oneshot::channel();
         let message = OutgoingMessage {
             conversation,
@@ -692,6 +699,7 @@ impl std::fmt::Debug for Client {
     }
 }
 
+/// Returns why the session has ended.
 fn end_of(ended: &OnceLock<ClientError>) -> ClientError {
     ended.get().cloned().unwrap_or(ClientError::Closed)
 }

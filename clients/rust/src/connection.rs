@@ -99,57 +99,13 @@ pub(crate) async fn open(
         handover,
         pinned: false,
     };
+
     let (outbound, frames) = mpsc::channel(OUTBOUND_FRAMES_MAX);
     outbound
         .try_send(client_frame(0, ClientFrame::Hello(hello)))
         .expect("an empty queue takes the first frame");
-    let mut chat =
-        ChatClient::new(endpoints.channel(index)).max_decoding_message_size(RESPONSE_BYTES_MAX);
-    let mut request = Request::new(ReceiverStream::new(frames));
-    if let Some(authorization) = endpoints.credentials().authorization()? {
-        request
-            .metadata_mut()
-            .insert("authorization", authorization);
-    }
-    endpoints.credentials().add_reason(request.metadata_mut());
-    let opening = async {
-        let mut inbound = chat.connect(request).await?.into_inner();
-        let first = loop {
-            match inbound.message().await? {
-                // A frame of a kind that only newer versions know.
-                Some(v1::ServerFrame { frame: None }) => {}
-                first => break first,
-            }
-        };
-        Ok::<_, Status>((inbound, first.and_then(|frame| frame.frame)))
-    };
-    let (inbound, first) = match timeout(open_timeout, opening).await {
-        Ok(Ok(opened)) => opened,
-        Ok(Err(status)) => {
-            endpoints.renew(index);
-            return Err(open_failure(&endpoint, &status));
-        }
-        Err(_) => {
-            return Err(OpenFailure::from(ClientError::Timeout {
-                what: "connect",
-                after: open_timeout,
-            }));
-        }
-    };
-    let welcome = match first {
-        Some(ServerFrame::Welcome(welcome)) => welcome,
-        Some(ServerFrame::Disconnect(disconnect)) => {
-            endpoints.renew(index);
-            return Err(disconnected_at_once(&endpoint, disconnect).into());
-        }
-        other => {
-            let message = match other {
-                Some(_) => "the first frame was not a Welcome",
-                None => "the node ended the stream before Welcome",
-            };
-            return Err(unavailable(&endpoint, message).into());
-        }
-    };
+    let (inbound, welcome) = handshake(&endpoints, index, &endpoint, frames, open_timeout).await?;
+
     let now = Instant::now();
     // Tests may omit the server's time.
     let clock_offset_ms = match welcome.server_time_ms {
@@ -172,6 +128,67 @@ pub(crate) async fn open(
         nonce: 0,
         is_active: true,
     })
+}
+
+/// Starts a stream that sends `frames`, and waits for the node's `Welcome`. If the node rejects the
+/// stream, the next attempt gets a new TCP connection, which may lead to another node.
+async fn handshake(
+    endpoints: &Endpoints,
+    index: usize,
+    endpoint: &str,
+    frames: mpsc::Receiver<v1::ClientFrame>,
+    open_timeout: Duration,
+) -> Result<(Streaming<v1::ServerFrame>, v1::Welcome), OpenFailure> {
+    let mut chat =
+        ChatClient::new(endpoints.channel(index)).max_decoding_message_size(RESPONSE_BYTES_MAX);
+    let mut request = Request::new(ReceiverStream::new(frames));
+    if let Some(authorization) = endpoints.credentials().authorization()? {
+        request
+            .metadata_mut()
+            .insert("authorization", authorization);
+    }
+    endpoints.credentials().add_reason(request.metadata_mut());
+
+    let opening = async {
+        let mut inbound = chat.connect(request).await?.into_inner();
+        let first = loop {
+            match inbound.message().await? {
+                // A frame of a kind that only newer versions know.
+                Some(v1::ServerFrame { frame: None }) => {}
+                first => break first,
+            }
+        };
+        Ok::<_, Status>((inbound, first.and_then(|frame| frame.frame)))
+    };
+    let (inbound, first) = match timeout(open_timeout, opening).await {
+        Ok(Ok(opened)) => opened,
+        Ok(Err(status)) => {
+            endpoints.renew(index);
+            return Err(open_failure(endpoint, &status));
+        }
+        Err(_) => {
+            return Err(OpenFailure::from(ClientError::Timeout {
+                what: "connect",
+                after: open_timeout,
+            }));
+        }
+    };
+
+    let welcome = match first {
+        Some(ServerFrame::Welcome(welcome)) => welcome,
+        Some(ServerFrame::Disconnect(disconnect)) => {
+            endpoints.renew(index);
+            return Err(disconnected_at_once(endpoint, disconnect).into());
+        }
+        other => {
+            let message = match other {
+                Some(_) => "the first frame was not a Welcome",
+                None => "the node ended the stream before Welcome",
+            };
+            return Err(unavailable(endpoint, message).into());
+        }
+    };
+    Ok((inbound, welcome))
 }
 
 impl Connection {
@@ -245,6 +262,7 @@ impl Connection {
         {
             return Err(self.lost_error("the node does not respond"));
         }
+
         let probe = !self.probed
             && self
                 .awaiting_since

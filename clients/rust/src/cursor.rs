@@ -208,8 +208,8 @@ impl Cursor {
         self.position.lock().generation.clone()
     }
 
-    /// Returns the history generation of the positions that the application names. That is the
-    /// cursor's, or the stream's for an application without events, whose cursor never moves.
+    /// Returns the history generation of the positions that the application names. Usually that is the
+    /// cursor's. If the application reads no events, its cursor never moves, so the stream's counts.
     pub(crate) fn seen_generation(&self) -> String {
         let position = self.position.lock();
         if position.has_reader || position.stream_generation.is_empty() {

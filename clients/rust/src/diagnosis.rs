@@ -78,6 +78,7 @@ pub(crate) async fn diagnose(endpoints: Vec<(String, Endpoint)>) -> Option<Strin
     Some(causes.join("; "))
 }
 
+/// Checks one endpoint: its name in DNS, its port, and then the protocol that answers there.
 async fn cause(endpoint: Endpoint) -> Option<String> {
     let uri = endpoint.uri();
     let uses_tls = uri.scheme_str() == Some("https");
@@ -91,6 +92,7 @@ async fn cause(endpoint: Endpoint) -> Option<String> {
             ));
         }
     };
+
     let response = match first_bytes(&addresses, HTTP2_PREFACE).await {
         Ok(response) => response,
         Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
@@ -120,7 +122,7 @@ async fn cause(endpoint: Endpoint) -> Option<String> {
     }
 }
 
-/// Returns the answer of a web port, which speaks HTTP/2 but no gRPC.
+/// Detects a web port, which speaks HTTP/2 but no gRPC, and returns its advice.
 async fn wrong_port(mut channel: Channel) -> Option<String> {
     let request = http::Request::post("/grpc.health.v1.Health/Check")
         .header("content-type", "application/grpc")

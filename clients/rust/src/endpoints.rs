@@ -176,6 +176,8 @@ impl Endpoints {
     }
 }
 
+/// Checks a configured or learned address, and creates its channel. `needs_loopback` says that the
+/// credentials would travel without TLS.
 fn entry(
     name: &str,
     tls: Option<&ClientTlsConfig>,
@@ -194,7 +196,8 @@ fn entry(
             return Err(ClientError::Config(format!("endpoint {name}: {why}")));
         }
     };
-    let wrong = |error: tonic::transport::Error| {
+
+    let config_error = |error: tonic::transport::Error| {
         let mut text = format!("endpoint {name}: {error}");
         let mut source = std::error::Error::source(&error);
         while let Some(below) = source {
@@ -203,10 +206,11 @@ fn entry(
         }
         ClientError::Config(text)
     };
-    let mut endpoint = Endpoint::from_shared(uri).map_err(wrong)?;
+    let mut endpoint = Endpoint::from_shared(uri).map_err(config_error)?;
     if let Some(tls) = tls {
-        endpoint = endpoint.tls_config(tls.clone()).map_err(wrong)?;
+        endpoint = endpoint.tls_config(tls.clone()).map_err(config_error)?;
     }
+
     let uri = endpoint.uri();
     // A scheme implies its port.
     let has_port = uri.port_u16().is_some() || name.contains("://");
@@ -225,6 +229,7 @@ fn entry(
             "endpoint {name}: without TLS a token goes only to a loopback address; use https"
         )));
     }
+
     let endpoint = endpoint
         .connect_timeout(TCP_CONNECT_TIMEOUT)
         .tcp_nodelay(true)

@@ -172,6 +172,7 @@ impl Events {
         self.cursor.processed()
     }
 
+    /// Records what the next [`Events::commit`] confirms.
     fn note(&mut self, event: Option<&Event>) {
         self.delivered = match event {
             Some(

@@ -20,9 +20,10 @@ const READY_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy)]
 struct Group {
+    /// The last entry that was passed on or skipped.
     delivered: u64,
     /// The last entry that is known to exist.
-    exists: u64,
+    last_seq: u64,
 }
 
 /// Entries of a large group that are missing.
@@ -56,17 +57,18 @@ impl Groups {
     /// Processes a `TimelineHead`, the end of a group's timeline.
     pub(crate) fn head(&mut self, head: v1::TimelineHead) {
         if let Some(group) = self.groups.get_mut(&head.conversation_id) {
-            group.exists = group.exists.max(head.last_seq);
+            group.last_seq = group.last_seq.max(head.last_seq);
             return;
         }
         let group = Group {
             delivered: head.last_seq,
-            exists: head.last_seq,
+            last_seq: head.last_seq,
         };
         self.groups.insert(head.conversation_id.clone(), group);
         self.ready.push_back(Event::TimelineHead(head));
     }
 
+    /// Queues a message if it is the next one of its group. Otherwise a later page brings it.
     pub(crate) fn add(&mut self, message: v1::Message) {
         let id = ConversationId::from(&message.conversation_id);
         if id.is_broadcast() {
@@ -74,7 +76,7 @@ impl Groups {
             let before = message.seq.saturating_sub(1);
             self.groups.entry(id.into()).or_insert(Group {
                 delivered: before,
-                exists: before,
+                last_seq: before,
             });
         }
         let Some(group) = self.groups.get_mut(&message.conversation_id) else {
@@ -84,7 +86,7 @@ impl Groups {
             );
             return;
         };
-        group.exists = group.exists.max(message.seq);
+        group.last_seq = group.last_seq.max(message.seq);
         if message.seq == group.delivered + 1 && self.ready.len() < READY_MAX {
             group.delivered = message.seq;
             self.ready.push_back(Event::TimelineMessage(message));
@@ -105,12 +107,12 @@ impl Groups {
             .checked_sub(self.ready.len())
             .filter(|room| *room > 0)?;
         let groups = self.groups.iter();
-        let behind = groups.filter(|(_, group)| group.delivered < group.exists);
+        let behind = groups.filter(|(_, group)| group.delivered < group.last_seq);
         let (id, group) = behind.min_by_key(|(id, _)| **id <= self.failed)?;
         Some(Gap {
             group: id.clone(),
             after: group.delivered,
-            through: group.exists,
+            through: group.last_seq,
             limit: u32::try_from(room).unwrap_or(u32::MAX),
         })
     }

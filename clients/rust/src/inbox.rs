@@ -58,6 +58,7 @@ impl Inbox {
         self.target = self.target.max(seq);
     }
 
+    /// Buffers an entry from the stream.
     pub(crate) fn delivered(&mut self, entry: InboxEntry) {
         self.exists(entry.inbox_seq);
         if entry.inbox_seq > self.position && self.buffered.len() < BUFFERED_ENTRIES_MAX {
@@ -70,6 +71,8 @@ impl Inbox {
     /// nothing new.
     pub(crate) fn page(&mut self, from: u64, entries: Vec<InboxEntry>, cursor: u64) -> bool {
         let before = (self.position, self.buffered.len());
+
+        // If the page starts beyond the position, the entries between them have expired.
         let first = entries.first().map_or(cursor, |entry| entry.inbox_seq - 1);
         if from <= self.position && first > self.position {
             let (after, _) = self.expired.unwrap_or((self.position, first));
@@ -77,6 +80,7 @@ impl Inbox {
             self.position = first;
             self.buffered = self.buffered.split_off(&(first + 1));
         }
+
         for entry in entries {
             // [`BUFFERED_ENTRIES_MAX`] does not apply here: a page has a limited size, and it fills
             // the gap.

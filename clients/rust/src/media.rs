@@ -67,7 +67,7 @@ impl Api {
         let urls = self.call(request).await?.urls;
         let url = crate::api::present(urls.into_iter().next(), "get_media_urls")?;
         let request = Request::get(url).body(Body::empty()).map_err(unusable)?;
-        let (host, status, mut body) = ask("download", request).await?;
+        let (host, status, mut body) = request_store("download", request).await?;
         if status == StatusCode::NOT_FOUND {
             return Err(ClientError::from_api_error(ApiError {
                 code: Code::FailedPrecondition,
@@ -115,7 +115,7 @@ pub async fn send_file(
     let left = size_bytes;
     let body = Body::new(Upload { data, left });
     let request = request.header(CONTENT_LENGTH, size_bytes).body(body);
-    let (host, status, _) = ask("upload", request.map_err(unusable)?).await?;
+    let (host, status, _) = request_store("upload", request.map_err(unusable)?).await?;
     let is_transient = status.is_server_error()
         || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
     match check("upload", &host, status) {
@@ -125,7 +125,7 @@ pub async fn send_file(
 }
 
 /// Sends a request to the object store. Returns its host and its response.
-async fn ask(
+async fn request_store(
     what: &'static str,
     request: Request<Body>,
 ) -> Result<(String, StatusCode, Body), ClientError> {

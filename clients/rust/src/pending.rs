@@ -3,6 +3,8 @@
 //! [`PendingSends`] owns every unanswered send of a session. It has no I/O except for the channels
 //! that return the results. It determines the next frames to send and processes the responses.
 //!
+//! A send is deferred if the server has rejected it temporarily, for example at a rate limit.
+//!
 //! Invariants:
 //! - `unsent ⊆ entries`.
 //! - `entries.len() - unsent.len()` frames are in flight on the current stream.
@@ -119,10 +121,11 @@ impl PendingSends {
         if self.unsent.is_empty() {
             return Vec::new();
         }
+
         let capacity = in_flight_max.saturating_sub(self.in_flight());
         let mut waiting: HashSet<&str> = HashSet::new();
         let mut chosen = Vec::new();
-        // Without deferred messages, those in flight need no look.
+        // Earlier sends are in flight and not deferred, so they block nothing.
         let first = self.deferred.first().into_iter().chain(self.unsent.first());
         let first = first.min().copied().unwrap_or_default();
         for (request_id, entry) in self.entries.range(first..) {
@@ -138,6 +141,7 @@ impl PendingSends {
                 waiting.insert(conversation);
             }
         }
+
         chosen
             .into_iter()
             .map(|request_id| {

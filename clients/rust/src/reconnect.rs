@@ -1,11 +1,12 @@
 //! How long a client waits before its next attempt to open a stream.
 //!
-//! A client tries all endpoints without a pause, so that it leaves a sick node quickly. After such
-//! a round it backs off. A node that names a spread turns the client away from all endpoints. Each
-//! wait is uniformly random, so that clients that have failed together do not return together.
+//! A client tries all endpoints without a pause, so that it leaves a failed node quickly. After such a
+//! round it backs off. Each wait is uniformly random, so that clients that have failed together do not
+//! return together.
 //!
-//! After a spread the client asks the same node once more. That node is alive and expects the client,
-//! while the next endpoint may be the failed node that has caused the crowd.
+//! An overloaded node can reject a stream with a spread, such as 10 s. The client then waits for a random
+//! part of that time, and tries no other endpoint meanwhile. Afterwards it asks the same node once more.
+//! That node is alive, while the next endpoint may be the failed node that has caused the overload.
 
 use std::time::Duration;
 

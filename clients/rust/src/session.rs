@@ -63,6 +63,7 @@ pub(crate) enum Command {
     Close(oneshot::Sender<()>),
 }
 
+/// What a session gets from its client.
 pub(crate) struct Parts {
     pub(crate) identity: Arc<Identity>,
     pub(crate) endpoints: Arc<Endpoints>,
@@ -167,13 +168,15 @@ impl Session {
                 break End::Failed(error);
             }
             self.arm(timer.as_mut());
+
             let waits_for_capacity = self.waits_for_capacity();
-            let more = tokio::select! {
+            let handled = tokio::select! {
                 // All branches are cancel-safe: queues, timers, and futures that stay in `self`.
                 incoming = self.link.next() => self.incoming(incoming),
                 command = self.parts.commands.recv() => match command {
                     Some(Command::Send(mut message, generation)) => {
                         if is_other_generation(&generation, &self.generation) {
+                            // The position may now be that of another message.
                             message.content.reply_to_seq = 0;
                         }
                         self.pending.add(message);
@@ -216,7 +219,7 @@ impl Session {
                 () = wait_for_capacity(&self.parts.events), if waits_for_capacity => Ok(()),
                 () = &mut timer => self.due(Instant::now()),
             };
-            if let Err(error) = more {
+            if let Err(error) = handled {
                 break End::Failed(error);
             }
         };
@@ -343,6 +346,7 @@ impl Session {
         }
     }
 
+    /// Reads missing inbox entries with `Sync`, at most as many as the event queue can take.
     fn start_sync(&mut self, now: Instant) {
         let Link::Up(connection) = &self.link else {
             return;
@@ -379,6 +383,7 @@ impl Session {
         waiting && self.parts.events.capacity() == 0 && !self.parts.events.is_closed()
     }
 
+    /// Applies the page of a `Sync` that began after `from`. Without progress, the next one waits.
     fn synced(
         &mut self,
         from: u64,
@@ -410,6 +415,7 @@ impl Session {
         Ok(())
     }
 
+    /// Passes a frame to the part of the session that it concerns.
     fn frame(&mut self, frame: ServerFrame) -> Result<(), ClientError> {
         match frame {
             ServerFrame::SendAck(sent) => self.pending.acknowledged(&sent),
@@ -461,6 +467,7 @@ impl Session {
             }
             ServerFrame::Disconnect(disconnect) => return self.disconnected(disconnect),
         }
+
         if let Link::Up(connection) = &mut self.link {
             connection.record_activity(self.pending.in_flight() > 0);
         }
@@ -547,6 +554,7 @@ impl Session {
         }
     }
 
+    /// Fails all waiting calls, closes the stream, and tells the application.
     async fn end(mut self, end: End) {
         let (error, done) = match end {
             End::Closed(done) => (ClientError::Closed, done),
@@ -565,6 +573,8 @@ impl Session {
         if let Link::Up(connection) = self.link {
             connection.finish(CLOSE_WAIT).await;
         }
+
+        // Fails the commands that are still queued.
         self.parts.commands.close();
         while let Some(command) = self.parts.commands.recv().await {
             match command {
@@ -581,6 +591,7 @@ impl Session {
                 Command::Close(done) => drop(done),
             }
         }
+
         if let Some(done) = done {
             let _ = done.send(());
         }

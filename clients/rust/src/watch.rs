@@ -163,6 +163,7 @@ impl Watch {
         Some(request)
     }
 
+    /// Applies the change that the node has accepted, and answers its caller.
     pub(crate) fn acknowledged(&mut self, ack: v1::WatchAck) {
         let Some(Request { change, reply }) = self.answered(ack.request_id) else {
             return;
@@ -170,6 +171,7 @@ impl Watch {
         self.backoff.reset();
         self.needs_renewal = false;
         self.lists = self.lists.with(&change);
+
         for id in &ack.not_found_ids {
             let was_room = self.events.room_lost(id, &ClientError::not_found(id));
             if was_room || matches!(&change, Change::Enter(entered) if entered == id) {
@@ -177,6 +179,8 @@ impl Watch {
             }
         }
         self.events.watch(&ack.conversations);
+
+        // `watch` has marked all rooms as entered, also those whose `Leave` still waits.
         for later in &self.waiting {
             if let Change::Leave(id) = &later.change {
                 self.events.leave(id);
@@ -199,6 +203,7 @@ impl Watch {
             self.waiting.push_front(request);
             return;
         }
+
         let error = ClientError::from_api_error(error);
         if request.change == Change::Renew {
             for id in std::mem::take(&mut self.lists).conversations {

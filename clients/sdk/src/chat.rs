@@ -129,6 +129,7 @@ impl Chat {
         });
         // The progress tells the result, also if the chat has closed.
         let _ = waiting.await;
+
         let Progress { status, unsent, .. } = self.worker.progress().borrow().clone();
         let cause = match status {
             _ if unsent.waiting() == 0 => return Ok(unsent),

@@ -66,16 +66,22 @@ pub(crate) fn is_same<T: PartialEq>(old: &Arc<T>, new: &Arc<T>) -> bool {
 /// Returns the diffs that turn `old` into `new`, with as few moves as possible.
 pub(crate) fn between<T: Keyed>(old: &[Arc<T>], new: &[Arc<T>]) -> Vec<Diff<T>> {
     let old_index: HashMap<&str, usize> = (old.iter().map(|value| value.key())).zip(0..).collect();
+    // For each new element: its index in `old`.
     let sources: Vec<Option<usize>> = (new.iter())
         .map(|value| old_index.get(value.key()).copied())
         .collect();
+
+    // The longest sequence of elements that keeps its order stays. All others are removed or inserted.
     let staying = longest_increasing(sources.iter().flatten().copied());
     if staying.is_empty() && !old.is_empty() {
         return vec![reset(new)];
     }
+
+    // Removals go from the end, so that each keeps the indexes of the next ones valid.
     let stays = |index: &usize| staying.binary_search(index).is_ok();
     let leaving = (0..old.len()).rev().filter(|index| !stays(index));
     let mut diffs: Vec<_> = leaving.map(|index| Diff::Remove { index }).collect();
+
     for (index, (element, source)) in new.iter().zip(sources).enumerate() {
         let source = source.filter(stays);
         if source.is_some_and(|source| is_same(&old[source], element)) {

@@ -146,6 +146,8 @@ impl Files {
         let copy = self.reserve();
         let picture = matches!(kind, FileKind::Image).then(|| Picture::read(&file.path));
         let picture = picture.transpose()?;
+
+        // The copy is synced, because a durable outbox entry will refer to it.
         let write = || -> io::Result<u64> {
             let mut target = File::create_new(copy.path())?;
             let size_bytes = match &picture {
@@ -159,11 +161,13 @@ impl Files {
             Ok(size_bytes)
         };
         let size_bytes = write().map_err(|error| Error::file("copy", &file.path, error))?;
+
         let reduced = picture.as_ref().map(Reduced::of).unwrap_or_default();
         let preview = (reduced.preview).and_then(|(bytes, mime_type)| {
             // The message can go without its small version.
             self.write_preview(&bytes, mime_type).ok()
         });
+
         let name = match file.path.file_name() {
             Some(name) if file.name.is_empty() => name.to_string_lossy().into_owned(),
             _ => file.name,
@@ -195,6 +199,7 @@ impl Files {
                 }))
             }
         };
+
         Ok(Copied {
             file: copy,
             attachment: v1::Attachment {

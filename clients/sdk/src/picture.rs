@@ -18,6 +18,7 @@ const PICTURE_BYTES_MAX: u64 = 128 << 20;
 const ORIENTATION_TAG: u16 = 0x112;
 /// EXIF data whose only entry is the orientation, up to the low byte of its value.
 const ORIENTATION_EXIF: &[u8] = b"MM\0\x2a\0\0\0\x08\0\x01\x01\x12\0\x03\0\0\0\x01\0";
+/// The names of the chunks that a picture keeps, four bytes each.
 const PNG_CHUNKS: &[u8] = b"IHDRPLTEIDATIENDtRNSgAMAcHRMsRGBiCCPcICPsBITacTLfcTLfdAT";
 const WEBP_CHUNKS: &[u8] = b"VP8 VP8LVP8XALPHANIMANMFICCP";
 
@@ -49,12 +50,15 @@ impl Picture {
     pub(crate) fn size(&self) -> [u32; 2] {
         let size = imagesize::blob_size(&self.bytes);
         let mut size = size.map_or([0; 2], |size| [size.width, size.height]);
+
+        // These orientations turn the picture by a quarter.
         if self.orientation > 4 {
             size.reverse();
         }
         size.map(|pixels| u32::try_from(pixels).unwrap_or(0))
     }
 
+    /// Removes the metadata. Returns `None` for a damaged picture or an unknown format.
     pub(crate) fn clean(bytes: Bytes) -> Option<Self> {
         let is_among =
             |names: &[u8], name: [u8; 4]| names.windows(4).step_by(4).any(|kept| kept == name);
@@ -97,7 +101,7 @@ fn is_needed(segment: &JpegSegment) -> bool {
     }
 }
 
-/// Viewers ignore damaged metadata, too.
+/// Returns the EXIF orientation. With damaged metadata a picture counts as upright, as in viewers.
 fn orientation_of(picture: &impl ImageEXIF) -> u8 {
     let found = picture.exif().and_then(|exif| {
         let is_little = exif.starts_with(b"II");

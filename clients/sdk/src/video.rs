@@ -42,6 +42,8 @@ fn erase_boxes(
     let mut at = range.start;
     while range.end - at >= LONG_HEADER_BYTES {
         let (header, rest) = (header_at(file, at)?, range.end - at);
+
+        // The size 0 means the rest of the range, and 1 that a size of 64 bits follows the type.
         let (header_bytes, size) = match number(&header[..4]) {
             0 => (HEADER_BYTES, rest),
             1 => (LONG_HEADER_BYTES, number(&header[8..]).min(rest)),
@@ -50,6 +52,7 @@ fn erase_boxes(
         if size < header_bytes {
             break;
         }
+
         let (kind, body) = (&header[4..8], at + header_bytes..at + size);
         if containers.first() == Some(&kind) {
             erase_boxes(file, body, &containers[1..])?;

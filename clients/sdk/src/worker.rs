@@ -357,18 +357,24 @@ impl Thread {
         let (engine, status) = Engine::open(&options, rand::random())?;
         let cache_bytes_max = options.limits.file_cache_bytes_max;
         let files = Files::open(&options.directory, cache_bytes_max, &engine.outbox_files())?;
+
         let user = options.user.clone();
         let device = options.device.as_deref().unwrap_or(engine.device());
         let device = device.to_owned();
         let directory = options.directory.clone();
+
+        // This thread is outside the runtime, which the endpoints need for their channels.
         let entered = runtime.enter();
         let cluster = Arc::new(Cluster::new(options, device.clone())?);
         drop(entered);
+
         let (sender, jobs) = mpsc::channel();
         let inputs = sender.clone();
         let deliver = Arc::new(move |input, permit| drop(inputs.send(Job::Input(input, permit))));
         let (running, is_running) = watch::channel(());
         let progress = engine.progress();
+
+        // The push target is registered in the background, until the chat closes.
         let registration = Arc::new(Registration::new(PushFiles::new(
             &directory, &user, &device,
         )));
@@ -381,6 +387,7 @@ impl Thread {
                 () = registering => {}
             }
         });
+
         let thread = Self {
             engine,
             network: Network::new(runtime.clone(), cluster.clone(), files.clone(), deliver),
@@ -445,12 +452,14 @@ impl Thread {
             uptime_ms: self.started_at.elapsed().as_millis() as u64,
             unix_ms: since_epoch.as_millis() as i64,
         };
+
         // A suspended chat touches the store only for a command.
         let mut result = if self.engine.is_suspended() && !has_commands {
             Err(Error::new(Error::STORE_LOCKED, "the chat is suspended"))
         } else {
             self.engine.begin(now, has_commands)
         };
+
         let mut replies = Vec::new();
         for job in jobs {
             match job {
@@ -466,6 +475,8 @@ impl Thread {
                 Job::Close => {}
             }
         }
+
+        // Effects and replies follow the commit.
         let result = result.and_then(|()| self.engine.finish());
         let result = result.map(|effects| {
             effects
@@ -473,7 +484,8 @@ impl Thread {
                 .for_each(|effect| self.network.execute(effect))
         });
         replies.into_iter().for_each(|reply| reply(result.clone()));
-        // Without the lock, the turn did not begin.
+
+        // If the store was locked, the turn did not begin, so the engine still matches the store.
         result.or_else(|error| {
             if error.reason == Error::STORE_LOCKED {
                 Ok(())

@@ -1,4 +1,4 @@
-//! The plain data of the lists that the cluster has.
+//! The records that the `Messenger` returns: members, invitations, contacts, devices and their pages.
 
 use carillon_proto::twin;
 use carillon_sdk::{self as sdk, proto};

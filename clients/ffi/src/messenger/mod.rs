@@ -1,4 +1,6 @@
-//! The calls of a messenger. Apps use these objects directly, so that no language repeats them.
+//! The calls of a messenger besides its list and timelines: groups, members, contacts and settings.
+//!
+//! Apps use `Messenger` directly, so that the layer of each language need not wrap these calls.
 
 mod lists;
 mod permissions;
@@ -19,6 +21,7 @@ use crate::model::{ConversationRow, TimelineItem};
 #[derive(uniffi::Object)]
 pub struct Messenger(pub(crate) sdk::Chat);
 
+/// Maps the kind of an argument in `sdk::messenger_changes!` to its type in the interface.
 macro_rules! argument {
     (text) => { String };
     (texts) => { Vec<String> };
@@ -28,6 +31,7 @@ macro_rules! argument {
     (role) => { MemberRole };
 }
 
+/// Converts an argument of the interface to the type that the SDK takes.
 macro_rules! convert {
     (text, $arg:ident) => {
         $arg.as_str()
@@ -49,6 +53,7 @@ macro_rules! convert {
     };
 }
 
+/// Exports one method for each call that `sdk::messenger_changes!` lists. These calls return no value.
 macro_rules! export {
     ($($(#[$($doc:tt)*])* $name:ident($($arg:ident: $kind:ident),*) => $request:expr;)*) => {
         #[uniffi::export]

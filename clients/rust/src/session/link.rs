@@ -1,4 +1,7 @@
 //! How a session opens its stream, and opens another one after a loss.
+//!
+//! A node that is being drained sends its streams away to other nodes. The application does not see such
+//! a handover as a disconnect, unless it takes too long.
 
 use std::time::Duration;
 
@@ -25,6 +28,7 @@ const RECONNECT_SPREAD: Duration = Duration::from_millis(50);
 const HANDOVER_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub(super) enum Link {
+    /// The next attempt starts at this time.
     Waiting(Instant),
     Opening(BoxFuture<'static, Result<Connection, OpenFailure>>),
     Up(Box<Connection>),
@@ -69,6 +73,7 @@ impl Session {
         }
     }
 
+    /// Handles the node's `Disconnect` frame. An error ends the session.
     pub(super) fn disconnected(&mut self, disconnect: v1::Disconnect) -> Result<(), ClientError> {
         use v1::disconnect::Reason;
         let wait =
@@ -118,6 +123,7 @@ impl Session {
         self.read_marks.connection_lost();
     }
 
+    /// Continues the session on a new stream.
     pub(super) fn opened(&mut self, connection: Box<Connection>) {
         let welcome = &connection.welcome;
         tracing::debug!(
@@ -132,6 +138,7 @@ impl Session {
         self.sent_away_at = None;
         self.is_handover = false;
         self.attempts.opened();
+
         self.check_generation(&connection.welcome);
         self.push_event(Event::Connected {
             endpoint: connection.endpoint.clone(),
@@ -140,6 +147,7 @@ impl Session {
             clock_offset_ms: connection.clock_offset_ms,
             history_generation: connection.welcome.history_generation.clone(),
         });
+
         self.inbox.connected(connection.welcome.inbox_head);
         // If the inbox ends before the position, either this information is outdated, or the inbox
         // belongs to another cluster. A `Sync` finds out.
@@ -148,6 +156,7 @@ impl Session {
             self.ack_due
                 .get_or_insert(Instant::now() + CURSOR_ACK_INTERVAL);
         }
+
         let round_trips = self.proximity.connected(&connection.welcome.nodes);
         self.link = Link::Up(connection);
         self.watch.connected();
@@ -157,7 +166,7 @@ impl Session {
     }
 
     /// Takes the history generation of a new stream. After a change, drops all positions and all
-    /// waiting events. Watches stay, and sends without their replies.
+    /// waiting events. Watches stay. Unacknowledged sends stay, but replies become ordinary messages.
     fn check_generation(&mut self, welcome: &v1::Welcome) {
         let generation = &welcome.history_generation;
         if generation.is_empty() || *generation == self.generation {
@@ -168,6 +177,7 @@ impl Session {
             self.parts.cursor.adopt(generation.clone());
             return;
         }
+
         self.pending.drop_replies();
         self.inbox = Inbox::new(welcome.inbox_cursor);
         self.acked = 0;
@@ -182,6 +192,8 @@ impl Session {
         });
     }
 
+    /// Plans the next attempt. The application learns of the failure if the first round has failed, a
+    /// handover takes too long, or a node is overloaded.
     fn open_failed(&mut self, failure: OpenFailure) -> Result<(), ClientError> {
         if ends_session(&failure.error) {
             return Err(failure.error);
@@ -200,7 +212,7 @@ impl Session {
             self.next_index = learned.unwrap_or(self.next_index);
         }
 
-        // The reason tells the application that a new session would only skip the wait.
+        // The application gets the node's own reason, so that it does not skip the wait with a new session.
         let error = match (failure.spread(), failure.rejection) {
             (Some(_), Some(rejection)) => {
                 is_reported |= self.sent_away_at.is_none();
@@ -239,6 +251,7 @@ impl Session {
             };
             self.link = Link::Waiting(now + pause.max(wait.unwrap_or_default()));
         }
+
         tracing::debug!(%error, "connection to node lost; reconnecting");
         self.pending.connection_lost();
         self.read_marks.connection_lost();

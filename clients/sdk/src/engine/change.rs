@@ -22,6 +22,7 @@ pub(super) fn is_state(action: &Action) -> bool {
     matches!(action, Action::MarkRead { .. } | Action::Draft { .. })
 }
 
+/// Applies an edit, a deletion or a reaction, if the entry is for this message.
 pub(super) fn apply_to_message(entry: &OutboxEntry, user: &str, message: &mut v1::Message) {
     if target(&entry.action) != Some(message.seq) || message.content().is_none() {
         return;
@@ -97,6 +98,7 @@ fn is_same_reaction(one: &str, other: &str) -> bool {
         .eq(other.chars().filter(is_kept))
 }
 
+/// Applies a read position or a draft.
 pub(super) fn apply_to_row(entry: &OutboxEntry, row: &mut StoredRow) {
     let state = &mut row.state;
     match &entry.action {

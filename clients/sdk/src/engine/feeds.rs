@@ -1,8 +1,8 @@
 //! The views of the user's feed. They are not stored.
 //!
-//! The cluster tells only that the feed has changed, so each read replaces the whole window. It names
-//! the messages that the view has, and gets only the others. A view has one read in flight, and a
-//! change during a read causes one more.
+//! The cluster tells only that the feed has changed, so each read replaces the whole window. The
+//! request has a digest of each message that the view already has, and the response leaves those
+//! messages out. A view has one read in flight, and a change during a read causes one more.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -46,7 +46,8 @@ struct Post {
     digest: Vec<u8>,
 }
 
-/// Returns all messages of a page. `known` are those that its request has named.
+/// Returns all messages of a page: the received ones, and between them the runs of `known` messages
+/// that the response has left out.
 fn complete(page: v1::ListFeedResponse, known: &[Arc<Post>]) -> Vec<Arc<Post>> {
     let mut digests = page.digests.chunks(FEED_DIGEST_BYTES);
     let mut received = page.messages.into_iter().map(|message| {
@@ -88,9 +89,10 @@ pub(super) struct FeedView {
     is_stale: bool,
     retry: Retry,
     error: Option<Error>,
-    /// The calls that wait for the end of a read, and whether it has ended.
+    /// The calls that wait for the end of a read.
     waiting: Vec<oneshot::Sender<()>>,
-    is_read: bool,
+    /// Whether a read has ended since the last refresh.
+    has_read_ended: bool,
     /// When the first item expires, since the Unix epoch.
     expires_at_ms: Option<i64>,
     pub(super) is_dirty: bool,
@@ -125,7 +127,7 @@ impl Engine {
             retry: Retry::default(),
             error: None,
             waiting: Vec::new(),
-            is_read: false,
+            has_read_ended: false,
             expires_at_ms: None,
             is_dirty: true,
         };
@@ -157,10 +159,11 @@ impl Engine {
         if to == FeedMove::Older && !feed.has_older && !feed.is_moving {
             return Ok(result);
         }
+
         feed.waiting.retain(|waiting| !waiting.is_closed());
         feed.waiting.push(read);
         match to {
-            // A list may ask for each frame in which it shows its end.
+            // An app may ask again for each frame that it draws. The running move answers all calls.
             FeedMove::Older if feed.is_moving && feed.error.is_none() => return Ok(result),
             FeedMove::Older if feed.is_moving => {}
             FeedMove::Older => {
@@ -174,8 +177,9 @@ impl Engine {
             FeedMove::Newest => feed.move_to(newest),
             FeedMove::Stay => {}
         }
-        (feed.is_stale, feed.is_read, feed.retry) = (true, false, Retry::default());
-        // That read began before the command.
+
+        (feed.is_stale, feed.has_read_ended, feed.retry) = (true, false, Retry::default());
+        // A read in flight began before the command, so its result may be outdated.
         self.cancel(is_read_of(view));
         Ok(result)
     }
@@ -266,10 +270,12 @@ impl Engine {
                     feed.is_stale = true;
                     feed.retry.fail(&self.clock, &mut self.random);
                 }
-                (feed.error, feed.is_read) = (Some(error), true);
+                (feed.error, feed.has_read_ended) = (Some(error), true);
                 return;
             }
         };
+
+        // Skipped items only move the start of the window.
         let (position, token) = (&mut read.position, page.next_page_token.clone());
         let posts = complete(page, &read.known);
         if position.skipped > 0 && !token.is_empty() {
@@ -278,15 +284,17 @@ impl Engine {
         } else {
             read.messages.extend(posts);
         }
+
         read.pages += 1;
         if !token.is_empty() && read.messages.len() < position.size && read.pages < PAGES_MAX {
             return self.read_feed_page(token, read);
         }
+
         position.skipped = 0;
         (feed.has_older, feed.has_newer) = (!token.is_empty(), !position.start.is_empty());
         (feed.position, feed.messages) = (read.position, read.messages);
         (feed.retry, feed.error) = (Retry::default(), None);
-        (feed.is_moving, feed.is_read, feed.is_dirty) = (false, true, true);
+        (feed.is_moving, feed.has_read_ended, feed.is_dirty) = (false, true, true);
     }
 
     fn refresh_feed(&self, feed: &mut FeedView, users: &mut Users) -> Result<()> {
@@ -296,6 +304,7 @@ impl Engine {
         } else {
             feed.publisher.current().values.clone()
         };
+
         let can_load =
             feed.error.is_none() && matches!(self.status, Status::Connecting | Status::Online);
         let state = FeedState {
@@ -305,7 +314,7 @@ impl Engine {
             error: feed.error.clone(),
         };
         feed.publisher.publish(items, state);
-        if std::mem::take(&mut feed.is_read) || !self.is_connected() {
+        if std::mem::take(&mut feed.has_read_ended) || !self.is_connected() {
             // Dropping a sender ends the wait of its call.
             feed.waiting.clear();
         }

@@ -1,4 +1,8 @@
-//! Reads the messages and changes that open conversations need, one call at a time for each.
+//! Reads the messages that open conversations need, one call at a time for each conversation.
+//!
+//! On each connection, the engine first checks the stored messages: it reads their changes since the
+//! stored revision. If it cannot rely on those, it replaces the messages with a new page. After the
+//! check, it reads the pages that the timelines' windows wait for.
 
 use carillon_proto::v1;
 use carillon_proto::v1::list_messages_request::Start;
@@ -41,14 +45,16 @@ impl Engine {
         Ok(())
     }
 
+    /// Returns the call that a conversation needs now, if any.
     fn next_fetch(&self, id: &str) -> Result<Option<Fetch>> {
         let open = &self.conversations[id];
         let is_busy = self
             .is_waiting_for(|purpose| matches!(purpose, Purpose::Page(other, _) if other == id));
-        // A dirty window has not seen the last page yet.
+        // While `needs_settling` is set, a window may still ask for the page that has just arrived.
         if is_busy || open.is_blocked || open.needs_settling || !open.retry.is_due(&self.clock) {
             return Ok(None);
         }
+
         let record = self.store.timeline(id)?;
         if open.is_checked && open.revision_head <= record.revision {
             return Ok(open
@@ -57,6 +63,8 @@ impl Engine {
                 .find_map(|view| view.needed)
                 .map(Fetch::Page));
         }
+
+        // Only the inbox reports hidden messages. After skipped inbox entries, changes are not enough.
         let oldest = self
             .store
             .seqs(id, Span::new(0, Span::SEQ_MAX), Order::OldestFirst, 1)?;
@@ -95,6 +103,7 @@ impl Engine {
                 };
             }
         }
+
         if !matches!(fetch, Fetch::Page(_)) {
             // The response has all earlier revisions. Only frames from now on can show later ones.
             (open.is_checked, open.revision_head) = (false, 0);
@@ -106,7 +115,8 @@ impl Engine {
         self.request(Purpose::Page(id, call), Request::Messages(request));
     }
 
-    pub(super) fn fetched(
+    /// Stores the response to a [`Fetch`].
+    pub(super) fn messages_fetched(
         &mut self,
         id: &str,
         call: PageCall,
@@ -122,7 +132,8 @@ impl Engine {
         let Some(open) = self.conversations.get_mut(id) else {
             return Ok(());
         };
-        // The response is newer than all that was known before the call.
+
+        // The response replaces the end that was known before the call, but not one learned since.
         let learned = if open.last_seq > call.last_seq {
             open.last_seq
         } else {
@@ -131,12 +142,15 @@ impl Engine {
         open.last_seq = response.last_seq.max(learned);
         open.retry = Retry::default();
         open.needs_settling = true;
+
+        // A call of the app waits for this page, so the views refresh in this turn.
         if open.views.values().any(|view| !view.waiting.is_empty()) {
             self.refresh_at_ms = 0;
         }
         for profile in std::mem::take(&mut response.profiles) {
             self.save_profile(profile)?;
         }
+
         let mut record = self.store.timeline(id)?;
         let is_checked = match call.fetch {
             Fetch::Page(page) => return self.apply_page(id, page, response),
@@ -150,6 +164,7 @@ impl Engine {
                 true
             }
             Fetch::Changes { .. } if response.reset => {
+                // The cluster no longer knows the changes. This makes the next fetch a `Replace`.
                 record.inbox_skips = None;
                 self.store.save_timeline(id, record)?;
                 self.touch(id);
@@ -159,7 +174,7 @@ impl Engine {
                 record.revision = record.revision.max(response.revision);
                 self.store.save_timeline(id, record)?;
                 for message in response.messages {
-                    self.put(id, message, Source::Change)?;
+                    self.merge_message(id, message, Source::Change)?;
                 }
                 self.set_first_seq(id, response.first_seq)?;
                 response.next_page_token.is_empty()
@@ -171,6 +186,7 @@ impl Engine {
         Ok(())
     }
 
+    /// Stores the messages of a page, and the span of positions that it covers. Tells the windows.
     fn apply_page(
         &mut self,
         id: &str,
@@ -190,10 +206,12 @@ impl Engine {
             }
             self.store.add_span(id, covered)?;
         }
+
         for message in response.messages {
-            self.put(id, message, Source::Page)?;
+            self.merge_message(id, message, Source::Page)?;
         }
         self.set_first_seq(id, response.first_seq)?;
+
         let span = covered.map_or(Ok(None), |covered| self.store.span_at(id, covered.to))?;
         if let Some(open) = self.conversations.get_mut(id) {
             open.views
@@ -220,7 +238,7 @@ impl Engine {
             open.retry.fail(&self.clock, &mut self.random);
         } else {
             open.is_blocked = true;
-            self.report(id, Some(error));
+            self.show_error(id, Some(error));
         }
     }
 }

@@ -68,6 +68,7 @@ impl Engine {
                 }
             }
         }
+
         while let Some((position, mut message)) = self.store.incoming_after(after)? {
             Expiry::new(&self.clock).apply(&mut message);
             if message.content().is_none() {
@@ -123,6 +124,7 @@ impl Engine {
                 };
             }
         }
+
         if cursor == old {
             return Ok(());
         }
@@ -149,6 +151,7 @@ impl Engine {
         self.store.save_incoming_cursor(id, cursor)
     }
 
+    /// Moves the cursor over an entry, and queues it if it is another user's message.
     fn take_entry(&mut self, cursor: &mut IncomingCursor, entry: &v1::Message) -> Result<()> {
         cursor.seq = Some(entry.seq);
         if self.counts_as_unread(entry) && entry.sent_at_ms > cursor.skipped_through_ms {
@@ -159,6 +162,7 @@ impl Engine {
         Ok(())
     }
 
+    /// Requests a page for the conversations whose cursors are behind their ends.
     pub(super) fn advance_incoming(&mut self) -> Result<()> {
         let queue = &self.incoming;
         if !queue.is_started || queue.count >= QUEUED_MAX || !self.is_connected() {
@@ -169,6 +173,8 @@ impl Engine {
         if calls >= CALLS_MAX || !queue.retry.is_due(&self.clock) {
             return Ok(());
         }
+
+        // The search starts after the last conversation that was read, and wraps around.
         let mut behind = self.store.incoming_behind(&queue.last_read, CALLS_MAX)?;
         behind.extend(self.store.incoming_behind("", CALLS_MAX)?);
         for id in behind {
@@ -203,7 +209,7 @@ impl Engine {
         result: Result<Response>,
     ) -> Result<()> {
         let mut cursor = self.store.incoming_cursor(id)?;
-        // The cursor has started again.
+        // The cursor was reset during the call, so the page no longer continues it.
         if cursor.seq < before.seq || cursor.unread != before.unread {
             return Ok(());
         }
@@ -237,6 +243,7 @@ impl Engine {
         }
     }
 
+    /// Queues the messages of a page, oldest first, and moves the cursor over it.
     fn take_page(
         &mut self,
         cursor: &mut IncomingCursor,
@@ -256,7 +263,7 @@ impl Engine {
             return Ok(());
         }
         cursor.seq = cursor.seq.max(Some(page.last_seq));
-        // The response is newer than all that was known before the call.
+        // The response replaces the end that was known before the call, but not one learned since.
         if cursor.last_seq == before.last_seq {
             cursor.last_seq = page.last_seq;
         }

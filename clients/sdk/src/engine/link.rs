@@ -2,9 +2,9 @@
 
 use carillon_client::Event;
 use carillon_proto::errors::Reason;
+use carillon_proto::v1;
 
 use super::io::{CallId, Effect};
-
 use super::time::Retry;
 use super::{Engine, Purpose};
 use crate::error::{Error, Result};
@@ -71,6 +71,7 @@ impl Engine {
         Ok(())
     }
 
+    /// Starts a session if there is none and a retry is due. A new device logs in first.
     pub(super) fn advance_link(&mut self) {
         if self.is_suspended || self.link != Link::Idle || !self.link_retry.is_due(&self.clock) {
             return;
@@ -87,6 +88,7 @@ impl Engine {
         });
     }
 
+    /// Ends the session, cancels all requests, and enters the state `link`.
     pub(super) fn stop_session(&mut self, link: Link) {
         self.cancel(|_| true);
         self.effects.push(Effect::Disconnect);
@@ -125,12 +127,12 @@ impl Engine {
             device: std::mem::take(&mut self.account.device),
             ..Account::default()
         };
-        self.forget_positions();
+        self.reset_positions();
         Ok(())
     }
 
     /// Resets what the views know beyond the store.
-    pub(super) fn forget_positions(&mut self) {
+    pub(super) fn reset_positions(&mut self) {
         self.list_sync = Default::default();
         self.broadcasts.publish(Vec::new(), ());
         self.clear_feeds();
@@ -153,8 +155,8 @@ impl Engine {
             .for_each(|open| open.check_again());
     }
 
-    /// The session repeats sends, and uploads do not depend on it. All other requests start again on
-    /// the next connection, instead of waiting for their timeouts.
+    /// Cancels the requests of a lost stream, so that they start again without waiting for their
+    /// timeouts. Messages continue: the session repeats sends, and uploads do not depend on it.
     fn cancel_stream_requests(&mut self) {
         let messages = self.message_positions();
         self.cancel(|purpose| !matches!(purpose, Purpose::Outbox(at) if messages.contains(at)));
@@ -167,7 +169,8 @@ impl Engine {
         }
     }
 
-    pub(super) fn event(&mut self, event: Event) -> Result<()> {
+    /// Applies an event of the current session.
+    pub(super) fn apply_event(&mut self, event: Event) -> Result<()> {
         let (Link::Started(session) | Link::Connected(session)) = self.link else {
             return Ok(());
         };
@@ -177,32 +180,7 @@ impl Engine {
                 clock_offset_ms,
                 history_generation,
                 ..
-            } => {
-                // A node has sent the session to another one. The chat has stayed online.
-                if self.is_connected() {
-                    self.cancel_stream_requests();
-                }
-                if self.account.history_generation.is_empty() {
-                    self.account.history_generation = history_generation;
-                }
-                (self.account.clock_offset_ms, self.clock.offset_ms) =
-                    (clock_offset_ms, clock_offset_ms);
-                self.forget_items(|_| true);
-                self.touch_all();
-                self.link = Link::Connected(session);
-                self.link_retry = Retry::default();
-                self.status = Status::Online;
-                self.connections += 1;
-                self.list_sync.connected();
-                self.people.connected();
-                self.feeds_changed();
-                self.outbox
-                    .values_mut()
-                    .for_each(|pending| pending.connected());
-                self.conversations
-                    .values_mut()
-                    .for_each(|open| open.check_again());
-            }
+            } => self.session_connected(session, clock_offset_ms, history_generation),
             Event::Disconnected { error, .. } => {
                 self.link = Link::Started(session);
                 self.status = Status::Offline {
@@ -230,30 +208,13 @@ impl Engine {
                 self.apply_head_to_row(&head.conversation_id, head.last_seq)?;
                 self.entry_exists(&head.conversation_id, head.last_seq);
             }
-            Event::TimelineMessage(message) => {
-                self.apply_head_to_broadcasts(&message.conversation_id, message.seq);
-                self.apply_timeline_message_to_row(&message)?;
-                self.follow_entry(&message)?;
-                // A large group costs no space until the user opens it.
-                let id = &message.conversation_id;
-                let is_open = self.conversations.contains_key(id);
-                if is_open {
-                    self.people.message_arrived(&message, true);
-                }
-                let is_wanted = is_open
-                    || self
-                        .store
-                        .span_at(id, message.seq.saturating_sub(1))?
-                        .is_some()
-                    || self.store.span_at(id, message.seq)?.is_some();
-                self.apply_entry(message, is_wanted)?;
-            }
+            Event::TimelineMessage(message) => self.apply_timeline_message(message)?,
             Event::MessagesUpdated(update) => self.apply_update(update)?,
             Event::RoomLeft {
                 conversation_id,
                 error,
             } => {
-                self.report(&conversation_id, Some(error.into()));
+                self.show_error(&conversation_id, Some(error.into()));
             }
             Event::FeedChanged => self.feeds_changed(),
             Event::Presence(presence) => self.people.update_presence(presence),
@@ -262,5 +223,62 @@ impl Engine {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Goes online, and checks again all that may have changed without a stream.
+    fn session_connected(
+        &mut self,
+        session: CallId,
+        clock_offset_ms: i64,
+        history_generation: String,
+    ) {
+        // A node has sent the session to another one. The chat has stayed online.
+        if self.is_connected() {
+            self.cancel_stream_requests();
+        }
+
+        if self.account.history_generation.is_empty() {
+            self.account.history_generation = history_generation;
+        }
+        (self.account.clock_offset_ms, self.clock.offset_ms) = (clock_offset_ms, clock_offset_ms);
+        self.invalidate_items(|_| true);
+        self.touch_all();
+
+        self.link = Link::Connected(session);
+        self.link_retry = Retry::default();
+        self.status = Status::Online;
+        self.connections += 1;
+
+        self.list_sync.connected();
+        self.people.connected();
+        self.feeds_changed();
+        self.outbox
+            .values_mut()
+            .for_each(|pending| pending.connected());
+        self.conversations
+            .values_mut()
+            .for_each(|open| open.check_again());
+    }
+
+    /// Applies a message that bypasses the inbox: one of a large group, a room or a watched thread.
+    fn apply_timeline_message(&mut self, message: v1::Message) -> Result<()> {
+        self.apply_head_to_broadcasts(&message.conversation_id, message.seq);
+        self.apply_timeline_message_to_row(&message)?;
+        self.follow_entry(&message)?;
+
+        // A large group costs no space until the user opens it. After that, the store also takes
+        // messages that continue the stored ones.
+        let id = &message.conversation_id;
+        let is_open = self.conversations.contains_key(id);
+        if is_open {
+            self.people.message_arrived(&message, true);
+        }
+        let is_wanted = is_open
+            || self
+                .store
+                .span_at(id, message.seq.saturating_sub(1))?
+                .is_some()
+            || self.store.span_at(id, message.seq)?.is_some();
+        self.apply_entry(message, is_wanted)
     }
 }

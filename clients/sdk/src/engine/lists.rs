@@ -9,11 +9,13 @@ use super::render::{self, Expiry};
 use super::{Engine, PAGE_SIZE, ViewId};
 use crate::error::{Error, Result};
 use crate::model::{ConversationRow, ListState};
+use crate::store::StoredRow;
 use crate::updates::{Publisher, Reader, Updates};
 
 pub(super) struct ListView {
     publisher: Publisher<ConversationRow, ListState>,
     archived: bool,
+    /// How many rows the view shows at most.
     size: usize,
     /// The rows of the window that have not changed since they were read.
     unchanged: HashMap<String, Arc<ConversationRow>>,
@@ -23,6 +25,7 @@ pub(super) struct ListView {
 }
 
 impl ListView {
+    /// Makes the next refresh read this row again.
     pub(super) fn touch(&mut self, id: &str) {
         self.unchanged.remove(id);
         self.is_dirty = true;
@@ -84,6 +87,7 @@ impl Engine {
         self.broadcasts.publish(heads, ());
     }
 
+    /// Marks the lists in which a preview has expired for a refresh.
     pub(super) fn expire_rows(&mut self) {
         for list in self.lists.values_mut() {
             if list
@@ -104,10 +108,12 @@ impl Engine {
     }
 
     fn refresh_list(&self, list: &mut ListView) -> Result<()> {
+        // One row beyond the window shows whether there are more.
         let mut ids = self.store.row_ids(list.archived, list.size + 1)?;
         let has_more =
             ids.len() > list.size || ids.len() == list.size && !self.account.is_list_complete;
         ids.truncate(list.size);
+
         let mut unchanged = std::mem::take(&mut list.unchanged);
         let mut expiry = Expiry::new(&self.clock);
         let mut rows = Vec::with_capacity(ids.len());
@@ -118,21 +124,7 @@ impl Engine {
                     let Some(stored) = self.store.row(&id)? else {
                         continue;
                     };
-                    let mut summary = self.with_outbox(stored).into_summary();
-                    summary
-                        .last_message
-                        .iter_mut()
-                        .for_each(|last| expiry.apply(last));
-                    if let Some(root) = &mut summary.root {
-                        expiry.apply(root);
-                    }
-                    if let Some(sender) = &mut summary.last_sender
-                        && let Some((newer, _)) = self.store.profile(&sender.user_id)?
-                        && newer.changed_at_ms > sender.changed_at_ms
-                    {
-                        *sender = newer;
-                    }
-                    Arc::new(render::row(summary))
+                    Arc::new(self.render_row(stored, &mut expiry)?)
                 }
             };
             row.summary
@@ -145,6 +137,7 @@ impl Engine {
             list.unchanged.insert(id, row.clone());
             rows.push(row);
         }
+
         list.expires_at_ms = expiry.next_ms();
         list.is_dirty = false;
         let unread_total = self.store.unread_total()?;
@@ -156,5 +149,25 @@ impl Engine {
             },
         );
         Ok(())
+    }
+
+    /// Builds the row that the app sees: with unsent changes, without expired contents, and with the
+    /// newest profile of the last sender.
+    fn render_row(&self, stored: StoredRow, expiry: &mut Expiry<'_>) -> Result<ConversationRow> {
+        let mut summary = self.with_outbox(stored).into_summary();
+        summary
+            .last_message
+            .iter_mut()
+            .for_each(|last| expiry.apply(last));
+        if let Some(root) = &mut summary.root {
+            expiry.apply(root);
+        }
+        if let Some(sender) = &mut summary.last_sender
+            && let Some((newer, _)) = self.store.profile(&sender.user_id)?
+            && newer.changed_at_ms > sender.changed_at_ms
+        {
+            *sender = newer;
+        }
+        Ok(render::row(summary))
     }
 }

@@ -1,4 +1,7 @@
 //! How messages get into the store, and leave it.
+//!
+//! Copies of one message arrive in any order, from pages, new entries and reports of changes. The copy
+//! with the highest revision wins. A span is a range of positions for which the store has all messages.
 
 use std::cmp::Ordering;
 
@@ -28,6 +31,7 @@ pub(super) struct Pruning {
 pub(super) enum Source {
     /// A page of messages, which has only those that the user can see.
     Page,
+    /// A new entry of the timeline.
     Entry,
     /// A report of a change, which may be about a hidden message.
     Change,
@@ -48,18 +52,21 @@ impl Engine {
                 open.revision_head = open.revision_head.max(changed.revision());
             }
         }
+
         if let Some(Change::Trimmed(trimmed)) = entry.system().and_then(|all| all.change.as_ref()) {
             let first_seq = self.store.timeline(&id)?.first_seq;
             self.set_first_seq(&id, first_seq.max(trimmed.through_seq + 1))?;
         }
+
         if let Some(changed) = entry.changed_message()
             && (is_wanted || matches!(self.store.message(&id, changed.seq)?, Stored::Message(_)))
         {
-            self.put(&id, changed.clone(), Source::Change)?;
+            self.merge_message(&id, changed.clone(), Source::Change)?;
         }
+
         let is_in_outbox = self.position_of(&id, &entry.client_message_id).is_some();
         if (is_wanted || is_in_outbox) && seq >= self.store.timeline(&id)?.first_seq {
-            self.put(&id, entry, Source::Entry)?;
+            self.merge_message(&id, entry, Source::Entry)?;
             self.store.add_span(&id, Span::new(seq, seq))?;
         }
         Ok(())
@@ -91,9 +98,11 @@ impl Engine {
         };
         open.revision_head = open.revision_head.max(update.revision);
         for message in update.messages {
-            self.put(&id, message, Source::Change)?;
+            self.merge_message(&id, message, Source::Change)?;
         }
         let mut record = self.store.timeline(&id)?;
+
+        // The stored revision advances only if the update leaves no gap after it.
         if (update.after_revision..update.revision).contains(&record.revision) {
             record.revision = update.revision;
             self.store.save_timeline(&id, record)?;
@@ -105,9 +114,16 @@ impl Engine {
     ///
     /// A change of a message outside all spans is stored, too. The entry or page that brings the
     /// message may be in flight with an older copy, and no later revision would repair that.
-    pub(super) fn put(&mut self, id: &str, mut message: v1::Message, source: Source) -> Result<()> {
+    pub(super) fn merge_message(
+        &mut self,
+        id: &str,
+        mut message: v1::Message,
+        source: Source,
+    ) -> Result<()> {
         id.clone_into(&mut message.conversation_id);
         drop_original(&mut message);
+
+        // The cluster has the user's own message, so its outbox entry is done.
         let item_id = self.item_id_of(&message).map(str::to_owned);
         if let Some(position) = item_id.as_ref().and_then(|item| self.position_of(id, item)) {
             self.remove_entry(position)?;
@@ -116,13 +132,16 @@ impl Engine {
             self.update_root(&message)?;
         }
         self.touch(id);
+
         let reason = message.deletion().map(v1::Deletion::reason);
         if matches!(reason, Some(Reason::Hidden | Reason::Retention)) {
             self.cancel_page(id);
             return self.store.hide_message(id, message.seq);
         }
+
         if reason == Some(Reason::Unavailable) {
-            // Only a change can stand for a deletion, so a readable copy outlasts other sources.
+            // The cluster cannot read the message. A stored copy stays, unless this is a change: that
+            // may have been a deletion.
             if source != Source::Change
                 && let Stored::Message(stored) = self.store.message(id, message.seq)?
                 && stored.deletion().map(v1::Deletion::reason) != reason
@@ -134,9 +153,11 @@ impl Engine {
             record.inbox_skips = None;
             self.store.save_timeline(id, record)?;
         }
+
         if message.unlisted || message.body.is_none() {
             return Ok(());
         }
+
         match self.store.message(id, message.seq)? {
             Stored::Message(mut stored) => {
                 if stored.revision() > message.revision() {
@@ -144,7 +165,9 @@ impl Engine {
                 }
                 keep_own_reactions(&mut message, &stored);
             }
+            // Only a page proves that the user can see the message again.
             Stored::Hidden if source != Source::Page => return Ok(()),
+            // A span has all visible messages, so the user cannot see this one.
             Stored::Absent
                 if source == Source::Change && self.store.span_at(id, message.seq)?.is_some() =>
             {
@@ -152,6 +175,7 @@ impl Engine {
             }
             Stored::Hidden | Stored::Absent => {}
         }
+
         self.pruning.messages_left = self.pruning.messages_left.saturating_sub(1);
         self.save_message(&message, item_id.as_deref())
     }
@@ -165,6 +189,7 @@ impl Engine {
         }
     }
 
+    /// Drops the messages that the user has hidden, which are those through `seq`.
     pub(super) fn hide_through(&mut self, id: &str, seq: u64) -> Result<()> {
         let mut record = self.store.timeline(id)?;
         let first_seq = match seq.cmp(&record.hidden_through_seq) {
@@ -214,6 +239,7 @@ impl Engine {
         Ok(())
     }
 
+    /// Drops the old messages of a conversation, except for those that a timeline shows.
     fn prune(&mut self, id: &str) -> Result<()> {
         let (all, kept) = (
             Span::new(0, Span::SEQ_MAX),
@@ -248,7 +274,7 @@ fn drop_original(message: &mut v1::Message) {
     }
 }
 
-/// Fills in `own` where a frame has left it out.
+/// Keeps the marks of the user's own reactions where the newer copy, from a frame, has none.
 fn keep_own_reactions(newer: &mut v1::Message, older: &v1::Message) {
     let reactions = newer
         .annotations

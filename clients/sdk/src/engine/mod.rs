@@ -2,7 +2,8 @@
 //!
 //! It works in turns: [`Engine::begin`], any inputs and commands, [`Engine::finish`]. A turn is one
 //! transaction, so an inbox entry and the cursor are stored together. Views change, and effects
-//! run, only after the commit.
+//! run, only after the commit. An effect is work for the network, such as a request; its result
+//! returns as an input. The `advance_…` methods start the work that is due at the end of a turn.
 
 mod change;
 mod events;
@@ -89,11 +90,12 @@ pub(crate) struct Engine {
     store: Store,
     is_temporary: bool,
     account: Account,
+    /// `account` as the store has it. A turn writes the account only if the two differ.
     saved_account: Account,
     clock: Clock,
     random: StdRng,
     effects: Vec<Effect>,
-    /// The requests whose responses count.
+    /// The requests in flight. A response to any other request is ignored.
     calls: BTreeMap<CallId, Purpose>,
     last_call: CallId,
     link: Link,
@@ -116,6 +118,7 @@ pub(crate) struct Engine {
     outbox: BTreeMap<u64, Pending>,
     people: People,
     pruning: Pruning,
+    /// The uptime before which the views do not refresh. 0 lets them refresh in this turn.
     refresh_at_ms: u64,
 }
 
@@ -173,7 +176,7 @@ impl Engine {
         self.store.open()?;
         self.account = self.store.account()?;
         if self.account.history_generation != self.saved_account.history_generation {
-            self.forget_positions();
+            self.reset_positions();
         }
         self.saved_account = self.account.clone();
         let entries = self.store.outbox()?.into_iter();
@@ -181,7 +184,7 @@ impl Engine {
             .map(|(at, entry)| (at, Pending::new(entry)))
             .collect();
         self.incoming = IncomingQueue::load(&self.store)?;
-        self.forget_items(|_| true);
+        self.invalidate_items(|_| true);
         self.touch_all();
         Ok(())
     }
@@ -212,7 +215,9 @@ impl Engine {
 
     pub(crate) fn handle(&mut self, input: Input) -> Result<()> {
         match input {
-            Input::Event(session, event) if self.link.has_session(session) => self.event(*event),
+            Input::Event(session, event) if self.link.has_session(session) => {
+                self.apply_event(*event)
+            }
             Input::Ended(session, error) if self.link.has_session(session) => {
                 self.link_failed(error)
             }
@@ -230,12 +235,12 @@ impl Engine {
                 let result = result.map(|response| *response);
                 match self.calls.remove(&call) {
                     None => Ok(()),
-                    Some(Purpose::List(listing)) => self.listed(listing, result),
-                    Some(Purpose::Page(id, call)) => self.fetched(&id, call, result),
+                    Some(Purpose::List(listing)) => self.rows_fetched(listing, result),
+                    Some(Purpose::Page(id, call)) => self.messages_fetched(&id, call, result),
                     Some(Purpose::Incoming(id, cursor)) => {
                         self.incoming_fetched(&id, cursor, result)
                     }
-                    Some(Purpose::Outbox(position)) => self.answered(position, result),
+                    Some(Purpose::Outbox(position)) => self.attempt_ended(position, result),
                     Some(Purpose::Profiles(users)) => self.profiles_fetched(users, result),
                     Some(Purpose::Feed(read)) => {
                         self.feed_page_arrived(read, result);
@@ -261,15 +266,19 @@ impl Engine {
         self.advance_outbox()?;
         self.advance_incoming()?;
         self.advance_pruning()?;
+
         if self.account != self.saved_account {
             self.store.save_account(&self.account)?;
             self.saved_account = self.account.clone();
         }
         self.store.commit()?;
+
+        // Views show only what is committed. Their refresh decides which pages are needed next.
         self.refresh_views()?;
         self.advance_fetches()?;
         self.advance_feeds()?;
         self.advance_people();
+
         self.publish_status();
         self.publish_progress()?;
         if self.is_suspended() {

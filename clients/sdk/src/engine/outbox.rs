@@ -1,4 +1,8 @@
 //! The outbox as the user sees it: the commands that write, and what views show of the entries.
+//!
+//! An entry is one action that the cluster has not confirmed: a message, an edit, a deletion, a reaction,
+//! a read position or a draft. Its position is its number in the outbox, and orders the entries.
+//! `sending.rs` sends them.
 
 use std::path::PathBuf;
 
@@ -159,6 +163,7 @@ fn check_content(content: &v1::Content) -> Result<()> {
 }
 
 impl Engine {
+    /// Adds a message to the outbox, and moves the timeline to it. Returns the id of its item.
     pub(crate) fn send(
         &mut self,
         view: ViewId,
@@ -168,6 +173,7 @@ impl Engine {
         let (id, _) = self.timeline(view)?;
         let previews = attach(&mut message.content, &mut files);
         check_content(&message.content)?;
+
         // The ids sort in the order of writing. The random part keeps them unique if a backup of the
         // store is restored.
         let (position, random) = (self.store.last_position()? + 1, self.random.random::<u64>());
@@ -190,6 +196,7 @@ impl Engine {
         };
         self.add_entry(&id, Action::Send(Box::new(outgoing)))?;
         files.into_iter().for_each(Copied::keep);
+
         let (_, timeline) = self.timeline(view)?;
         if !timeline.window.is_at_end() {
             timeline.window.scroll(Scroll::Newest);
@@ -248,6 +255,7 @@ impl Engine {
         if let Action::Edit { content, .. } = &action {
             check_content(content)?;
         }
+
         // A newer read position or draft replaces those that wait.
         let kind = std::mem::discriminant(&action);
         let replaced = self.entries_of(&id).filter(|(position, pending)| {
@@ -256,13 +264,13 @@ impl Engine {
         });
         let replaced: Vec<_> = replaced.map(|(position, _)| position).collect();
         self.add_entry(&id, action)?;
-        self.report(&id, None);
+        self.show_error(&id, None);
         (replaced.into_iter()).try_for_each(|position| self.remove_entry(position))
     }
 
     pub(crate) fn retry(&mut self, view: ViewId, item_id: &str) -> Result<()> {
         self.check_not_closed()?;
-        let position = self.unsent_item(view, item_id)?;
+        let position = self.unsent_position(view, item_id)?;
         self.outbox.entry(position).and_modify(|pending| {
             (pending.retry, pending.lost_uploads, pending.failed_uploads) = Default::default();
         });
@@ -272,13 +280,14 @@ impl Engine {
                 .take()
                 .is_some_and(|error| error.reason == "RETRY_TOO_OLD")
             {
+                // The user accepts the risk of a duplicate, so this counts as a first attempt.
                 outgoing.request.first_attempt_ms = 0;
             }
         })
     }
 
     pub(crate) fn discard(&mut self, view: ViewId, item_id: &str) -> Result<()> {
-        let position = self.unsent_item(view, item_id)?;
+        let position = self.unsent_position(view, item_id)?;
         let is_upload = self.outbox[&position]
             .outgoing()
             .and_then(upload_of)
@@ -290,7 +299,8 @@ impl Engine {
         self.remove_entry(position)
     }
 
-    fn unsent_item(&mut self, view: ViewId, item_id: &str) -> Result<u64> {
+    /// Returns the outbox position of a timeline's unsent item.
+    fn unsent_position(&mut self, view: ViewId, item_id: &str) -> Result<u64> {
         let (id, _) = self.timeline(view)?;
         self.position_of(&id, item_id).ok_or_else(|| {
             let message = format!("{id} has no unsent item {item_id}; it is sent or discarded");
@@ -310,6 +320,7 @@ impl Engine {
             let message = format!("the outbox has {limit} entries; connect, or discard some");
             return Err(Error::new(Error::OUTBOX_FULL, message));
         }
+
         let entry = OutboxEntry {
             conversation: id.to_owned(),
             written_at_ms: self.clock.now.unix_ms,
@@ -334,6 +345,7 @@ impl Engine {
         self.entry_changed(&pending.entry)
     }
 
+    /// Changes a message in the outbox, and stores it.
     pub(super) fn update_outgoing(
         &mut self,
         position: u64,
@@ -351,6 +363,7 @@ impl Engine {
         Ok(())
     }
 
+    /// Refreshes the views of an added or removed entry. A read position also changes the unread total.
     fn entry_changed(&mut self, entry: &OutboxEntry) -> Result<()> {
         self.touch(&entry.conversation);
         self.lists
@@ -423,6 +436,7 @@ impl Engine {
         entries.filter(move |(_, pending)| pending.entry.conversation == id)
     }
 
+    /// Returns the outbox position of the message with this item id.
     pub(super) fn position_of(&self, id: &str, item_id: &str) -> Option<u64> {
         let is_item = |outgoing: &Outgoing| outgoing.request.client_message_id == item_id;
         let found = self
@@ -448,9 +462,10 @@ impl Engine {
         (message.sender_id == self.user && id.starts_with(self.id_prefix())).then_some(id)
     }
 
+    /// Builds the message of an outbox entry. `seq` is 0 while the cluster has not stored it.
     pub(super) fn message_of(&self, outgoing: &Outgoing, seq: u64, sent_at_ms: i64) -> v1::Message {
         let request = outgoing.request.clone();
-        // The time of an unsent message does not run.
+        // A message starts to expire only once it is sent.
         let expiry = request
             .expiry
             .filter(|expiry| seq > 0 && !expiry.starts_on_read);

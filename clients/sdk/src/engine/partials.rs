@@ -1,7 +1,8 @@
 //! The messages that their senders are still writing (`docs/chat/partial-messages.md`).
 //!
-//! Each timeline has its own, in memory. It compares them with the items that it is about to show.
-//! So a message replaces its partial item in one update, however it has reached the store.
+//! A sender, such as a bot, streams the text in pieces, and then sends the finished message. Each
+//! timeline keeps its partial messages in memory, and compares them with the items that it is about to
+//! show. So a message replaces its partial item in one update, however it has reached the store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,6 +48,7 @@ struct Partial {
 }
 
 impl Partial {
+    /// Writes a piece at its offset. Ignores one after a gap. A repeated piece keeps the later text.
     fn apply(&mut self, piece: &v1::PartialMessage, last_seq: u64, clock: &Clock) {
         let offset = piece.offset as usize;
         let Some(known) = self.text.get(offset..) else {
@@ -66,7 +68,8 @@ impl Partial {
         }
     }
 
-    /// Returns the stop, if it is time to send it. A node or a new leader may have lost the last one.
+    /// Returns the event that asks the sender to stop, if it is due. It is repeated, because a node or a
+    /// new leader may have lost the last one.
     fn due_stop(&mut self, conversation: &str, clock: &Clock) -> Option<Effect> {
         if self.state != PartialState::Stopping || clock.now.uptime_ms < self.stop_due_ms {
             return None;

@@ -1,5 +1,5 @@
 //! What the views show about other users: profiles, presence, typing and receipts. Also the watch
-//! that brings them.
+//! that brings them: the request that tells the node which conversations and users are on the screen.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -12,7 +12,6 @@ use carillon_proto::v1::ephemeral_event::Kind;
 
 use super::io::{Effect, Request, Response};
 use super::time::Retry;
-
 use super::{Engine, Purpose, ViewId, ids, render};
 use crate::error::{Error, Result};
 use crate::model::User;
@@ -62,12 +61,14 @@ impl People {
         (self.watch_retry, self.profile_retry) = Default::default();
     }
 
+    /// Makes the engine send the watch again if the cluster did not find this conversation before.
     pub(super) fn conversation_exists(&mut self, id: &str) {
         if self.not_found.iter().any(|other| other == id) {
             self.watch = None;
         }
     }
 
+    /// Marks all profiles as outdated, except for those that were just fetched.
     pub(super) fn timeline_opened(&mut self, unix_ms: i64) {
         self.outdated_before_ms = unix_ms - SENDERS_INTERVAL_MS.cast_signed();
     }
@@ -163,11 +164,11 @@ impl Engine {
         else {
             return Ok(());
         };
-        let is_news = match open.typing_due_ms {
+        let needs_event = match open.typing_due_ms {
             Some(due_ms) => !is_typing || due_ms <= self.clock.now.uptime_ms,
             None => is_typing,
         };
-        if is_news {
+        if needs_event {
             open.typing_due_ms = is_typing.then(|| self.clock.after(TYPING_INTERVAL_MS));
             let kind = Kind::Typing(v1::Typing {
                 stopped: !is_typing,
@@ -242,16 +243,18 @@ impl Engine {
         })
     }
 
+    /// Stores a profile, and updates the views and the direct conversation that show it.
     pub(super) fn save_profile(&mut self, profile: v1::Profile) -> Result<()> {
         let known = self.store.profile(&profile.user_id)?;
         if known.map_or(0, |(known, _)| known.changed_at_ms) != profile.changed_at_ms {
             self.touch_all();
         }
         let user = render::user(&profile);
-        self.forget_items(|item| item.sender.id == user.id && item.sender != user);
+        self.invalidate_items(|item| item.sender.id == user.id && item.sender != user);
         self.store.save_profile(&profile, self.clock.now.unix_ms)?;
         self.people.wanted_profiles.remove(&profile.user_id);
         self.touch_timelines();
+
         let direct = ConversationId::direct(&self.user, &profile.user_id);
         if let Some(mut row) = self.store.row(direct.as_str())?
             && let Some(other) = &mut row.summary.other_user
@@ -271,12 +274,14 @@ impl Engine {
         if self.is_waiting_for(|purpose| matches!(purpose, Purpose::Profiles(_))) {
             return;
         }
+
         let people = &mut self.people;
         if (people.senders_due_ms).is_some_and(|at_ms| self.clock.has_reached(at_ms)) {
             people.wanted_profiles.append(&mut people.senders);
             people.senders_read_ms = Some(self.clock.now.uptime_ms);
             people.senders_due_ms = None;
         }
+
         if !self.people.wanted_profiles.is_empty() && self.people.profile_retry.is_due(&self.clock)
         {
             let wanted = self.people.wanted_profiles.iter().take(USERS_MAX);
@@ -299,6 +304,7 @@ impl Engine {
         watched.into_iter().any(|other| other == id)
     }
 
+    /// Sends the watch if it has changed. Above the limit, it has the conversations that were opened last.
     fn advance_watch(&mut self) {
         let mut open: Vec<_> = self.conversations.iter().collect();
         open.sort_by_key(|(_, open)| Reverse(open.views.keys().next_back()));
@@ -330,6 +336,7 @@ impl Engine {
                 return self.people.watch_retry.fail(&self.clock, &mut self.random);
             }
         };
+
         self.people.watch_retry = Retry::default();
         self.people.not_found = ack.not_found_ids;
         for conversation in ack.conversations {

@@ -1,7 +1,16 @@
-//! Keeps the rows of the conversation list equal to the cluster's.
+//! Keeps the stored rows of the conversation list equal to the cluster's.
 //!
-//! A new message or state changes its row at once. For all other news the engine asks for the
-//! changed rows, because only the cluster knows the counts and previews after them.
+//! A row is one conversation in the user's list: its unread counts, its last message as a preview,
+//! and the user's settings for it. Rows change in two ways:
+//!
+//! - The stream brings inbox entries, and the messages of large groups. The engine applies a new
+//!   message or a new state to its row at once.
+//! - For other entries, only the cluster knows the result. If Ann deletes her last message, for
+//!   example, the device cannot tell the new preview or unread count. The engine then starts a
+//!   listing: it calls `ListConversations`, page by page, and replaces the rows that it receives.
+//!
+//! Both ways run at the same time. Each row therefore stores the last inbox entry that it includes.
+//! An older entry or listed row does not change it.
 
 use carillon_proto::backoff::Backoff;
 use carillon_proto::v1;
@@ -18,18 +27,21 @@ use crate::store::StoredRow;
 
 /// The largest page of the protocol. Each page costs the cluster a scan of all conversations.
 const LIST_PAGE_SIZE: u32 = carillon_proto::limits::PAGE_ENTRIES_MAX;
-/// Minimum time between two calls for changes. It doubles while news overtake the responses.
+/// Minimum time between two listings of changes. It doubles whenever the list changes again before
+/// the response arrives. Otherwise a busy account would poll without a pause.
 const CHANGES_BACKOFF: Backoff = Backoff::from_millis(200, 3_200);
 /// Time without a response at the first login after which the chat counts as offline.
-const LOGIN_PATIENCE_MS: u64 = 3_000;
+const LOGIN_TIMEOUT_MS: u64 = 3_000;
 
 /// A kind of call to `ListConversations`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Listing {
-    /// The first screen, once after each start: changed profiles are no changes of rows.
+    /// The rows of the first screen, once after each start. It refreshes their profiles, because the
+    /// cluster does not report a changed profile as a changed row.
     FirstPage,
     /// All rows, once after the first login.
     All,
+    /// The rows that have changed since `Account::change_token`.
     Changes,
 }
 
@@ -39,14 +51,16 @@ struct Pages {
     retry: Retry,
     /// The token of the next page; empty before the first.
     page_token: String,
-    /// The token and the inbox head of the first page.
+    /// The change token and the inbox head of the first page. They count for the whole listing.
     change_token: String,
     inbox_head: u64,
 }
 
+/// Which listings are needed, and how far they have come.
 #[derive(Debug, Default)]
 pub(super) struct ListSync {
     changes: Pages,
+    /// Shared by `Listing::FirstPage` and `Listing::All`, which follows it.
     all: Pages,
     has_first_page: bool,
     login_deadline_ms: u64,
@@ -56,25 +70,29 @@ pub(super) struct ListSync {
     required_inbox_seq: u64,
     /// The inbox head of the last complete listing of changes.
     listed_inbox_seq: u64,
-    /// The listings of changes in a row that were outdated when they ended.
+    /// How many consecutive listings of changes were stale when they ended.
     outdated_listings: u32,
 }
 
 impl ListSync {
+    /// Records a new connection. Rows may have changed while there was none.
     pub(super) fn connected(&mut self) {
         self.is_stale = true;
         self.changes = Pages::default();
         self.all.retry = Retry::default();
     }
 
+    /// Asks for listings of changes until one includes this inbox entry.
     pub(super) fn require(&mut self, inbox_seq: u64) {
         self.required_inbox_seq = self.required_inbox_seq.max(inbox_seq);
     }
 
+    /// Asks for one more listing of changes.
     pub(super) fn mark_stale(&mut self) {
         self.is_stale = true;
     }
 
+    /// Whether a listing of changes must start or continue.
     fn has_changes(&self) -> bool {
         self.is_stale
             || self.required_inbox_seq > self.listed_inbox_seq
@@ -101,13 +119,15 @@ impl Engine {
             && !self.is_listing(Listing::Changes)
     }
 
-    /// Reads the first page of a new device. Its inbox head becomes the cursor.
+    /// Logs a new device in: reads the first page of the list. That page's inbox head becomes the
+    /// inbox cursor, from which the first session starts.
     pub(super) fn advance_login(&mut self) {
         if !self.is_listing(Listing::FirstPage) {
-            self.list_sync.login_deadline_ms = self.clock.after(LOGIN_PATIENCE_MS);
-            self.list(Listing::FirstPage);
+            self.list_sync.login_deadline_ms = self.clock.after(LOGIN_TIMEOUT_MS);
+            self.request_rows(Listing::FirstPage);
         }
-        // The call retries for longer, and reports no failure meanwhile.
+
+        // The call keeps retrying and reports no failure meanwhile, so the status needs a timer.
         if self.status == Status::Connecting
             && self.clock.has_reached(self.list_sync.login_deadline_ms)
         {
@@ -118,28 +138,31 @@ impl Engine {
         }
     }
 
+    /// Requests the next page of each listing that is due.
     pub(super) fn advance_list(&mut self) {
         if !self.is_connected() {
             return;
         }
+
         let sync = &self.list_sync;
         if sync.has_changes()
             && !self.is_listing(Listing::Changes)
             && sync.changes.retry.is_due(&self.clock)
         {
-            self.list(Listing::Changes);
+            self.request_rows(Listing::Changes);
         }
+
         let listing = match (self.list_sync.has_first_page, self.account.is_list_complete) {
             (false, _) => Listing::FirstPage,
             (true, false) => Listing::All,
             (true, true) => return,
         };
         if !self.is_listing(listing) && self.list_sync.all.retry.is_due(&self.clock) {
-            self.list(listing);
+            self.request_rows(listing);
         }
     }
 
-    fn list(&mut self, listing: Listing) {
+    fn request_rows(&mut self, listing: Listing) {
         let page_token = self.list_sync.pages(listing).page_token.clone();
         let (page_size, which) = match listing {
             Listing::FirstPage => (PAGE_SIZE as u32, None),
@@ -148,7 +171,10 @@ impl Engine {
                 Some(Which::Filter(v1::ConversationFilter::All.into())),
             ),
             Listing::Changes => {
-                self.list_sync.is_stale &= !page_token.is_empty();
+                // A new listing covers all changes so far. A later page does not.
+                if page_token.is_empty() {
+                    self.list_sync.is_stale = false;
+                }
                 (
                     LIST_PAGE_SIZE,
                     Some(Which::ChangedAfter(self.account.change_token.clone())),
@@ -163,11 +189,18 @@ impl Engine {
         self.request(Purpose::List(listing), Request::Conversations(request));
     }
 
-    pub(super) fn listed(&mut self, listing: Listing, result: Result<Response>) -> Result<()> {
+    /// Stores the rows of a page, and records the progress of its listing.
+    pub(super) fn rows_fetched(
+        &mut self,
+        listing: Listing,
+        result: Result<Response>,
+    ) -> Result<()> {
         let page = match result {
             Ok(Response::Conversations(page)) => page,
             other => return self.listing_failed(listing, other.err().unwrap_or_else(unexpected)),
         };
+
+        // Rows can change while later pages are read, so only the first page's positions are safe.
         let pages = self.list_sync.pages(listing);
         if pages.page_token.is_empty() {
             (pages.change_token, pages.inbox_head) = (page.change_token, page.inbox_head);
@@ -180,11 +213,14 @@ impl Engine {
             page.next_page_token
         };
         pages.retry = Retry::default();
+
         for summary in page.conversations {
             let is_applied = self.replace_row(StoredRow::new(summary, inbox_head))?;
-            // The row has changed after this page, so the next changes have it again.
+            // The stored row is newer than this page. The next listing of changes brings it again.
             self.list_sync.is_stale |= !is_applied;
         }
+
+        // Without a cursor, this page completes the login.
         let Some(cursor) = self.account.inbox_cursor else {
             self.account.inbox_cursor = Some(inbox_head);
             self.account.change_token = change_token;
@@ -192,6 +228,7 @@ impl Engine {
             self.list_sync.has_first_page = true;
             return Ok(());
         };
+
         match listing {
             Listing::FirstPage => self.list_sync.has_first_page = true,
             Listing::All if is_done => {
@@ -201,20 +238,12 @@ impl Engine {
                     .values_mut()
                     .for_each(|list| list.is_dirty = true);
             }
-            Listing::Changes if is_done => {
-                self.account.change_token = change_token;
-                let sync = &mut self.list_sync;
-                sync.listed_inbox_seq = inbox_head;
-                let wait_ms = CHANGES_BACKOFF.wait(sync.outdated_listings).as_millis() as u64;
-                sync.changes.retry = Retry::not_before(self.clock.after(wait_ms));
-                sync.outdated_listings = if sync.is_stale {
-                    sync.outdated_listings.saturating_add(1)
-                } else {
-                    0
-                };
-            }
+            Listing::Changes if is_done => self.changes_listed(change_token, inbox_head),
             Listing::All | Listing::Changes => {}
         }
+
+        // The device is too far behind to read its inbox entry by entry. The listed rows include those
+        // entries, so a new session starts after them.
         if inbox_head.saturating_sub(cursor) > self.limits.sync_entries_max.into() {
             self.skip_inbox(inbox_head);
             self.stop_session(Link::Idle);
@@ -222,15 +251,34 @@ impl Engine {
         Ok(())
     }
 
+    /// Records a complete listing of changes, and sets the pause before the next one.
+    fn changes_listed(&mut self, change_token: String, inbox_head: u64) {
+        self.account.change_token = change_token;
+        let sync = &mut self.list_sync;
+        sync.listed_inbox_seq = inbox_head;
+
+        let wait_ms = CHANGES_BACKOFF.wait(sync.outdated_listings).as_millis() as u64;
+        sync.changes.retry = Retry::not_before(self.clock.after(wait_ms));
+        sync.outdated_listings = if sync.is_stale {
+            sync.outdated_listings.saturating_add(1)
+        } else {
+            0
+        };
+    }
+
     fn listing_failed(&mut self, listing: Listing, error: Error) -> Result<()> {
+        // A failed login counts as a failed connection.
         if self.account.inbox_cursor.is_none() {
             return self.link_failed(error);
         }
+
         tracing::debug!(%error, ?listing, "cannot list conversations; will retry");
         self.list_sync.is_stale |= listing == Listing::Changes;
         let pages = self.list_sync.pages(listing);
         match error.reason.as_str() {
+            // The listing starts again from its first page.
             "INVALID_PAGE_TOKEN" if !pages.page_token.is_empty() => pages.page_token.clear(),
+            // The cluster rejects the stored change token, so the store is not of this cluster.
             "INVALID_PAGE_TOKEN" | "CURSOR_BEYOND_HEAD" => return self.start_over(),
             _ => {}
         }
@@ -242,6 +290,7 @@ impl Engine {
     fn replace_row(&mut self, row: StoredRow) -> Result<bool> {
         let id = &row.summary.conversation_id;
         if let Some(stored) = self.store.row(id)? {
+            // The messages of a large group bypass the inbox, so its `last_seq` counts as well.
             let is_large = stored.state.large && row.state.large && !row.state.hidden;
             if row.inbox_seq < stored.inbox_seq
                 || is_large && row.state.last_seq < stored.state.last_seq
@@ -249,6 +298,7 @@ impl Engine {
                 return Ok(false);
             }
         }
+
         self.state_replaced(id);
         self.save_row(row)?;
         Ok(true)
@@ -262,13 +312,16 @@ impl Engine {
             self.entry_exists(&id, row.state.last_seq);
         }
         self.follow_row(&row, self.account.is_list_complete)?;
+
         let unread = self.with_outbox(row.clone()).state.unread;
         self.store.save_row(row, unread)?;
+
         self.lists.values_mut().for_each(|list| list.touch(&id));
         self.touch(&id);
         Ok(())
     }
 
+    /// Applies an inbox entry to its row. Asks for a listing if the result may not be exact.
     pub(super) fn apply_entry_to_row(&mut self, entry: &v1::InboxEntry) -> Result<()> {
         let id = match (&entry.message, &entry.state) {
             (Some(message), _) => &message.conversation_id,
@@ -279,11 +332,14 @@ impl Engine {
             self.list_sync.require(entry.inbox_seq);
             return Ok(());
         };
+
+        // A listing has already brought the effect of this entry.
         if entry.inbox_seq <= row.inbox_seq {
             return Ok(());
         }
+
         let is_exact = match (&entry.message, &entry.state) {
-            (Some(message), _) if is_plain(&row) && has_known_effect(message) => {
+            (Some(message), _) if is_ordinary(&row) && has_known_effect(message) => {
                 let is_new = message.seq > row.state.last_seq;
                 // The user can read a live message before its entry arrives.
                 let is_read = message.seq <= row.state.read_seq;
@@ -299,15 +355,19 @@ impl Engine {
                 let old = std::mem::replace(&mut row.state, (**state).clone());
                 if state.large {
                     (row.state.unread, row.state.mentions) = (old.unread, old.mentions);
-                    // The entry may name a lost end. No listed row could replace that.
+                    // The entry may name a `last_seq` that the cluster has lost since. That value
+                    // would stay, because `replace_row` rejects a lower one.
                     row.state.last_seq = old.last_seq;
                 }
+
+                // Only the cluster knows the counts of a large group, and the preview after hiding.
                 !state.large
                     && (old.hidden, old.hidden_through_seq)
                         == (state.hidden, state.hidden_through_seq)
             }
             _ => false,
         };
+
         if !is_exact {
             self.list_sync.require(entry.inbox_seq);
         }
@@ -315,8 +375,9 @@ impl Engine {
         self.save_row(row)
     }
 
+    /// Asks for a listing if a row may lack entries. `last_seq` is the last entry of its timeline.
     pub(super) fn apply_head_to_row(&mut self, id: &str, last_seq: u64) -> Result<()> {
-        // Only the inbox changes the row of a thread. Its frames are for watchers who have none.
+        // Only the inbox changes a thread's row. Its timeline frames are for watchers without a row.
         if ids::is_thread(id) {
             return Ok(());
         }
@@ -331,6 +392,8 @@ impl Engine {
         Ok(())
     }
 
+    /// Applies a message that bypasses the inbox to the row of its large group. The device counts it
+    /// only if it directly follows the row's last entry. Otherwise a listing must bring the row.
     pub(super) fn apply_timeline_message_to_row(&mut self, message: &v1::Message) -> Result<()> {
         let id = &message.conversation_id;
         let is_about_members = message.unlisted
@@ -346,6 +409,7 @@ impl Engine {
         let Some(mut row) = row else {
             return self.apply_head_to_row(id, message.seq);
         };
+
         let is_room = row.summary.kind() == v1::ConversationKind::Room;
         if !is_room && self.counts_as_unread(message) && message.seq > row.state.read_seq {
             row.state.unread += 1;
@@ -365,6 +429,8 @@ impl Engine {
     /// Updates the position, the time and the preview of a row.
     fn add_to_row(&self, row: &mut StoredRow, entry: &v1::Message) -> Result<()> {
         row.state.last_seq = row.state.last_seq.max(entry.seq);
+
+        // The preview is replaced by its own edit, or by a newer message.
         let summary = &mut row.summary;
         let preview_seq = summary.last_message.as_ref().map_or(0, |last| last.seq);
         let preview = match entry.changed_message() {
@@ -377,6 +443,8 @@ impl Engine {
             annotations: None,
             ..preview.clone()
         });
+
+        // The sender's profile comes from the row, or from the store. Otherwise it has only the id.
         let known = [&summary.last_sender, &summary.other_user]
             .into_iter()
             .flatten();
@@ -395,6 +463,7 @@ impl Engine {
                 ..Default::default()
             })
         });
+
         if row.state.mentions > 0 && row.state.next_mention_seq == 0 {
             row.state.next_mention_seq = entry.seq;
         }
@@ -403,7 +472,7 @@ impl Engine {
 }
 
 /// Whether a new message changes only the counts, the time and the preview of a row.
-fn is_plain(row: &StoredRow) -> bool {
+fn is_ordinary(row: &StoredRow) -> bool {
     !(row.state.large || row.state.hidden || row.state.archived)
 }
 

@@ -31,11 +31,13 @@ const FAILED_UPLOADS_MAX: u32 = 4;
 const SEARCH_PAGE_SIZE: u32 = 500;
 
 impl Engine {
+    /// Starts an attempt for the first entry of each idle queue, within the limits.
     pub(super) fn advance_outbox(&mut self) -> Result<()> {
         if !self.is_connected() {
             return Ok(());
         }
         self.drop_watchers_read_positions()?;
+
         let is_upload = |position: &u64| {
             self.outbox[position]
                 .outgoing()
@@ -59,11 +61,14 @@ impl Engine {
             .iter()
             .filter(|position| is_upload(position))
             .count();
+
         let mut due = Vec::new();
         for (position, pending) in &self.outbox {
             if in_flight.len() + due.len() >= ATTEMPTS_MAX {
                 break;
             }
+
+            // Entries that cannot be sent do not block their queue. One that waits for a retry does.
             let is_rejected = pending
                 .outgoing()
                 .is_some_and(|outgoing| outgoing.rejection.is_some());
@@ -78,6 +83,7 @@ impl Engine {
                 due.push(*position);
             }
         }
+
         due.into_iter()
             .try_for_each(|position| self.attempt(position))
     }
@@ -99,7 +105,8 @@ impl Engine {
         (dropped.into_iter()).try_for_each(|position| self.remove_entry(position))
     }
 
-    /// The cluster keeps a state only for a conversation in the user's list.
+    /// Whether an entry must wait until its conversation has a row. The cluster keeps a state, such as
+    /// a draft, only for a conversation in the user's list.
     fn waits_for_row(&self, entry: &OutboxEntry) -> Result<bool> {
         Ok(change::is_state(&entry.action)
             && !ConversationId::from(&entry.conversation).is_broadcast()
@@ -119,6 +126,7 @@ impl Engine {
         Ok(unsent)
     }
 
+    /// Makes the next request of an entry: an upload, a page of its search, or the entry itself.
     fn attempt(&mut self, position: u64) -> Result<()> {
         let pending = &self.outbox[&position];
         let conversation = pending.entry.conversation.clone();
@@ -136,6 +144,7 @@ impl Engine {
                 ..Default::default()
             })
         } else {
+            // The message can only be stored after `after_seq`, so a later search starts there.
             if outgoing.is_some_and(|outgoing| outgoing.request.first_attempt_ms == 0) {
                 let now_ms = self.clock.now.unix_ms;
                 let stored_seq = self
@@ -154,6 +163,7 @@ impl Engine {
                 key: key.clone(),
             }
         };
+
         self.outbox
             .entry(position)
             .and_modify(|pending| pending.is_state_replaced = false);
@@ -189,18 +199,21 @@ impl Engine {
         }
     }
 
-    pub(super) fn answered(&mut self, position: u64, result: Result<Response>) -> Result<()> {
+    /// Handles the result of an attempt for the entry at `position`.
+    pub(super) fn attempt_ended(&mut self, position: u64, result: Result<Response>) -> Result<()> {
         self.upload_progressed(position, 0);
         let Some(pending) = self.outbox.get_mut(&position) else {
             return Ok(());
         };
         let (entry, is_state_replaced) = (pending.entry.clone(), pending.is_state_replaced);
         let id = entry.conversation.as_str();
+
         let response = match result {
             Ok(response) => response,
             Err(error) => return self.attempt_failed(position, error),
         };
         (pending.retry, pending.failed_uploads) = Default::default();
+
         match (response, &entry.action) {
             (Response::Uploaded { url }, _) => self.update_outgoing(position, |outgoing| {
                 if let Some(next) = urls_of(outgoing).find(|known| known.is_empty()) {
@@ -208,63 +221,15 @@ impl Engine {
                 }
             }),
             (Response::Messages(page), Action::Send(outgoing)) => {
-                self.searched(position, outgoing, page)
+                self.search_page_fetched(position, outgoing, page)
             }
             (Response::Sent(sent), Action::Send(outgoing)) => {
-                self.remove_entry(position)?;
-                self.entry_exists(id, sent.seq);
-                if self.store.span_at(id, sent.seq)?.is_some()
-                    || sent.seq < self.store.timeline(id)?.first_seq
-                {
-                    return Ok(());
-                }
-                self.put(
-                    id,
-                    self.message_of(outgoing, sent.seq, sent.sent_at_ms),
-                    Source::Entry,
-                )?;
-                // The stored message may differ, after a filter, a review or an earlier attempt. Unless
-                // the inbox brings it, it stays outside the spans until a frame or a page does.
-                let is_room = self.conversations.get(id).is_some_and(|open| open.is_room);
-                if sent.duplicate || is_room || self.own_state(id)?.large {
-                    Ok(())
-                } else {
-                    self.store.add_span(id, Span::new(sent.seq, sent.seq))
-                }
+                self.message_sent(position, id, outgoing, sent)
             }
-            (Response::Changed { revision }, action) => {
-                // No frame tells a feed of a reaction.
-                self.feed_source_changed(id);
-                // The copy keeps its revision, so that the cluster's copy replaces it.
-                if let Stored::Message(mut message) = self
-                    .store
-                    .message(id, change::target(action).unwrap_or(0))?
-                {
-                    if message.revision() < revision {
-                        change::apply_to_message(&entry, &self.user, &mut message);
-                    } else if message.revision() == revision {
-                        change::set_own(action, &mut message);
-                    }
-                    self.save_message(&message, None)?;
-                }
-                if let Some(mut row) = self.store.row(id)?
-                    && let Some(last) = &mut row.summary.last_message
-                    && last.edited_at_ms == 0
-                {
-                    // An edited preview may be newer than this entry.
-                    change::apply_to_message(&entry, &self.user, last);
-                    last.annotations = None;
-                    self.save_row(row)?;
-                }
-                if !self.is_watched(id) {
-                    self.conversations
-                        .entry(id.to_owned())
-                        .and_modify(|open| open.is_checked = false);
-                }
-                self.remove_entry(position)
-            }
+            (Response::Changed { revision }, _) => self.message_changed(position, &entry, revision),
             _ => {
-                // A reported state may be newer than this entry. If not, another report follows.
+                // The entry has set a state, such as a draft. A state that the cluster has reported
+                // meanwhile may be newer, so it stays. If it is older, another report follows.
                 let is_current =
                     !is_state_replaced || matches!(entry.action, Action::MarkRead { .. });
                 match self.store.row(id)? {
@@ -280,6 +245,77 @@ impl Engine {
         }
     }
 
+    /// Replaces the outbox entry of an acknowledged message with the message.
+    fn message_sent(
+        &mut self,
+        position: u64,
+        id: &str,
+        outgoing: &Outgoing,
+        sent: v1::SendMessageResponse,
+    ) -> Result<()> {
+        self.remove_entry(position)?;
+        self.entry_exists(id, sent.seq);
+
+        // The store already has the cluster's copy, or the user cannot see the message.
+        if self.store.span_at(id, sent.seq)?.is_some()
+            || sent.seq < self.store.timeline(id)?.first_seq
+        {
+            return Ok(());
+        }
+        self.merge_message(
+            id,
+            self.message_of(outgoing, sent.seq, sent.sent_at_ms),
+            Source::Entry,
+        )?;
+
+        // The stored message may differ, after a filter, a review or an earlier attempt. Unless
+        // the inbox brings it, it stays outside the spans until a frame or a page does.
+        let is_room = self.conversations.get(id).is_some_and(|open| open.is_room);
+        if sent.duplicate || is_room || self.own_state(id)?.large {
+            Ok(())
+        } else {
+            self.store.add_span(id, Span::new(sent.seq, sent.seq))
+        }
+    }
+
+    /// Applies an acknowledged edit, deletion or reaction to the stored message and to the preview.
+    fn message_changed(&mut self, position: u64, entry: &OutboxEntry, revision: u64) -> Result<()> {
+        let (id, action) = (entry.conversation.as_str(), &entry.action);
+        // No frame tells a feed of a reaction.
+        self.feed_source_changed(id);
+
+        // The copy keeps its revision, so that the cluster's copy replaces it.
+        if let Stored::Message(mut message) = self
+            .store
+            .message(id, change::target(action).unwrap_or(0))?
+        {
+            if message.revision() < revision {
+                change::apply_to_message(entry, &self.user, &mut message);
+            } else if message.revision() == revision {
+                change::set_own(action, &mut message);
+            }
+            self.save_message(&message, None)?;
+        }
+
+        if let Some(mut row) = self.store.row(id)?
+            && let Some(last) = &mut row.summary.last_message
+            && last.edited_at_ms == 0
+        {
+            // An edited preview may be newer than this entry.
+            change::apply_to_message(entry, &self.user, last);
+            last.annotations = None;
+            self.save_row(row)?;
+        }
+
+        // Without a watch no frame brings the new revision, so the engine must read the changes.
+        if !self.is_watched(id) {
+            self.conversations
+                .entry(id.to_owned())
+                .and_modify(|open| open.is_checked = false);
+        }
+        self.remove_entry(position)
+    }
+
     fn attempt_failed(&mut self, position: u64, error: Error) -> Result<()> {
         let (is_connected, is_last_draft) = (self.is_connected(), self.is_last_draft(position));
         let Some(pending) = self.outbox.get_mut(&position) else {
@@ -290,6 +326,7 @@ impl Engine {
         } else {
             0
         };
+
         // The attempts with an expired key can no longer take effect, so the entry gets a new one.
         let needs_key = error.reason == "IDEMPOTENCY_KEY_EXPIRED";
         if (error.is_transient || error.needs_token() || needs_key)
@@ -304,25 +341,31 @@ impl Engine {
             }
             return Ok(());
         }
+
+        // A rejected draft stays on this device, so that the user does not lose the text.
         if is_last_draft {
             pending.is_local = true;
             return Ok(());
         }
+
         let Some(outgoing) = pending.outgoing() else {
             // The unsent changes of a lost history end without an error.
             if error.reason != "HISTORY_CHANGED" {
                 let id = pending.entry.conversation.clone();
-                self.report(&id, Some(error));
+                self.show_error(&id, Some(error));
             }
             return self.remove_entry(position);
         };
+
         let (after_seq, has_file) = (outgoing.after_seq, !outgoing.files.is_empty());
         match error.reason.as_str() {
             "RETRY_TOO_OLD" => {
+                // The cluster can no longer detect a duplicate, so the engine searches for the message.
                 pending.searched_seq = Some(after_seq);
                 Ok(())
             }
             "MEDIA_NOT_FOUND" if has_file && pending.lost_uploads < LOST_UPLOADS_MAX => {
+                // Without their addresses, the files are uploaded again.
                 pending.lost_uploads += 1;
                 self.update_outgoing(position, |outgoing| {
                     urls_of(outgoing).for_each(String::clear)
@@ -354,7 +397,7 @@ impl Engine {
 
     /// Looks in a page for a message that the cluster may no longer recognise. Sends it again only
     /// if the conversation cannot have it.
-    fn searched(
+    fn search_page_fetched(
         &mut self,
         position: u64,
         outgoing: &Outgoing,
@@ -367,8 +410,9 @@ impl Engine {
         let mut messages = page.messages.into_iter();
         if let Some(found) = messages.find(|message| self.item_id_of(message) == Some(item_id)) {
             self.entry_exists(id, found.seq);
-            return self.put(id, found, Source::Entry);
+            return self.merge_message(id, found, Source::Entry);
         }
+
         let next = (!page.next_page_token.is_empty()).then_some(page.covered_to);
         self.outbox
             .entry(position)

@@ -1,5 +1,5 @@
-//! The roots of threads. All else of a thread is like a small group, or like a room for a watcher
-//! who is no member.
+//! The roots of threads: the messages to which they reply. Apart from its root, the engine treats a
+//! thread like a small group, or like a room if the user only watches it.
 
 use carillon_client::ConversationId;
 use carillon_proto::v1;
@@ -66,7 +66,7 @@ impl Engine {
     }
 }
 
-/// Whether a message is deleted, and does not only look so.
+/// Whether a message is deleted. An unavailable one only looks so.
 fn is_gone(message: &v1::Message) -> bool {
     let reason = message.deletion().map(v1::Deletion::reason);
     reason.is_some_and(|reason| reason != v1::deletion::Reason::Unavailable)

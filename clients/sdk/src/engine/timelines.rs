@@ -1,4 +1,8 @@
 //! The open conversations and their timelines.
+//!
+//! A timeline is one view of the app on a conversation. It shows a window of the stored messages, and
+//! the user's unsent ones. A change only marks its conversation as dirty; a refresh then builds the
+//! items and publishes them.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -6,6 +10,7 @@ use std::sync::Arc;
 use carillon_proto::v1;
 use tokio::sync::{broadcast, oneshot};
 
+use super::outbox::Pending;
 use super::partials::Partials;
 use super::render::{self, Expiry};
 use super::time::Retry;
@@ -13,7 +18,7 @@ use super::window::{History, Page, Scroll, Window};
 use super::{Engine, PAGE_SIZE, Purpose, ViewId, change, ids};
 use crate::error::{Error, Result};
 use crate::model::{ChatEvent, Delivery, Status, TimelineItem, TimelineState, User};
-use crate::store::{Action, Order, Span};
+use crate::store::{Action, Order, Outgoing, Span};
 use crate::updates::{Publisher, Reader};
 
 /// The items of the last refresh that depend only on their stored message and its sender, by `seq`.
@@ -128,6 +133,7 @@ impl Engine {
             .max(stored_seq)
             .max(row.map_or(0, |row| row.state.last_seq));
         open.is_dirty = true;
+
         let (publisher, reader) = Publisher::new();
         let window = Window::new(self.limits.window_items_max as usize, around);
         let (needed, waiting) = (None, Vec::new());
@@ -184,6 +190,7 @@ impl Engine {
         Ok(result)
     }
 
+    /// Marks a conversation for the next refresh, if it is open.
     pub(super) fn touch(&mut self, id: &str) {
         if let Some(open) = self.conversations.get_mut(id) {
             open.is_dirty = true;
@@ -205,7 +212,7 @@ impl Engine {
     }
 
     /// Makes the next refresh of each timeline read the matching items again.
-    pub(super) fn forget_items(&mut self, matches: impl Fn(&TimelineItem) -> bool) {
+    pub(super) fn invalidate_items(&mut self, matches: impl Fn(&TimelineItem) -> bool) {
         for open in self.conversations.values_mut() {
             for view in open.views.values_mut() {
                 view.rendered.retain(|_, item| !matches(item));
@@ -222,7 +229,7 @@ impl Engine {
     }
 
     /// Sets the error that the timelines of a conversation show.
-    pub(super) fn report(&mut self, id: &str, error: Option<Error>) {
+    pub(super) fn show_error(&mut self, id: &str, error: Option<Error>) {
         if let Some(open) = self.conversations.get_mut(id) {
             (open.error, open.is_dirty) = (error, true);
         }
@@ -246,6 +253,7 @@ impl Engine {
         self.people.conversation_exists(id);
     }
 
+    /// Marks the conversations in which a typing indicator, a message or a partial item has timed out.
     pub(super) fn expire_timelines(&mut self) {
         for open in self.conversations.values_mut() {
             let typing = open.typing.len();
@@ -279,6 +287,7 @@ impl Engine {
         self.people.want_profiles(outdated.map(|(id, _)| id));
     }
 
+    /// Moves the windows of a conversation, and publishes their items and their state.
     fn refresh_conversation(
         &self,
         id: &str,
@@ -297,6 +306,7 @@ impl Engine {
             last_seq: open.last_seq,
             gap_max,
         };
+
         let own_state = self.own_state(id)?;
         let mut expiry = Expiry::new(&self.clock);
         let root = self.root_item(id, open, &mut expiry, users)?;
@@ -310,6 +320,7 @@ impl Engine {
             error: open.error.clone(),
             ..TimelineState::default()
         };
+
         let can_load =
             !open.is_blocked && matches!(self.status, Status::Connecting | Status::Online);
         for view in open.views.values_mut() {
@@ -318,6 +329,7 @@ impl Engine {
             let user_of = |user: &str| self.user_of(user, users);
             let items =
                 self.with_partials(id, (&mut view.partials, &view.window), items, user_of)?;
+
             let state = TimelineState {
                 has_older: view.window.has_older,
                 has_newer: !view.window.follows,
@@ -332,6 +344,7 @@ impl Engine {
                     .for_each(|waiting| drop(waiting.send(Ok(()))));
             }
         }
+
         open.was_current |=
             open.is_checked && open.views.values().all(|view| view.needed.is_none());
         open.expires_at_ms = expiry.next_ms();
@@ -339,6 +352,7 @@ impl Engine {
         Ok(())
     }
 
+    /// Builds the items of a timeline: the messages of its window, and then the unsent ones.
     fn items(
         &self,
         id: &str,
@@ -355,12 +369,15 @@ impl Engine {
             let limit = self.limits.outbox_entries_max as usize;
             seqs.extend(self.store.own_seqs_after(id, range.to, limit)?);
         }
+
+        // A message with an unsent change is built again at each refresh.
         let outbox: Vec<_> = self.entries_of(id).collect();
         let targets =
             (outbox.iter()).filter_map(|(_, pending)| change::target(&pending.entry.action));
         let targets: Vec<u64> = targets.collect();
-        let is_plain = |seq: u64| range.contains(seq) && !targets.contains(&seq);
-        view.rendered.retain(|seq, _| is_plain(*seq));
+        let is_cacheable = |seq: u64| range.contains(seq) && !targets.contains(&seq);
+        view.rendered.retain(|seq, _| is_cacheable(*seq));
+
         let mut items = Vec::with_capacity(seqs.len());
         let mut item_ids: HashSet<String> = HashSet::new();
         for seq in seqs {
@@ -374,6 +391,7 @@ impl Engine {
                 items.push(Arc::clone(item));
                 continue;
             }
+
             let Some((item_id, mut message)) = self.store.message_with_item_id(id, seq)? else {
                 continue;
             };
@@ -381,10 +399,12 @@ impl Engine {
                 change::apply_to_message(&pending.entry, &self.user, &mut message);
             }
             expiry.apply(&mut message);
+
             let item_id = replaced_id.cloned().or(item_id);
             // A retry after `RETRY_TOO_OLD` can store a second message with the same id.
             let item_id = item_id.filter(|item_id| item_ids.insert(item_id.clone()));
             let item_id = item_id.unwrap_or_else(|| format!("#{}", message.seq));
+
             let delivery = if range.contains(message.seq) {
                 Delivery::Sent
             } else {
@@ -392,31 +412,49 @@ impl Engine {
             };
             let sender = self.user_of(&message.sender_id, users)?;
             let item = Arc::new(render::item(item_id, message, sender, &self.user, delivery));
-            if is_plain(seq) {
+            if is_cacheable(seq) {
                 view.rendered.insert(seq, Arc::clone(&item));
             }
             items.push(item);
         }
-        for (position, pending) in outbox.into_iter().filter(|_| window.follows) {
-            let Action::Send(outgoing) = &pending.entry.action else {
-                continue;
-            };
-            let message = self.message_of(outgoing, 0, pending.entry.written_at_ms);
-            let (item_id, sender) = (
-                message.client_message_id.clone(),
-                self.user_of(&self.user, users)?,
-            );
-            let delivery = self.delivery_of(position, pending, outgoing);
-            let mut item = render::item(item_id, message, sender, &self.user, delivery);
-            let paths = (outgoing.files.iter()).map(|name| self.outbox_directory.join(name));
-            item.local_paths = paths.collect();
-            items.push(Arc::new(item));
+
+        if window.follows {
+            for (position, pending) in outbox {
+                if let Action::Send(outgoing) = &pending.entry.action {
+                    items.push(Arc::new(
+                        self.render_unsent(position, pending, outgoing, users)?,
+                    ));
+                }
+            }
         }
+
+        // The items without a position come last, in the order of their ids.
         let sent = items.partition_point(|item| item.seq.is_some());
         items[sent..].sort_by(|one, other| one.id.cmp(&other.id));
         Ok(items)
     }
 
+    /// Builds the item of a message in the outbox.
+    fn render_unsent(
+        &self,
+        position: u64,
+        pending: &Pending,
+        outgoing: &Outgoing,
+        users: &mut Users,
+    ) -> Result<TimelineItem> {
+        let message = self.message_of(outgoing, 0, pending.entry.written_at_ms);
+        let (item_id, sender) = (
+            message.client_message_id.clone(),
+            self.user_of(&self.user, users)?,
+        );
+        let delivery = self.delivery_of(position, pending, outgoing);
+        let mut item = render::item(item_id, message, sender, &self.user, delivery);
+        let paths = (outgoing.files.iter()).map(|name| self.outbox_directory.join(name));
+        item.local_paths = paths.collect();
+        Ok(item)
+    }
+
+    /// Returns a user. One refresh reads each user from the store only once.
     pub(super) fn user_of(&self, id: &str, users: &mut Users) -> Result<User> {
         if !users.contains_key(id) {
             users.insert(id.to_owned(), self.stored_user(id)?);

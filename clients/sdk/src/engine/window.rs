@@ -1,5 +1,9 @@
 //! The part of a conversation that a timeline shows.
 //!
+//! The store has a conversation's messages in spans: ranges of positions without a gap. With the spans
+//! 1–40 and 90–120, a window can show 95–120, but not 30–100. A scroll only records a wish.
+//! [`Window::settle`] fulfils it as far as the store allows, and names the page that is missing.
+//!
 //! Invariant: after [`Window::settle`], the range is within one span, and has at most `items_max`
 //! messages. So a window never shows both sides of a gap.
 
@@ -49,6 +53,7 @@ enum Target {
 #[derive(Debug)]
 pub(super) struct Window {
     items_max: usize,
+    /// The shown positions. `None` until the store has a span for the window.
     pub(super) range: Option<Span>,
     /// Whether new messages enter the window.
     pub(super) follows: bool,
@@ -135,9 +140,11 @@ impl Window {
             self.has_older = false;
             return Ok(target_page);
         };
+
         let newer_page = self.grow_newer(&mut range, span, history)?;
         let older_page = self.grow_older(&mut range, span, history)?;
         self.range = Some(range);
+
         let stored = history.seqs(
             span.from,
             range.from.saturating_sub(1),
@@ -184,6 +191,8 @@ impl Window {
         Ok(Some(span))
     }
 
+    /// Extends the range toward the end, and drops the oldest items above the limit. Returns the page
+    /// that it needs to go further.
     fn grow_newer(
         &mut self,
         range: &mut Span,
@@ -200,11 +209,13 @@ impl Window {
         if self.follows {
             (range.to, self.newer) = (span.to, 0);
         }
+
         // Also an unchanged range can gain a message, from a page that arrives late.
         let kept = history.seqs(range.from, range.to, Order::NewestFirst, self.items_max + 1)?;
         if let Some(dropped) = kept.get(self.items_max) {
             (range.from, self.older) = (dropped + 1, 0);
         }
+
         Ok(match history.last_seq.saturating_sub(span.to) {
             0 => None,
             gap if self.follows && gap > history.gap_max => Some(Page::Newest),
@@ -212,6 +223,8 @@ impl Window {
         })
     }
 
+    /// Extends the range toward the start, and drops the newest items above the limit. Returns the page
+    /// that it needs to go further.
     fn grow_older(
         &mut self,
         range: &mut Span,

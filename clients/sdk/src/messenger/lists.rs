@@ -144,6 +144,7 @@ impl Chat {
         Ok(self.call(v1::ListDevicesRequest {}).await?.devices)
     }
 
+    /// Adds to each item the user whom `id_of` names.
     async fn with_users<T>(
         &self,
         page: Page<T>,

@@ -161,6 +161,7 @@ fn forwarded(messages: &[v1::Message]) -> Result<v1::Attachment> {
             verified: false,
         })
     };
+
     let copies: Option<Vec<_>> = messages.iter().map(copy).collect();
     let copies = copies.filter(|all| (1..=FORWARDS_MAX as usize).contains(&all.len()));
     let (Some(copies), Some(first)) = (copies, messages.first().and_then(v1::Message::content))
@@ -170,6 +171,7 @@ fn forwarded(messages: &[v1::Message]) -> Result<v1::Attachment> {
         );
         return Err(Error::new("INVALID_CONTENT", message));
     };
+
     let fallbacks = first.attachments.iter().map(|one| one.fallback.as_str());
     let mut texts = std::iter::once(first.text.as_str()).chain(fallbacks);
     let text = texts.find(|text| !text.is_empty()).unwrap_or("↪");
@@ -177,6 +179,7 @@ fn forwarded(messages: &[v1::Message]) -> Result<v1::Attachment> {
         title: String::new(),
         messages: copies,
     };
+
     // Small versions and thumbnails must not cause a rejection. The comment needs room, too.
     let encoded = all.encode_to_vec();
     let addresses = encoded.windows(6).filter(|part| *part == b"media:");

@@ -157,6 +157,7 @@ impl Facts {
     }
 }
 
+/// Orders the roles: 0 for a member, 1 for an admin, 2 for the owner.
 fn rank(role: MemberRole) -> u8 {
     match role {
         MemberRole::Owner => 2,
@@ -179,6 +180,7 @@ impl Permissions {
         let allows = |rule: GroupPermission| {
             member.is_some() && (rank > 0 || rule != GroupPermission::Admins)
         };
+
         let muted_until_ms = member
             .map(|member| member.muted_until_ms)
             .filter(|until_ms| *until_ms > now_ms());
@@ -191,6 +193,7 @@ impl Permissions {
         let can = |call: &str| facts.may_call(call);
         // A thread has no settings, roles or invitations of its own.
         let can_manage = |call: &str| !facts.is_thread && can(call);
+
         let send_denied = match member {
             None if conversation.inviter_id.is_empty() => Some(SendDenied::NotMember),
             None => Some(SendDenied::Invited),
@@ -200,11 +203,13 @@ impl Permissions {
             Some(_) => (!may_write).then_some(SendDenied::ReadOnly),
         };
         let send = send_denied.is_none();
+
         let list_members =
             !facts.is(&[Kind::Broadcast]) && allows(conversation.list_members_permission());
         // The participants of a room have no membership to end.
         let has_joined = !facts.is(&[Kind::Room]) || member.is_some_and(|one| one.joined_seq > 0);
         let needs_successor = is_owner && conversation.large && conversation.member_count > 1;
+
         Self {
             role: member.map(v1::Member::role),
             send,
@@ -235,14 +240,18 @@ impl Permissions {
         let is_sent = message.seq > 0 && message.content().is_some();
         let (is_member, is_own) = (self.role.is_some(), message.sender_id == facts.user);
         let rank = facts.rank(&facts.user);
+
         let age_ms = u64::try_from(now_ms().saturating_sub(message.sent_at_ms)).unwrap_or(0);
         let is_recent = facts.change_window_ms.is_none_or(|window| age_ms <= window);
         let may_change = is_sent && is_member && is_own && is_recent;
+
         let is_silenced =
             self.muted_until_ms.is_some() || facts.is_blocked || facts.is(&[Kind::Broadcast]);
         let react = is_sent && is_member && !is_silenced;
+
         let is_comment = facts.is_thread && facts.is(&[Kind::Posts]);
         let may_withdraw = may_change || (is_sent && is_own && is_comment);
+
         // A deleted message takes replies only if it has a thread already.
         let is_root = !facts.is_thread && (is_sent || message.thread().is_some());
         let sender_rank = if is_own {
@@ -250,6 +259,7 @@ impl Permissions {
         } else {
             facts.rank(&message.sender_id)
         };
+
         let can = |call: &str| facts.may_call(call);
         MessagePermissions {
             reply: is_sent && self.send,
@@ -324,6 +334,7 @@ impl Chat {
         }
     }
 
+    /// Reads all that the permissions in a conversation depend on.
     async fn facts(&self, id: &str) -> Result<Facts> {
         let (response, user) = (self.find(id).await?, self.user());
         let server = self.server_info().await?;
@@ -339,6 +350,7 @@ impl Chat {
             reserved_attributes: server.reserved_attributes,
             ..Facts::default()
         };
+
         let mut role = MemberRole::Member;
         if let Some((prefix, names)) = id.split_once(':') {
             // These conversations have no roles, and begin with their first message.
@@ -360,6 +372,7 @@ impl Chat {
                 result => result?,
             };
         }
+
         if is_member && facts.member(user).is_none() {
             facts.members.push(v1::Member {
                 user_id: user.to_owned(),
@@ -387,7 +400,8 @@ impl Chat {
             }
             request.page_token = page.next_page_token;
         }
-        // The member whose id is the query comes first.
+
+        // The user may be on a later page. A search for the user's id returns that member first.
         (request.query, request.page_token) = (self.user().to_owned(), String::new());
         request.page_size = 1;
         members.extend(self.call(request).await?.members);

@@ -155,7 +155,7 @@ impl Cluster {
         Box::pin(api.diagnose()).await
     }
 
-    /// Gives the error that no node responds its cause.
+    /// Replaces the message of `UNAVAILABLE` with its cause, if a check of the endpoints finds one.
     pub(crate) async fn explain(&self, error: Error) -> Error {
         if error.reason != Error::UNAVAILABLE {
             return error;

@@ -120,7 +120,7 @@ impl Network {
                 });
             }
             Effect::ReleaseFile { name, url } => {
-                context.uploads.forget(&context.files.outbox_path(&name));
+                context.uploads.remove(&context.files.outbox_path(&name));
                 context.files.release(&name, url.as_deref());
             }
         }
@@ -135,6 +135,7 @@ impl Context {
         let mut events = client.events().ok_or(ClientError::Closed)?;
         self.cluster.set_api(Some(client.api().clone()));
         self.client.get_or_init(|| client);
+
         let permits = Arc::new(Semaphore::new(EVENTS_WAITING_MAX));
         let mut activity = self.cluster.is_active.subscribe();
         activity.mark_changed();
@@ -158,6 +159,8 @@ impl Context {
             {
                 return Err(error.into());
             }
+
+            // If the first connection fails, a check of the endpoints may name the cause.
             if std::mem::take(&mut is_first)
                 && let Event::Disconnected { error, .. } = &mut event
                 && let ClientError::Unavailable { message, .. } = error
@@ -168,6 +171,7 @@ impl Context {
             if let Event::Connected { endpoint, .. } = &event {
                 self.cluster.endpoint.lock().clone_from(endpoint);
             }
+
             let is_last = matches!(event, Event::HistoryChanged { .. });
             let permit = permits.clone().acquire_owned().await.ok();
             (self.deliver)(Input::Event(session, Box::new(event)), permit);
@@ -245,17 +249,20 @@ impl Context {
                 conversation,
                 action,
                 key,
-            } => self.act(conversation, action, key).await?,
+            } => self.send_action(conversation, action, key).await?,
         })
     }
 
-    async fn act(
+    /// Sends the action of an outbox entry to the cluster.
+    async fn send_action(
         &self,
         conversation_id: String,
         action: Action,
         key: IdempotencyKey,
     ) -> Result<Response> {
         let cluster = &self.cluster;
+
+        // A send, a read position and a draft return early. The other actions change a message.
         let revision = match action {
             Action::Send(outgoing) => {
                 let sent = self.client()?.send_request(outgoing.request).await;

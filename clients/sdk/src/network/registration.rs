@@ -28,6 +28,7 @@ struct Attempt {
 }
 
 impl Attempt {
+    /// Whether the chat has a new stream, on which the registration must be made again.
     fn must_repeat(&self, progress: &Progress, now: SystemTime) -> bool {
         let is_new_stream =
             progress.status == Status::Online && progress.connections != self.before.connections;
@@ -108,6 +109,7 @@ impl Registration {
         };
         let mut last_change = 0;
         loop {
+            // Waits for a change of the files, a new stream, or the time of a retry.
             let is_pending = last.status == PushStatus::Pending;
             let mut online = progress.clone();
             let repeats = |now: &Progress| last.must_repeat(now, SystemTime::now());
@@ -119,6 +121,7 @@ impl Registration {
             if !is_open {
                 return;
             }
+
             last_change = *changes.borrow();
             let before = progress.borrow().clone();
             let status = match self.attempt(&cluster).await {

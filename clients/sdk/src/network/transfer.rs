@@ -58,7 +58,7 @@ fn stalled(what: &str) -> Error {
 pub(super) struct Uploads(Arc<Mutex<HashMap<PathBuf, v1::CreateUploadResponse>>>);
 
 impl Uploads {
-    pub(super) fn forget(&self, path: &Path) {
+    pub(super) fn remove(&self, path: &Path) {
         self.0.lock().remove(path);
     }
 
@@ -99,7 +99,7 @@ pub(super) async fn upload(
         let target = uploads.target(cluster, path, media).await?;
         let sent = send_file(&target, media.size_bytes, file).await;
         let outcome = sent.and_then(|outcome| {
-            uploads.forget(path);
+            uploads.remove(path);
             outcome
         });
         match outcome {
@@ -107,6 +107,7 @@ pub(super) async fn upload(
             Err(error) => Err(upload_error(cluster, error.into(), true).await),
         }
     });
+
     let (mut reported_bytes, mut progressed_at) = (0, Instant::now());
     while progressed_at.elapsed() < STALL_TIMEOUT {
         if let Ok(result) = timeout(PROGRESS_INTERVAL, &mut uploading).await {
@@ -141,11 +142,13 @@ pub(crate) async fn download(cluster: &Cluster, files: Files, url: String) -> Re
     if blocking(move || Ok(Files::touch(&path))).await? {
         return Ok(cached);
     }
+
     let address = url.as_str();
     let start = cluster.with_api(|api| async move { api.download(address).await });
     let mut pieces = timeout(STALL_TIMEOUT, start)
         .await
         .map_err(|_| stalled("download"))??;
+
     // The cache gets only whole files.
     let partial = files.reserve();
     let failed = |error| Error::file("write", &cached, error);

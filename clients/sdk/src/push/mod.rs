@@ -84,6 +84,7 @@ impl PushFiles {
                 key
             }
         };
+
         let mut request = v1::SetPushTargetRequest {
             device_id: self.device.clone(),
             app_id: target.app_id,
@@ -168,6 +169,7 @@ fn transport(target: &PushTarget) -> Result<Transport> {
             "the address has {size} bytes; give 1 to {ADDRESS_BYTES_MAX}"
         ));
     }
+
     let fcm = |address| {
         let address = Some(address);
         Transport::Fcm(v1::Fcm { address })
@@ -193,6 +195,8 @@ fn transport(target: &PushTarget) -> Result<Transport> {
         PushTransport::WebPush => Transport::WebPushUrl(address),
         PushTransport::Webhook => Transport::WebhookToken(address),
     };
+
+    // Only APNs and FCM need an app id.
     let size_min = usize::from(matches!(transport, Transport::Apns(_) | Transport::Fcm(_)));
     let size = target.app_id.len();
     if !(size_min..=APP_ID_BYTES_MAX).contains(&size) {

@@ -40,6 +40,7 @@ pub fn decrypt_notification(
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(failed(error)),
     };
+
     // The lock protects the times against other threads and processes.
     lock_file(&file, IfLocked::Wait).map_err(failed)?;
     let mut stored = Vec::new();
@@ -50,6 +51,7 @@ pub fn decrypt_notification(
     let Some(mut notification) = notification else {
         return Ok(None);
     };
+
     let path = directory.as_ref().join(TIMES_FILE);
     // Without the times the app may show an outdated notification, which is better than none.
     let bytes = fs::read(&path).unwrap_or_default();
@@ -66,6 +68,7 @@ pub fn decrypt_notification(
     if notification.badge.is_some() && times.advance(BADGE.to_owned(), at_ms, 0).is_none() {
         notification.badge = None;
     }
+
     if let Err(error) = fs::write(&path, serde_json::to_vec(&times.0).unwrap_or_default()) {
         tracing::warn!(%error, "cannot store the time of a notification");
     }

@@ -45,6 +45,7 @@ impl Store {
 
     /// Writes a row, of which `unread` messages count in the total.
     pub(crate) fn save_row(&self, row: StoredRow, unread: u32) -> Result<()> {
+        // A hidden row has NULL here, so it is in neither the main list nor the archive.
         let archived = (!row.state.hidden).then_some(row.state.archived);
         let unread = if row.state.hidden { 0 } else { unread };
         let (pinned, inbox_seq) = (row.state.pinned, row.inbox_seq);

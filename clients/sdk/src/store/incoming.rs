@@ -29,7 +29,7 @@ impl Store {
         Ok(value.unwrap_or(false))
     }
 
-    /// Records that it has. Returns the ids of all rows.
+    /// Records that the app has asked for incoming messages. Returns the ids of all rows.
     pub(crate) fn start_incoming(&self) -> Result<Vec<String>> {
         self.execute("UPDATE account SET has_incoming = 1", [])?;
         self.all("SELECT id FROM conversation", [], |row| row.get(0))

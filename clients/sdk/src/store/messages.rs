@@ -1,4 +1,7 @@
-//! Messages and spans.
+//! The stored messages, and their spans.
+//!
+//! A device has only parts of a conversation. A span is a range of positions that it has completely.
+//! After reading the newest page of 120 entries and jumping to 20, it may have the spans 1–45 and 71–120.
 //!
 //! Invariants:
 //! - The spans of a conversation neither overlap nor touch.
@@ -42,6 +45,7 @@ pub(crate) enum Order {
 #[derive(Debug)]
 pub(crate) enum Stored {
     Absent,
+    /// The user cannot see this message. The mark keeps a late copy from bringing it back.
     Hidden,
     Message(Box<v1::Message>),
 }
@@ -122,6 +126,7 @@ impl Store {
         self.execute("INSERT INTO span VALUES (?, ?, ?)", params![id, from, to])
     }
 
+    /// Deletes the messages through `seq`, and cuts the spans to start after it.
     pub(crate) fn delete_through(&self, id: &str, seq: u64) -> Result<()> {
         let rest = self.span_at(id, seq + 1)?;
         let delete = "DELETE FROM message WHERE conversation = ? AND seq <= ?";
@@ -145,7 +150,7 @@ impl Store {
         Ok(stored.unwrap_or(Stored::Absent))
     }
 
-    /// Writes a message. It keeps an item id that it has.
+    /// Writes a message. An item id that is already stored stays.
     pub(crate) fn save_message(&self, message: &v1::Message, item_id: Option<&str>) -> Result<()> {
         self.execute(
             "INSERT INTO message VALUES (?1, ?2, ?3, ?4)

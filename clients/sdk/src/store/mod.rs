@@ -70,6 +70,7 @@ impl Store {
         // `secure_delete` overwrites deleted messages, where that costs no further writes.
         database.execute_batch("PRAGMA journal_mode = WAL; PRAGMA secure_delete = FAST")?;
         schema::prepare(&mut database, &self.user, schema::MIGRATIONS)?;
+
         let owner: String = database.query_row("SELECT user FROM account", [], |row| row.get(0))?;
         if owner != self.user {
             return Err(Error::invalid(format!(

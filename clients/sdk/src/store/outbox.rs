@@ -1,4 +1,7 @@
-//! The entries of the outbox.
+//! The stored outbox: the actions of the user that the cluster has not confirmed.
+//!
+//! All kinds of actions share the columns `seq`, `text` and `body`. For a message, `text` has one word for
+//! each of its files, and one for each small version of a picture.
 
 use carillon_proto::v1;
 use prost::Message as _;
@@ -19,6 +22,7 @@ pub(crate) enum Action {
     Draft { text: String },
 }
 
+/// A message in the outbox.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Outgoing {
     /// Its `first_attempt_ms` is 0 before the first attempt.
@@ -33,7 +37,8 @@ pub(crate) struct Outgoing {
     pub(crate) rejection: Option<Error>,
 }
 
-/// The small version of a picture. It is no attachment: its picture gets its address.
+/// The small version of a picture. It is no attachment: its address goes into the `preview_url` of
+/// its picture.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Preview {
     /// The index of its picture among the attachments.
@@ -113,6 +118,7 @@ impl Store {
             Action::MarkRead { seq } => ("mark_read", *seq, "", Vec::new()),
             Action::Draft { text } => ("draft", 0, text.as_str(), Vec::new()),
         };
+
         self.execute(
             "REPLACE INTO outbox VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
             params![

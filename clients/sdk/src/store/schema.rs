@@ -29,6 +29,7 @@ pub(super) fn prepare(database: &mut Connection, user: &str, migrations: &[&str]
         let message = "a build before SDK 0.4.0 wrote the store; delete its directory";
         return Err(Error::new(Error::STORE_FAILED, message));
     }
+
     let change = database.transaction()?;
     if version == 0 {
         change.execute_batch(include_str!("schema.sql"))?;

@@ -56,9 +56,11 @@ pub async fn run(arguments: &BackupArguments, targets: &Targets) -> anyhow::Resu
     })
 }
 
+/// Creates one backup under a steady client load.
 async fn phase(arguments: &BackupArguments, targets: &Targets) -> anyhow::Result<Phase> {
     let admin = AdminClient::new(&targets.endpoints)?;
     let load = SteadyLoad::start(&arguments.load, targets).await?;
+
     say("creating a backup");
     let began: Nanos = load.now_ns();
     let request = proto::CreateBackupRequest {
@@ -66,6 +68,7 @@ async fn phase(arguments: &BackupArguments, targets: &Targets) -> anyhow::Result
         bytes_per_s_max: arguments.upload_rate * 1_000_000,
         ..proto::CreateBackupRequest::default()
     };
+
     let mut progress = admin.start(request).await?;
     let done = loop {
         let now = progress.next().await?;
@@ -73,6 +76,7 @@ async fn phase(arguments: &BackupArguments, targets: &Targets) -> anyhow::Result
             break done;
         }
     };
+
     let took_s = seconds(load.now_ns() - began);
     Ok(Phase {
         bytes: done.bytes,

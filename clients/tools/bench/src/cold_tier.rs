@@ -27,7 +27,7 @@ use carillon_cli::output;
 /// Fixed seed, so that each run has the same messages.
 const SEED: u64 = 1;
 /// Number of messages in one call.
-const TOGETHER: u64 = 500;
+const MESSAGES_PER_IMPORT: u64 = 500;
 /// Source of the message texts, with the words and phrases of a natural language.
 const PROSE: &str = include_str!("prose.txt");
 /// Time of the first message. The others follow one second apart.
@@ -65,7 +65,9 @@ pub struct ColdTierReport {
     cold_bytes: u64,
     /// Duration of the offload under client load.
     leaving_s: f64,
+    /// What clients saw during the offload.
     beside: SteadyReport,
+    /// Latency of a search for two words, and for the same words as a phrase.
     words: Quantiles,
     phrases: Quantiles,
     /// Latency of pages that are in no node's memory, and of a second read of the same pages.
@@ -77,7 +79,7 @@ pub struct ColdTierReport {
 static WORDS: LazyLock<Vec<&str>> = LazyLock::new(|| PROSE.split_whitespace().collect());
 
 /// Returns a message of about ten words.
-fn says(random: &mut StdRng) -> String {
+fn random_text(random: &mut StdRng) -> String {
     let count = random.random_range(3..18);
     let first = random.random_range(0..WORDS.len() - count);
     WORDS[first..first + count].join(" ")
@@ -97,6 +99,7 @@ pub async fn run(
     let rooms = (0..arguments.conversations)
         .map(|number| ConversationId::direct(&user, &format!("{user}-{number}")));
     let rooms: Vec<ConversationId> = rooms.collect();
+
     say(&format!(
         "filling {} conversations with {} messages each",
         arguments.conversations, arguments.messages
@@ -104,8 +107,9 @@ pub async fn run(
     let admin = AdminClient::new(&targets.endpoints)?;
     let before = hot_bytes(&admin).await?;
     let text_bytes = fill(arguments, targets, &user, &rooms, &mut random).await?;
+
     let filled = Instant::now();
-    while first(&api, &user).await?.is_none() {
+    while first_hit(&api, &user).await?.is_none() {
         ensure!(
             filled.elapsed() < INDEX_LIMIT,
             "the search does not find the last message"
@@ -113,21 +117,23 @@ pub async fn run(
         sleep(POLL_INTERVAL).await;
     }
     let index_lag_s = filled.elapsed().as_secs_f64();
+
     say("searching");
     let clock = Clock::start();
     let (mut words, mut phrases) = (Latencies::default(), Latencies::default());
     for _ in 0..arguments.reads {
-        let text = says(&mut random);
+        let text = random_text(&mut random);
         let some: Vec<&str> = text.split(' ').take(2).collect();
         for (query, latencies) in [
             (some.join(" "), &mut words),
             (format!("\"{}\"", some.join(" ")), &mut phrases),
         ] {
             let from = clock.now_ns();
-            first(&api, &query).await?;
+            first_hit(&api, &query).await?;
             latencies.record(from, clock.now_ns());
         }
     }
+
     let hot_bytes = hot_bytes(&admin).await?.saturating_sub(before);
     let load = SteadyLoad::start(&arguments.load, targets).await?;
     say("offloading messages to the cold tier");
@@ -141,6 +147,7 @@ pub async fn run(
     let leaving_s = seconds(load.now_ns() - began);
     let beside = load.end().await?;
     let tiers = admin.call(GetTiersRequest {}).await?;
+
     say("reading");
     let [cold_pages, warm_pages] = pages(arguments, &api, &rooms, &clock, &mut random).await?;
     Ok(ColdTierReport {
@@ -164,8 +171,8 @@ async fn hot_bytes(admin: &AdminClient) -> anyhow::Result<u64> {
     Ok(shards.iter().map(|shard| shard.hot_bytes).sum())
 }
 
-/// Imports the messages, and returns the size of their text in bytes. Only the last message has a
-/// unique word.
+/// Imports the messages, and returns the size of their text in bytes. The text of the last message is the
+/// user's random name, so a search for it shows when the index is complete.
 async fn fill(
     arguments: &ColdTierArguments,
     targets: &Targets,
@@ -176,14 +183,14 @@ async fn fill(
     let server = BackendClient::new(&targets.endpoints, Credentials::default())?;
     let mut bytes = 0;
     for room in rooms {
-        for first in (1..=arguments.messages).step_by(TOGETHER as usize) {
-            let seqs = first..=arguments.messages.min(first + TOGETHER - 1);
+        for first in (1..=arguments.messages).step_by(MESSAGES_PER_IMPORT as usize) {
+            let seqs = first..=arguments.messages.min(first + MESSAGES_PER_IMPORT - 1);
             let messages = seqs.map(|seq| {
                 let is_last = Some(room) == rooms.last() && seq == arguments.messages;
                 let said = if is_last {
                     user.to_owned()
                 } else {
-                    says(random)
+                    random_text(random)
                 };
                 bytes += said.len() as u64;
                 v1::ImportedMessage {
@@ -201,7 +208,7 @@ async fn fill(
     Ok(bytes)
 }
 
-async fn first(api: &Api, query: &str) -> anyhow::Result<Option<v1::SearchHit>> {
+async fn first_hit(api: &Api, query: &str) -> anyhow::Result<Option<v1::SearchHit>> {
     let request = v1::SearchRequest {
         query: query.to_owned(),
         ..v1::SearchRequest::default()

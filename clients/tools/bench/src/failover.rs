@@ -78,13 +78,14 @@ struct ShardFailover {
 
 /// Results of the sends to all shards.
 struct Probes {
+    /// When the node was lost. `Nanos::MAX` until then, so that no send counts as a later one.
     lost_at: AtomicU64,
     seen: Mutex<Acknowledgements>,
     changed: Notify,
 }
 
 struct Acknowledgements {
-    /// Times of the first acknowledgement, and of the first one for a send after the loss.
+    /// For each shard: the time of its first acknowledgement, and of the first for a send after the loss.
     first: Vec<Option<Nanos>>,
     first_after: Vec<Option<Nanos>>,
     failed: Reasons,
@@ -108,10 +109,10 @@ impl Probes {
     }
 
     /// Waits until the condition is true. Cancel-safe.
-    async fn until(&self, so: impl Fn(&Acknowledgements) -> bool) {
+    async fn until(&self, condition: impl Fn(&Acknowledgements) -> bool) {
         loop {
             let changed = self.changed.notified();
-            if so(&self.seen()) {
+            if condition(&self.seen()) {
                 return;
             }
             changed.await;
@@ -119,20 +120,21 @@ impl Probes {
     }
 }
 
+/// Each shard has one user, so the index of a user is that of its shard.
 impl Listener for Probes {
     fn sent(&self, shard: usize, sent_at: u64, now: Nanos) {
         let mut seen = self.seen();
-        let mut news = false;
+        let mut has_changed = false;
         if seen.first[shard].is_none() {
             seen.first[shard] = Some(now);
-            news = true;
+            has_changed = true;
         }
         let after = sent_at >= self.lost_at.load(Ordering::Relaxed);
         if after && seen.first_after[shard].is_none() {
             seen.first_after[shard] = Some(now);
-            news = true;
+            has_changed = true;
         }
-        if news {
+        if has_changed {
             self.changed.notify_one();
         }
     }
@@ -147,9 +149,9 @@ impl Listener for Probes {
 }
 
 /// Resumes a paused node when this value is dropped.
-struct Continue<'a>(&'a NodeProcess);
+struct ResumeOnDrop<'a>(&'a NodeProcess);
 
-impl Drop for Continue<'_> {
+impl Drop for ResumeOnDrop<'_> {
     fn drop(&mut self) {
         if let Err(error) = self.0.signal(Signal::Continue) {
             say(&format!("cannot resume node {}: {error}", self.0.pid));
@@ -204,7 +206,7 @@ pub async fn run(
     let lost_at = clock.now_ns();
     probes.lost_at.store(lost_at, Ordering::Relaxed);
     lost.1.signal(signal).context("cannot signal the node")?;
-    let _continue = arguments.pause.then(|| Continue(&lost.1));
+    let _continue = arguments.pause.then(|| ResumeOnDrop(&lost.1));
     let recovered = probes.until(|seen| seen.first_after.iter().all(Option::is_some));
     // After a timeout, the report shows which shards are missing.
     let _ = timeout(arguments.timeout, recovered).await;
@@ -280,6 +282,7 @@ fn choose(
             "start all nodes of the cluster",
         ));
     }
+
     let known = targets.nodes.iter();
     let process = known
         .into_iter()
@@ -295,6 +298,7 @@ fn choose(
             "run the benchmark on the machine of the nodes and as their user, or set --pids",
         ));
     };
+
     let others = up
         .iter()
         .filter(|node| node.node_id != lost.node_id)

@@ -102,11 +102,13 @@ impl Group {
         page.await.context("cannot list messages")
     }
 
+    /// Returns the index of the member, and the reaction, that `number` names.
     fn pair(&self, number: usize) -> (usize, String) {
         let reaction = REACTIONS[number % REACTIONS.len()].to_owned();
         (number / REACTIONS.len() % self.members.len(), reaction)
     }
 
+    /// Makes a call as a member at the next node. It retries while nodes are unavailable or overloaded.
     async fn call<Q: Clone, A>(
         &self,
         member: usize,

@@ -26,7 +26,7 @@ const SENDS_AT_ONCE_MAX: usize = 64;
 struct Writers {
     meter: Arc<Meter>,
     /// Time until which each sender must pause, in nanoseconds.
-    silent_until: [AtomicU64; WRITERS.len()],
+    paused_until: [AtomicU64; WRITERS.len()],
 }
 
 impl Listener for Writers {
@@ -39,7 +39,7 @@ impl Listener for Writers {
     }
 
     fn rate_limited(&self, user: usize, until_ns: Nanos) {
-        self.silent_until[user].fetch_max(until_ns, Ordering::Relaxed);
+        self.paused_until[user].fetch_max(until_ns, Ordering::Relaxed);
     }
 
     fn ended(&self, user: usize, why: &str, unanswered: u32) {
@@ -59,7 +59,7 @@ impl HotConversationLoad {
         let users = WRITERS.map(str::to_owned);
         let writers = Arc::new(Writers {
             meter: meter.clone(),
-            silent_until: Default::default(),
+            paused_until: Default::default(),
         });
         let fleet = Fleet::connect(clock, endpoints, &users, WRITERS.len(), writers.clone())
             .await
@@ -94,9 +94,9 @@ async fn write(clock: Clock, fleet: Arc<Fleet>, writers: Arc<Writers>, ticker: T
     for number in 0_usize.. {
         let due = schedule.due(clock.now_ns(), &mut rng);
         let writer = number % WRITERS.len();
-        let silent_until = writers.silent_until[writer].load(Ordering::Relaxed);
+        let paused_until = writers.paused_until[writer].load(Ordering::Relaxed);
         if let Some(due) = due
-            && silent_until <= clock.now_ns()
+            && paused_until <= clock.now_ns()
         {
             let content = writers.meter.content(due, PAYLOAD_BYTES);
             let id = format!("{run:x}-{due:x}");

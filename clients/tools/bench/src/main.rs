@@ -1,8 +1,8 @@
 //! `carillon-bench`, also `carillon bench`: measures a cluster through its client protocol.
 //!
 //! The load generator shares the machine with the cluster, so it uses few resources: one thread,
-//! one task per stream, and plain HTTP/2 or WebSocket frames. Latency counts from the scheduled time of a send, even if
-//! the generator sends it later.
+//! one task per stream, and plain HTTP/2 or WebSocket frames. Latency counts from the scheduled time of
+//! a send, even if the generator sends it later.
 
 mod arguments;
 mod backup;
@@ -60,6 +60,7 @@ fn main() -> ExitCode {
             }
             return live_bench::run(live, &arguments.cluster, arguments.output).await;
         }
+
         let is_default = bench.command.is_none() && bench.standard.is_none();
         let is_crowd = matches!(bench.command, Some(BenchCommand::Crowd(_)));
         if arguments.cluster.is_secured() && !is_default && !is_crowd {
@@ -68,6 +69,7 @@ fn main() -> ExitCode {
                 "measure any other cluster with: carillon bench live",
             ));
         }
+
         let is_worker =
             matches!(&bench.command, Some(BenchCommand::Crowd(crowd)) if crowd.worker.is_some());
         if bench.devices.nats.is_empty() && !is_worker {
@@ -171,6 +173,7 @@ async fn run(
         endpoints: cluster.endpoints.clone(),
         nodes,
     };
+
     let cluster = cluster.clone();
     let bench = move || {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -184,6 +187,7 @@ async fn run(
         .context("the benchmark stopped")?
 }
 
+#[expect(clippy::too_many_lines, reason = "one row for each subcommand")]
 async fn measure(
     arguments: BenchArguments,
     cluster: &Cluster,
@@ -199,6 +203,7 @@ async fn measure(
         dir: arguments.out.as_deref(),
         output,
     };
+
     match &arguments.command {
         None => {
             let load = &arguments.load;

@@ -45,10 +45,13 @@ pub async fn run(arguments: &MergeArguments, targets: &Targets) -> anyhow::Resul
     let admin = AdminClient::new(&targets.endpoints)?;
     let shards = admin.list_shards(None).await;
     let mut shards = shards.context("cannot list the shards")?;
+
+    // Pairs shards with adjacent slots. Shard 0 is the meta group.
     shards.retain(|shard| shard.shard_id != 0);
     shards.sort_by_key(|shard| shard.slot_first);
     let pairs = shards.chunks_exact(2).take(arguments.merges as usize);
     let pairs: Vec<u32> = pairs.map(|pair| pair[0].shard_id).collect();
+
     let load = SteadyLoad::start(&arguments.load, targets).await?;
     say(&format!("merging {} pairs of shards", pairs.len()));
     let (mut merges, mut cancelled) = (0, 0);
@@ -59,13 +62,14 @@ pub async fn run(arguments: &MergeArguments, targets: &Targets) -> anyhow::Resul
             force: false,
         };
         let merge = admin.call(request).await;
-        let gone = merge.with_context(|| format!("cannot merge shard {shard}"))?;
-        if ended(&admin, shard, gone.absorbed_shard_id, arguments.timeout).await? {
+        let started = merge.with_context(|| format!("cannot merge shard {shard}"))?;
+        if wait_for_merge(&admin, shard, started.absorbed_shard_id, arguments.timeout).await? {
             merges += 1
         } else {
             cancelled += 1
         }
     }
+
     let took_s = seconds(load.now_ns() - began);
     Ok(MergeReport {
         merges,
@@ -76,10 +80,10 @@ pub async fn run(arguments: &MergeArguments, targets: &Targets) -> anyhow::Resul
 }
 
 /// Waits until the merge has ended. Returns whether it succeeded.
-async fn ended(
+async fn wait_for_merge(
     admin: &AdminClient,
     shard: u32,
-    gone: u32,
+    absorbed: u32,
     timeout: Duration,
 ) -> anyhow::Result<bool> {
     let deadline = Instant::now() + timeout;
@@ -89,7 +93,7 @@ async fn ended(
         {
             let shards = admin.list_shards(None).await;
             let shards = shards.context("cannot list the shards")?;
-            return Ok(shards.iter().all(|known| known.shard_id != gone));
+            return Ok(shards.iter().all(|known| known.shard_id != absorbed));
         }
         if Instant::now() >= deadline {
             bail!("the merge of shard {shard} is not complete after {timeout:?}");

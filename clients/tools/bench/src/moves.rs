@@ -74,10 +74,12 @@ pub async fn run(arguments: &MovesArguments, targets: &Targets) -> anyhow::Resul
     if before.replicas_placed == 0 {
         bail!("node {} has no replicas", arguments.node);
     }
+
     let bytes = (arguments.gib * f64::from(1 << 30)) as u64;
     let stored_bytes = fill(bytes, targets).await?;
     settle(&admin, arguments).await?;
-    let had = node(&admin, arguments.node).await?;
+
+    let before_emptying = node(&admin, arguments.node).await?;
     let emptied = phase(
         arguments,
         targets,
@@ -88,7 +90,7 @@ pub async fn run(arguments: &MovesArguments, targets: &Targets) -> anyhow::Resul
     let filled = phase(arguments, targets, &admin, proto::NodeState::Active).await?;
     Ok(MovesReport {
         stored_bytes,
-        emptied: emptied.of(&had),
+        emptied: emptied.of(&before_emptying),
         filled: filled.of(&node(&admin, arguments.node).await?),
     })
 }
@@ -116,6 +118,7 @@ pub(super) async fn fill(bytes: u64, targets: &Targets) -> anyhow::Result<u64> {
     let rooms: Vec<ConversationId> = rooms.collect();
     let mut rng = StdRng::from_os_rng();
     let mut filler = vec![0; FILLER_BYTES];
+
     say(&format!("storing {} MiB", bytes >> 20));
     let bar = ProgressBar::new(bytes);
     let (mut sends, mut sent) = (JoinSet::new(), 0);
@@ -139,6 +142,7 @@ pub(super) async fn fill(bytes: u64, targets: &Targets) -> anyhow::Result<u64> {
         }
         bar.set_position(sent);
     }
+
     while let Some(done) = sends.join_next().await {
         done.context("a sender stopped")?
             .context("cannot store the data")?;
@@ -175,6 +179,7 @@ struct PhaseMeasurement {
     seen: SteadyReport,
 }
 
+/// Sets the node's state under a steady client load, and measures the moves that follow.
 async fn phase(
     arguments: &MovesArguments,
     targets: &Targets,
@@ -190,9 +195,10 @@ async fn phase(
     let set = admin.set_node_state(arguments.node, state, false).await;
     set.context("cannot set the state of the node")?;
     settle(admin, arguments).await?;
-    // Subtract the queries after the last move.
-    let looks = POLL_INTERVAL * QUIET_POLLS;
-    let took_s = seconds(load.now_ns() - began) - looks.as_secs_f64();
+
+    // `settle` keeps polling after the last move. That time is not part of the moves.
+    let quiet_time = POLL_INTERVAL * QUIET_POLLS;
+    let took_s = seconds(load.now_ns() - began) - quiet_time.as_secs_f64();
     Ok(PhaseMeasurement {
         took_s,
         seen: load.end().await?,

@@ -119,6 +119,7 @@ fn listener(address: SocketAddr) -> Option<u32> {
     if sockets.is_empty() {
         return None;
     }
+
     let pids = fs::read_dir("/proc").ok()?.filter_map(|entry| {
         let name = entry.ok()?.file_name();
         name.to_str()?.parse::<u32>().ok()
@@ -157,7 +158,8 @@ fn listening_inodes(table: &str, port: u16) -> Vec<u64> {
 
 /// Returns the user and system time of a `/proc/PID/stat`, in clock ticks.
 fn cpu_ticks(stat: &str) -> Option<u64> {
-    // The name in brackets may contain spaces. The field after it has the number 3.
+    // The name in brackets may contain spaces. The field after it has the number 3, and the two times
+    // are the fields 14 and 15.
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_whitespace().skip(11);
     let user: u64 = fields.next()?.parse().ok()?;

@@ -93,6 +93,7 @@ pub async fn run(arguments: &OpenArguments, targets: &Targets) -> anyhow::Result
             open: Latencies::default(),
         });
     }
+
     idle_cpu(&targets.nodes).await;
     say(&format!("opening both for {:?}", arguments.duration));
     let clock = Clock::start();
@@ -105,6 +106,7 @@ pub async fn run(arguments: &OpenArguments, targets: &Targets) -> anyhow::Result
             opened.open(&clock, arguments.missed).await?;
         }
     }
+
     let conversations = both.iter().map(|opened| ConversationReport {
         reactions: opened.reactions,
         page: opened.page.quantiles(),
@@ -196,8 +198,8 @@ impl OpenReport {
                 ("changes", &one.changes),
                 ("both", &one.open),
             ] {
-                let lead = [one.reactions.to_string(), latencies.count.to_string()];
-                table.add_row(latency_row(lead, what, latencies));
+                let first_cells = [one.reactions.to_string(), latencies.count.to_string()];
+                table.add_row(latency_row(first_cells, what, latencies));
             }
         }
         output::show(&table)

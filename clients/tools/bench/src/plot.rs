@@ -58,6 +58,7 @@ fn render(report: &StandardReport, path: &Path) -> Result<(), Box<dyn std::error
     let lowest = values().fold(1.0, f64::min);
     let highest = values().fold(10.0, f64::max);
     let rate_max = steps.iter().map(|s| s.acked_per_s).fold(1.0, f64::max);
+
     let root = SVGBackend::new(path, SIZE).into_drawing_area();
     root.fill(&WHITE)?;
     let mut chart = ChartBuilder::on(&root)
@@ -77,6 +78,7 @@ fn render(report: &StandardReport, path: &Path) -> Result<(), Box<dyn std::error
         .y_label_formatter(&|ms| format!("{ms}"))
         .label_style((FONT, 14))
         .draw()?;
+
     for series in SERIES {
         let points: Vec<(f64, f64)> = steps
             .iter()
@@ -93,6 +95,7 @@ fn render(report: &StandardReport, path: &Path) -> Result<(), Box<dyn std::error
             .map(|point| Circle::new(point, 3, series.colour.filled()));
         chart.draw_series(marks)?;
     }
+
     chart
         .configure_series_labels()
         .position(SeriesLabelPosition::UpperLeft)

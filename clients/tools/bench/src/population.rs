@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The peers of each user in direct conversations: the users at these distances.
 const PEER_OFFSETS: [usize; 4] = [1, 17, 257, 1031];
 
-/// A conversation, and the indices of its members.
+/// A conversation of any kind, and the indices of its members.
 pub struct Room {
     pub id: Bytes,
     pub members: Vec<usize>,
@@ -103,7 +103,7 @@ impl Population {
     }
 
     /// Waits until all users are in the common conversation.
-    pub async fn gathered(&self, endpoint: &str) -> anyhow::Result<()> {
+    pub async fn wait_until_all_present(&self, endpoint: &str) -> anyhow::Result<()> {
         let id = String::from_utf8_lossy(&self.rooms[0].id).into_owned();
         let deadline = Instant::now() + GATHER_LIMIT;
         let mut chat = ChatClient::new(channel(endpoint)?);
@@ -112,14 +112,14 @@ impl Population {
                 conversation_id: id.clone(),
             };
             let answer = chat.get_conversation(request_as(&self.users[0], request)?);
-            let there = answer.await?.into_inner().conversation;
-            let there = there.map_or(0, |room| room.participant_count as usize);
-            if there >= self.users.len() {
+            let present = answer.await?.into_inner().conversation;
+            let present = present.map_or(0, |room| room.participant_count as usize);
+            if present >= self.users.len() {
                 return Ok(());
             }
             ensure!(
                 Instant::now() < deadline,
-                "timeout: only {there} users are in {id}"
+                "timeout: only {present} users are in {id}"
             );
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -178,6 +178,7 @@ impl Population {
 }
 
 impl Population {
+    /// Creates a group with as many members as one call allows, and adds the rest in further calls.
     async fn create(&self, channel: Channel, room: &Room) -> anyhow::Result<()> {
         let present = room.members.iter().map(|user| self.users[*user].clone());
         let offline_members =

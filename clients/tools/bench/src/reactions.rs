@@ -93,6 +93,7 @@ async fn measure(
         Some(program) => send_with(program, &group, &targets.endpoints)?,
         None => group.send(TEXT).await?,
     };
+
     let cpu_before = idle_cpu(&targets.nodes).await;
     say(&format!("reacting for {:?}", arguments.duration));
     let (clock, began) = (Clock::start(), Instant::now());
@@ -114,6 +115,7 @@ async fn measure(
         anyhow::Ok(())
     };
     try_join_all((0..callers).map(react)).await?;
+
     let seconds = began.elapsed().as_secs_f64();
     let cpu = idle_cpu(&targets.nodes).await.zip(cpu_before);
     let cpu = cpu.map(|(after, before)| after.saturating_sub(before));
@@ -163,13 +165,13 @@ impl ReactionsReport {
         ]);
         for group in &self.groups {
             let cpu = group.cpu_us_per_reaction;
-            let lead = [
+            let first_cells = [
                 group.members.to_string(),
                 format!("{:.0}", group.reactions_per_s),
                 cpu.map_or_else(|| "-".to_owned(), |cpu| format!("{cpu:.0} µs")),
                 group.retries.to_string(),
             ];
-            table.add_row(latency_row(lead, "call", &group.latency));
+            table.add_row(latency_row(first_cells, "call", &group.latency));
         }
         output::show(&table)
     }

@@ -75,6 +75,7 @@ pub async fn run(
         .map(|endpoint| channel(endpoint))
         .collect::<anyhow::Result<Vec<_>>>()?;
     fill(&channels, arguments).await?;
+
     let clock = Clock::start();
     let (mut list, mut unchanged) = (Latencies::default(), Latencies::default());
     let mut failed = 0;
@@ -97,6 +98,8 @@ pub async fn run(
             Ok(page) if !page.conversations.is_empty() => list.record(from, clock.now_ns()),
             _ => failed += 1,
         }
+
+        // A device that is up to date asks for the changes, and gets none.
         let Ok(page) = page else { continue };
         let from = clock.now_ns();
         match conversations(channel, arguments.page, Some(page.change_token)).await {
@@ -104,6 +107,7 @@ pub async fn run(
             _ => failed += 1,
         }
     }
+
     say("reading all missed messages");
     let mut catch_up = Latencies::default();
     let mut missed = 0;
@@ -113,6 +117,7 @@ pub async fn run(
         missed = sync_all(channel).await?;
         catch_up.record(from, clock.now_ns());
     }
+
     Ok(ReconnectReport {
         conversations: arguments.conversations,
         missed,

@@ -99,8 +99,8 @@ impl Step {
     }
 
     /// Describes all problems; empty if there were none.
-    fn wrongs(&self) -> Vec<String> {
-        let mut wrongs: Vec<String> = self
+    fn problems(&self) -> Vec<String> {
+        let mut problems: Vec<String> = self
             .failed
             .iter()
             .map(|(reason, count)| format!("{count} × {reason}"))
@@ -114,10 +114,10 @@ impl Step {
         ];
         for (count, what) in counts {
             if count > 0 {
-                wrongs.push(format!("{count} {what}"));
+                problems.push(format!("{count} {what}"));
             }
         }
-        wrongs
+        problems
     }
 
     /// Describes the variation within the window; `None` if the window was too short.
@@ -185,16 +185,16 @@ impl StandardReport {
         output::line("")?;
         self.show_usage()?;
         for step in &self.steps {
-            let wrongs = step.wrongs();
-            if !wrongs.is_empty() {
+            let problems = step.problems();
+            if !problems.is_empty() {
                 output::line(&format!(
                     "at {}/s: {}",
                     step.offered_shown(),
-                    wrongs.join(", ")
+                    problems.join(", ")
                 ))?;
             }
         }
-        if self.steps.iter().all(|step| step.wrongs().is_empty()) {
+        if self.steps.iter().all(|step| step.problems().is_empty()) {
             output::line("no errors, no missing messages, no elections")?;
         }
         Ok(())
@@ -254,11 +254,11 @@ impl StandardReport {
 
 /// Returns a table row with latencies after some other cells.
 pub fn latency_row<const N: usize>(
-    lead: [String; N],
+    first_cells: [String; N],
     what: &str,
     quantiles: &Quantiles,
 ) -> Vec<String> {
-    let mut row = lead.to_vec();
+    let mut row = first_cells.to_vec();
     row.push(what.to_owned());
     let values = [
         quantiles.p50_ms,

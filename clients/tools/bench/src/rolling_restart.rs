@@ -44,6 +44,7 @@ pub async fn run(
 ) -> anyhow::Result<RollingRestartReport> {
     let admin = AdminClient::new(&targets.endpoints)?;
     let nodes = rolling_restart::all(&admin).await?;
+
     let load = SteadyLoad::start(&arguments.load, targets).await?;
     say(&format!("restarting {} nodes", nodes.len()));
     let began = load.now_ns();

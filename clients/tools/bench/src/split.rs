@@ -44,13 +44,17 @@ pub async fn run(arguments: &SplitArguments, targets: &Targets) -> anyhow::Resul
     let admin = AdminClient::new(&targets.endpoints)?;
     let shards = admin.list_shards(None).await;
     let shards = shards.context("cannot list the shards")?;
-    let wide = |shard: &u32| {
+    let has_several_slots = |shard: &u32| {
         let known = shards.iter().find(|known| known.shard_id == *shard);
         known.is_some_and(|known| known.slot_first < known.slot_last)
     };
     let ids = shards.iter().map(|shard| shard.shard_id);
-    let ids: Vec<u32> = ids.filter(|shard| *shard != 0).filter(wide).collect();
+    let ids: Vec<u32> = ids
+        .filter(|shard| *shard != 0)
+        .filter(has_several_slots)
+        .collect();
     let ids = &ids[..ids.len().min(arguments.splits as usize)];
+
     let load = SteadyLoad::start(&arguments.load, targets).await?;
     say(&format!("splitting {} shards", ids.len()));
     let began: Nanos = load.now_ns();
@@ -62,6 +66,7 @@ pub async fn run(arguments: &SplitArguments, targets: &Targets) -> anyhow::Resul
         };
         let split = admin.call(request).await;
         let new = split.with_context(|| format!("cannot split shard {shard}"))?;
+
         let deadline = Instant::now() + arguments.timeout;
         loop {
             // The shard does not exist until the cluster map contains it.
@@ -79,6 +84,7 @@ pub async fn run(arguments: &SplitArguments, targets: &Targets) -> anyhow::Resul
             sleep(POLL_INTERVAL).await;
         }
     }
+
     let took_s = seconds(load.now_ns() - began);
     Ok(SplitReport {
         splits: ids.len() as u32,

@@ -91,6 +91,7 @@ struct Run<'a> {
     clock: Clock,
     ticker: Ticker,
     rng: StdRng,
+    /// The random id of this run, which makes its message ids unique.
     run: u64,
     nodes: &'a [NodeProcess],
     admin: AdminClient,
@@ -108,35 +109,11 @@ pub async fn run(
             "measure idle connections without --standard",
         ));
     }
+
     let users = load.users.unwrap_or(USERS) as usize;
-    let is_together = arguments.room || arguments.broadcast;
-    let has_groups = !arguments.direct && !is_together;
-    if has_groups && load.members as usize > users {
-        return Err(advised(
-            "--members is larger than --users",
-            "use more --users or fewer --members",
-        ));
-    }
     let seed = load.seed.unwrap_or_else(rand::random);
-    let population = if arguments.direct {
-        Population::direct(users)
-    } else if arguments.room {
-        Population::together(users, "bench-room")
-    } else if arguments.broadcast {
-        Population::together(users, "broadcast:everyone")
-    } else {
-        let groups = arguments.groups as usize;
-        let offline_members = arguments.offline_members as usize;
-        Population::groups(users, groups, load.members as usize, offline_members)
-    };
-    if is_together {
-        let endpoint = &targets.endpoints[0];
-        population.open(endpoint, arguments.room).await?;
-    }
-    if has_groups {
-        say(&format!("creating {} groups", arguments.groups));
-        population.create_groups(&targets.endpoints).await?;
-    }
+    let population = create_conversations(load, arguments, users, targets).await?;
+
     let channels = (arguments.channels as usize).min(users);
     say(&format!(
         "connecting {users} users: one stream each, over {channels} TCP connections"
@@ -157,12 +134,15 @@ pub async fn run(
         say("entering the room");
         fleet.enter(&population.rooms[0].id);
     }
-    if is_together {
-        population.gathered(&targets.endpoints[0]).await?;
+    if arguments.room || arguments.broadcast {
+        population
+            .wait_until_all_present(&targets.endpoints[0])
+            .await?;
     }
     if let Some(period) = arguments.cursor_acks {
         tokio::spawn(fleet.clone().acknowledge_every(period));
     }
+
     let mut run = Run {
         load,
         arguments,
@@ -190,6 +170,45 @@ pub async fn run(
     })
 }
 
+/// Assigns the users to conversations, and creates those that need it.
+async fn create_conversations(
+    load: &LoadArguments,
+    arguments: &StandardArguments,
+    users: usize,
+    targets: &Targets,
+) -> anyhow::Result<Population> {
+    let is_together = arguments.room || arguments.broadcast;
+    let has_groups = !arguments.direct && !is_together;
+    if has_groups && load.members as usize > users {
+        return Err(advised(
+            "--members is larger than --users",
+            "use more --users or fewer --members",
+        ));
+    }
+
+    let population = if arguments.direct {
+        Population::direct(users)
+    } else if arguments.room {
+        Population::together(users, "bench-room")
+    } else if arguments.broadcast {
+        Population::together(users, "broadcast:everyone")
+    } else {
+        let groups = arguments.groups as usize;
+        let offline_members = arguments.offline_members as usize;
+        Population::groups(users, groups, load.members as usize, offline_members)
+    };
+
+    if is_together {
+        let endpoint = &targets.endpoints[0];
+        population.open(endpoint, arguments.room).await?;
+    }
+    if has_groups {
+        say(&format!("creating {} groups", arguments.groups));
+        population.create_groups(&targets.endpoints).await?;
+    }
+    Ok(population)
+}
+
 impl Run<'_> {
     fn shape(&self, seed: u64) -> Shape {
         let arguments = self.arguments;
@@ -214,6 +233,7 @@ impl Run<'_> {
         }
     }
 
+    /// Measures the rates in order, until the cluster is saturated.
     async fn steps(&mut self, hot: Option<&HotConversationLoad>) -> Vec<Step> {
         let mut steps = Vec::new();
         for rate in &self.load.rate {
@@ -240,12 +260,14 @@ impl Run<'_> {
         if let Some(hot) = hot {
             hot.count(from, to);
         }
+
         let mut schedule = Schedule::new(self.load.arrival, f64::from(rate), start);
         let terms_before = self.terms().await;
         self.drive(&mut schedule, from).await;
         let before = Sample::take(self);
         self.drive(&mut schedule, to).await;
         let after = Sample::take(self);
+
         let drained = timeout(DRAIN_LIMIT, self.meter.settled()).await.is_ok();
         let elections = match (terms_before, self.terms().await) {
             (Some(before), Some(after)) => Some(new_terms(&before, &after)),
@@ -260,7 +282,7 @@ impl Run<'_> {
         }
     }
 
-    /// Sends the messages that are due until then.
+    /// Sends each scheduled message at its time, and returns at the time `until`.
     async fn drive(&mut self, schedule: &mut Schedule, until: Nanos) {
         loop {
             let now = self.clock.now_ns();

@@ -1,8 +1,6 @@
 //! Clients with the SDK that send at a steady rate while an operation changes the cluster. The
 //! results compare the time before the operation with the time during it. Latency counts from the
 //! scheduled time of a send.
-//!
-//! This module owns the results, which are protected by a mutex.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -59,9 +57,11 @@ pub struct SteadyReport {
 }
 
 struct Measurements {
+    /// When the operation began; `None` during the baseline.
     began: Option<Nanos>,
     baseline: Latencies,
     meanwhile: Latencies,
+    /// The time of the last acknowledgement.
     last_at: Nanos,
     longest_pause: Nanos,
     sent: u64,
@@ -111,10 +111,12 @@ impl SteadyLoad {
             reconnects: 0,
             failed: BTreeMap::new(),
         }));
+
         let clients = connect(arguments.clients, targets, &shared).await?;
         let stop = Arc::new(Notify::new());
         let load = load(clients, arguments.rate, clock, shared.clone(), stop.clone());
         let load = tokio::spawn(load);
+
         tokio::time::sleep(arguments.baseline).await;
         seen(&shared).began = Some(clock.now_ns());
         Ok(Self {
@@ -170,6 +172,7 @@ async fn connect(
             .connect()
             .await
             .with_context(|| format!("cannot connect client {number}"))?;
+
         let mut events = client.events().context("the events are taken once")?;
         let shared = shared.clone();
         tokio::spawn(async move {
@@ -222,6 +225,7 @@ async fn load(
         }
         while sends.try_join_next().is_some() {}
     }
+
     let drained = async { while sends.join_next().await.is_some() {} };
     tokio::time::timeout(DRAIN_LIMIT, drained)
         .await

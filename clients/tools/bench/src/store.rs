@@ -71,10 +71,15 @@ struct Pump {
     clock: Clock,
     run: u64,
     payload: usize,
+    /// Only makes the contents of the messages.
     stamp: Meter,
+    /// The conversations of each sender.
     rooms: Vec<Vec<Bytes>>,
+    /// The last request id. An id is the time of its send, and is unique.
     last: AtomicU64,
+    /// Its `to` is 0 outside the measurement, and acknowledgements do not count then.
     window: Mutex<Window>,
+    /// Weak, because the fleet holds this pump as its listener.
     fleet: OnceLock<Weak<Fleet>>,
 }
 
@@ -86,6 +91,7 @@ pub async fn run(arguments: &StoreArguments, targets: &Targets) -> anyhow::Resul
             "use more --streams or fewer --in-flight",
         ));
     }
+
     let users: Vec<String> = (0..streams).map(|n| format!("bench-s{n}")).collect();
     let rooms = |user: &String| {
         let peers = 0..ROOMS_PER_SENDER;
@@ -110,6 +116,7 @@ pub async fn run(arguments: &StoreArguments, targets: &Targets) -> anyhow::Resul
         .await
         .context("cannot connect the senders")?;
     let _ = pump.fleet.set(Arc::downgrade(&fleet));
+
     say(&format!(
         "storing for {:?}, {} sends in flight",
         arguments.duration, arguments.in_flight
@@ -118,6 +125,7 @@ pub async fn run(arguments: &StoreArguments, targets: &Targets) -> anyhow::Resul
         pump.next(n % streams);
     }
     tokio::time::sleep(arguments.warmup).await;
+
     let before: Vec<_> = targets.nodes.iter().map(|n| Usage::of(n.pid)).collect();
     let own_before = Usage::own();
     pump.window().from = clock.now_ns();
@@ -127,6 +135,7 @@ pub async fn run(arguments: &StoreArguments, targets: &Targets) -> anyhow::Resul
     let seconds = (clock.now_ns() - window.from) as f64 / 1e9;
     let after: Vec<_> = targets.nodes.iter().map(|n| Usage::of(n.pid)).collect();
     let own_after = Usage::own();
+
     Ok(StoreReport {
         streams,
         tcp_connections: fleet.connections(),

@@ -143,12 +143,14 @@ impl Cluster {
         if let Some(found) = &self.found {
             return Ok(found.clone());
         }
+
         let read = |option: &str, path: &Path| {
             let text = std::fs::read_to_string(path);
             text.with_context(|| {
                 format!("cannot read {} ({})", path.display(), origin(option, path))
             })
         };
+
         let secret = match (&self.token_file, &self.certificate) {
             (Some(path), _) => Some(("token-file", path)),
             (None, Some(path)) => Some(("certificate", path)),
@@ -165,6 +167,7 @@ impl Cluster {
                 path.display()
             );
         }
+
         let mut credentials = match ca_certificate {
             Some(pem) => Credentials::default().ca(pem),
             None => Credentials::default(),
@@ -180,6 +183,7 @@ impl Cluster {
             credentials =
                 credentials.certificate(read("certificate", certificate)?, read("key", key)?);
         }
+
         if let Some(path) = self.token_file.clone() {
             // The file must have a token now. If it is empty later, the cluster rejects the
             // credentials.

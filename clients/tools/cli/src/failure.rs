@@ -19,6 +19,7 @@ struct ErrorWithAdvice {
     advice: String,
 }
 
+/// Creates an error with advice, which `explain` prints after `do:`.
 pub fn advised(message: impl Into<String>, advice: impl Into<String>) -> anyhow::Error {
     anyhow::Error::new(ErrorWithAdvice {
         message: message.into(),
@@ -57,9 +58,11 @@ pub fn explain(error: &anyhow::Error, output: Output) {
             causes.push(cause);
         }
     }
+
     let what = causes.remove(0);
     let why = causes.join(": ");
     let advice = advice_on(error);
+
     let text = match output {
         Output::Table => {
             let mut text = format!("error: {what}\n");
@@ -87,6 +90,7 @@ pub fn explain(error: &anyhow::Error, output: Output) {
     let _ = io::stderr().write_all(text.as_bytes());
 }
 
+/// Returns the text of one cause. It replaces the obscure HTTP/2 error of a missing `--ca`.
 fn describe(cause: &(dyn std::error::Error + 'static)) -> String {
     match cause.downcast_ref::<ClientError>() {
         Some(ClientError::Unavailable {
@@ -107,10 +111,12 @@ pub fn is_closed_pipe(error: &anyhow::Error) -> bool {
     })
 }
 
+/// Returns what the user can do: the advice of the command, else the usual one for the client's error.
 fn advice_on(error: &anyhow::Error) -> Option<String> {
     if let Some(advised) = error.downcast_ref::<ErrorWithAdvice>() {
         return Some(advised.advice.clone());
     }
+
     let text = match error.downcast_ref::<ClientError>()? {
         ClientError::Unavailable { message, .. } if message.contains(TLS_ANSWER) => {
             "set --ca (CARILLON_CA) to the file with the cluster's CA certificate"

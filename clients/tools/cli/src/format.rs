@@ -179,8 +179,8 @@ fn notifications(setting: Option<&v1::NotificationSetting>, now_ms: i64) -> Opti
 /// Describes a user's settings for a conversation; mostly empty.
 pub fn state(state: &v1::ConversationState, now_ms: i64) -> String {
     let mut words = Vec::new();
-    let mut say = |is_so, word: &str| {
-        if is_so {
+    let mut say = |applies, word: &str| {
+        if applies {
             words.push(word.to_owned());
         }
     };

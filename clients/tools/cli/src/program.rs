@@ -25,6 +25,7 @@ pub fn run(output: Output, command: impl Future<Output = anyhow::Result<ExitCode
             return ExitCode::FAILURE;
         }
     };
+
     let code = match runtime.block_on(command) {
         Ok(code) => code,
         Err(error) if failure::is_closed_pipe(&error) => ExitCode::SUCCESS,
@@ -33,6 +34,7 @@ pub fn run(output: Output, command: impl Future<Output = anyhow::Result<ExitCode
             ExitCode::FAILURE
         }
     };
+
     // Do not wait for a thread that may still read from the terminal.
     runtime.shutdown_background();
     code
@@ -71,6 +73,7 @@ pub fn become_program(program: &str) -> anyhow::Error {
     } else {
         PathBuf::from(program)
     };
+
     // A link of that name to this program would start it in an endless loop.
     if path.canonicalize().is_ok_and(|path| path == own) {
         return advised(
@@ -81,6 +84,7 @@ pub fn become_program(program: &str) -> anyhow::Error {
             format!("replace the link with the program {program}"),
         );
     }
+
     let error = std::process::Command::new(path)
         .arg0(NAME)
         .args(std::env::args_os().skip(1))

@@ -82,6 +82,7 @@ pub fn fit(content: &mut v1::Content) -> bool {
         content.mentioned_user_ids.sort_unstable();
         content.mentioned_user_ids.dedup();
     }
+
     let before = (counts(content), content.encoded_len());
     content.mentioned_user_ids.truncate(MENTIONS_MAX as usize);
     content.attachments.retain_mut(fit_attachment);
@@ -94,6 +95,7 @@ pub fn fit(content: &mut v1::Content) -> bool {
         attributes += 1;
         attributes <= ATTRIBUTES_MAX as usize && (1..=LABEL_BYTES_MAX).contains(&name.len())
     });
+
     // Each round makes the content smaller. The text is worth more than its styles.
     while let excess @ 1.. = content.encoded_len().saturating_sub(CONTENT_BYTES_MAX) {
         let styles = content.styles.iter().map(v1::TextStyle::encoded_len);
@@ -109,6 +111,8 @@ pub fn fit(content: &mut v1::Content) -> bool {
             break;
         }
     }
+
+    // A shortened text may end before some of its styles.
     if !content.styles.is_empty() {
         let end = style_length(&content.text);
         let is_within = |style: &v1::TextStyle| style.start.saturating_add(style.length) <= end;
@@ -117,7 +121,7 @@ pub fn fit(content: &mut v1::Content) -> bool {
     before != (counts(content), content.encoded_len())
 }
 
-/// Returns whether the style is usable.
+/// Drops a style's language if it is too long. Returns whether the style is usable.
 fn fit_style(style: &mut v1::TextStyle) -> bool {
     match &mut style.style {
         None => return false,
@@ -128,7 +132,7 @@ fn fit_style(style: &mut v1::TextStyle) -> bool {
     style.length > 0
 }
 
-/// Returns whether the attachment is usable.
+/// Shortens the texts of an attachment to their limits. Returns whether the attachment is usable.
 fn fit_attachment(attachment: &mut v1::Attachment) -> bool {
     cut(&mut attachment.fallback, DESCRIPTION_BYTES_MAX);
     let Some(kind) = &mut attachment.kind else {
@@ -152,6 +156,7 @@ fn fit_attachment(attachment: &mut v1::Attachment) -> bool {
         Kind::Forwarded(forwarded) => _ = cut(&mut forwarded.title, LABEL_BYTES_MAX),
         _ => {}
     }
+
     let Some(media) = media_of(kind) else {
         return true;
     };

@@ -1,4 +1,5 @@
-//! Sorts records of a fixed size on disk, and finds them there.
+//! Sorts records of a fixed size on disk, and finds them there. A record is an array of `WORDS` numbers,
+//! and sorts by its first word, then by its second, and so on.
 //!
 //! The files have no names, so that nothing remains of them when the process is killed.
 
@@ -42,6 +43,7 @@ impl Spool {
     }
 }
 
+/// Appends records to a temporary file, in the given order.
 pub(crate) struct RecordWriter<const WORDS: usize>(Spool);
 
 impl<const WORDS: usize> RecordWriter<WORDS> {
@@ -153,12 +155,15 @@ impl<const WORDS: usize> Sorter<WORDS> {
         self.write_run()?;
         drop(self.run);
         let records = self.runs.finish()?;
+
         let starts = (0..records.count).step_by(RUN_RECORDS_MAX);
         let runs = starts.map(|start| Run {
             unread: start..records.count.min(start + RUN_RECORDS_MAX as u64),
             buffer: Vec::new().into_iter(),
         });
         let mut runs: Vec<Run<WORDS>> = runs.collect();
+
+        // The heap has the smallest remaining record of each run.
         let mut heads = BinaryHeap::new();
         for (index, run) in runs.iter_mut().enumerate() {
             heads.extend(run.next(&records)?.map(|head| Reverse((head, index))));

@@ -27,7 +27,7 @@ pub fn posts_id(author: &str) -> String {
     format!("posts:{author}")
 }
 
-/// Returns the user in the id of such a conversation.
+/// Returns the user in an id of [`posts_id`].
 pub(crate) fn author(conversation: &str) -> Option<&str> {
     conversation.strip_prefix("posts:")
 }

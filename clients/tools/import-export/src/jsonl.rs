@@ -125,6 +125,8 @@ pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), R
     }
 }
 
+/// Converts a line to the item that it describes.
+#[expect(clippy::too_many_lines, reason = "one row for each kind of line")]
 fn item(line: Value) -> serde_json::Result<Item> {
     Ok(match serde_json::from_value(line)? {
         Line::User {
@@ -295,6 +297,7 @@ pub fn write(out: &mut dyn Write, item: &Item) -> io::Result<()> {
             last: piece.is_last,
         },
     };
+
     serde_json::to_writer(&mut *out, &line)?;
     out.write_all(b"\n")
 }

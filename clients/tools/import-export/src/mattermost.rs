@@ -37,8 +37,10 @@ const LEVELS: [(&str, v1::NotificationLevel); 3] = [
     ("none", v1::NotificationLevel::None),
 ];
 
+/// Passes the items of each line to `sink`. Fails if no line looks like one of Mattermost.
 pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), ReadError> {
-    // The conversations between users, and the users. Users precede the posts that mention them.
+    // `known` has the ids of the direct conversations and private groups so far. `users` has the user
+    // names, which precede the posts that mention them.
     let (mut known, mut users) = (HashSet::new(), HashSet::new());
     let (mut is_export, mut has_team) = (false, false);
     each_line(input, sink, |line, entry| {
@@ -49,13 +51,14 @@ pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), R
                 "emoji" => Omission::CustomEmoji,
                 // A channel was public only within its team.
                 "team" if std::mem::replace(&mut has_team, true) => Omission::AccessLimit,
-                // Without their fields.
+                // The line names a known type, but lacks the field with its data.
                 _ if LINE_KINDS.contains(&kind.as_str()) => Omission::UnreadableEntry,
                 _ => Omission::OtherData,
             };
             entry.omit_part(what, &kind);
             return Ok(());
         };
+
         let value = &line[kind];
         is_export |= line["type"] == kind || kind != "user";
         match kind {
@@ -90,6 +93,7 @@ pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), R
             _ => Ok(()),
         }
     })?;
+
     if is_export {
         Ok(())
     } else {
@@ -114,6 +118,7 @@ fn person(user: &Value, entry: &mut Entry<'_>) -> io::Result<()> {
         name = first_text([&user["nickname"], &user["display_name"]]).unwrap_or_default();
     }
     let mut account = described(User::named(id.clone(), name), user);
+
     // Carillon has one level for all devices. The higher one loses no notification.
     let levels = ["mobile", "desktop"].map(|device| level(&user["notify_props"][device]));
     let is_chosen = |level: &v1::NotificationLevel| levels.contains(&Some(*level));
@@ -127,12 +132,14 @@ fn person(user: &Value, entry: &mut Entry<'_>) -> io::Result<()> {
     // At this level Mattermost notifies of all direct messages, which the setting would silence.
     let channel_level = account_level.filter(|level| *level == v1::NotificationLevel::Mentions);
     entry.sink.push(Item::User(account))?;
+
     if text(&user["email"]).is_some() {
         entry.omit_part(Omission::Account, &id);
     }
     if has_role(user, "system_guest") {
         entry.omit_part(Omission::AccessLimit, &id);
     }
+
     for team in entry.list(user, "teams") {
         for channel in entry.list(team, "channels") {
             let Some(conversation) = channel_id(&team["name"], &channel["name"]) else {
@@ -234,7 +241,7 @@ fn choices(
     })
 }
 
-/// The same for all users of a conversation between them.
+/// Passes on the choices of all users of a direct conversation or a private group.
 fn direct_choices(
     channel: &Value,
     participants: &[Value],
@@ -361,11 +368,13 @@ fn message(
     let Some(sent_at_ms) = milliseconds(&post["create_at"]) else {
         return entry.skip(Omission::NoTime);
     };
+
     for field in ["flagged_by", "thread_followers"] {
         if !entry.list(post, field).is_empty() {
             entry.omit_part(Omission::UnsupportedPart, field);
         }
     }
+
     let (mut marked, props) = (entry.text(post, "message"), &post["props"]);
     // Webhooks use Slack's attachments, and may have a name of their own.
     for preview in slack::append_cards(&mut marked, props, entry) {
@@ -384,6 +393,7 @@ fn message(
     content
         .attributes
         .extend(author.map(|name| ("author".to_owned(), name)));
+
     for attachment in entry.list(post, "attachments") {
         let Some(path) = text(&attachment["path"]) else {
             entry.omit(Omission::FileNotExported);
@@ -400,6 +410,7 @@ fn message(
     if content::is_empty(&content) {
         return entry.skip(Omission::NoText);
     }
+
     let mut message = Message {
         conversation: conversation.to_owned(),
         id: message_id(post),

@@ -1,4 +1,5 @@
-//! The account of everything that an import or an export leaves out.
+//! Counts everything that an import or an export leaves out. Each such thing is an omission, and has a
+//! kind and a location, such as `user alice`.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -114,6 +115,7 @@ impl Omission {
     }
 }
 
+/// The omissions of one kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Their number.
@@ -135,8 +137,7 @@ struct State {
 }
 
 impl Omissions {
-    /// Creates an account that also writes each omission to `list`: its kind, a tab and its
-    /// location.
+    /// Creates a counter that also writes each omission to `list`: its kind, a tab and its location.
     pub fn listed_in(list: Box<dyn Write + Send>) -> Self {
         Self(Mutex::new(State {
             list: Some(list),
@@ -152,6 +153,7 @@ impl Omissions {
         if !is_example && state.list.is_none() {
             return;
         }
+
         let mut location = location.replace(char::is_control, " ");
         cut(&mut location, LOCATION_BYTES_MAX);
         if let Some(list) = &mut state.list

@@ -64,20 +64,9 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
         why,
     };
     let mut archive = ZipArchive::new(input).map_err(|error| wrong_format(error.to_string()))?;
-    let mut files = Vec::new();
-    for (index, raw) in archive.file_names_raw().enumerate() {
-        // Slack does not mark its names as UTF-8.
-        let name = match (str::from_utf8(raw), archive.name_for_index(index)) {
-            (Err(_), Some(Ok(name))) => name,
-            _ => String::from_utf8_lossy(raw),
-        };
-        let path = composed(&name).replace('\\', "/");
-        if !path.ends_with('/') {
-            files.push((Role::of(&path), path, index));
-        }
-    }
-    files.sort_unstable();
+    let files = sorted_files(&archive);
     check_lists(&mut archive, &files).map_err(wrong_format)?;
+
     let mut names = Names::default();
     // The conversations by the paths of their folders.
     let mut folders: HashMap<String, String> = HashMap::new();
@@ -88,6 +77,7 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
             sink.omit(Omission::OtherData, &path);
             continue;
         }
+
         if role == Role::Upload {
             let id = folder.rsplit('/').next().unwrap_or_default();
             let url = format!("media:{:032x}", xxh3_128(id.as_bytes()));
@@ -96,6 +86,7 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
             }
             continue;
         }
+
         each_entry(&mut archive, (index, &path), sink, |value, entry| {
             match role {
                 Role::Users => return person(&value, &mut names, entry),
@@ -107,6 +98,8 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
                 }
                 Role::Channels | Role::DirectConversations => {}
             }
+
+            // The entry describes a conversation. Its folder has its id or its name.
             let Some(conversation) = conversation(&value, &path, &names, entry) else {
                 return Ok(());
             };
@@ -125,6 +118,25 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
         })?;
     }
     Ok(())
+}
+
+/// Returns the role, the path and the index of each file, in the order of reading. Messages need the
+/// users, the channels and the uploads, so those come first.
+fn sorted_files<R: BufRead + Seek>(archive: &ZipArchive<R>) -> Vec<(Role, String, usize)> {
+    let mut files = Vec::new();
+    for (index, raw) in archive.file_names_raw().enumerate() {
+        // Slack does not mark its names as UTF-8.
+        let name = match (str::from_utf8(raw), archive.name_for_index(index)) {
+            (Err(_), Some(Ok(name))) => name,
+            _ => String::from_utf8_lossy(raw),
+        };
+        let path = composed(&name).replace('\\', "/");
+        if !path.ends_with('/') {
+            files.push((Role::of(&path), path, index));
+        }
+    }
+    files.sort_unstable();
+    files
 }
 
 /// Fails unless the archive has a list of conversations that can be opened.
@@ -286,6 +298,7 @@ fn conversation(
             ..Conversation::default()
         });
     }
+
     let Some(id) = first_text([&channel["id"], &channel["name"]]) else {
         entry.omit_part(Omission::UnreadableEntry, "the channel has no id");
         return None;
@@ -296,6 +309,7 @@ fn conversation(
     if let Some(position) = members.iter().position(is_creator) {
         members.swap(0, position);
     }
+
     let about = [&channel["topic"]["value"], &channel["purpose"]["value"]];
     let about: Vec<String> = about.into_iter().filter_map(text).collect();
     let is_archived = channel["is_archived"] == true;
@@ -307,6 +321,7 @@ fn conversation(
         announcement: announcement(&about.join("\n"), names),
     }
     .settings();
+
     let mut admins = Vec::new();
     if matches!(list, "channels.json" | "groups.json") && channel["is_mpim"] != true {
         admins.extend(
@@ -318,6 +333,7 @@ fn conversation(
     } else {
         settings.set_history_visibility(v1::HistoryVisibility::FromJoin);
     }
+
     // Slack removes all members of a public channel that is archived.
     let senders_are_members = members.is_empty() && list == "channels.json";
     members.extend(creator.filter(|_| senders_are_members));

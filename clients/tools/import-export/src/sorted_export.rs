@@ -1,7 +1,8 @@
 //! The content of an export file, sorted by conversation and time.
 //!
 //! Users and conversations are in memory. Messages and files are in temporary files, with indexes
-//! that are files, too.
+//! that are files, too. Such a file of appended data is a spool. An index has sorted records of
+//! numbers, which point into a spool.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -126,6 +127,7 @@ pub struct SortedExport {
     pub(crate) files: Records<4>,
 }
 
+/// Hashes a message's id or a file's address to two words, because index records have a fixed size.
 pub(crate) fn key(text: &str) -> [u64; 2] {
     let hash = xxh3_128(text.as_bytes());
     [(hash >> u64::BITS) as u64, hash as u64]

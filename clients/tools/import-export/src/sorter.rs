@@ -1,8 +1,13 @@
 //! Collects the items of a file: maps their ids, makes them fit Carillon's limits, and sorts them.
 //!
 //! All formats pass through here, so no reader checks limits or ids.
+//!
+//! A file may not fit into memory. So the encoded messages go into a temporary file, the spool, and
+//! only short records of numbers are sorted. A record names its conversation by a number, and an id by
+//! its key: a hash in two words, `high` and `low`.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,9 +26,9 @@ use prost::Message as _;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::content::{self, cut};
-use crate::external_sort::{RecordWriter, Sorter, Spool};
+use crate::external_sort::{RecordWriter, Records, Sorter, Spool};
 use crate::sorted_export::key;
-use crate::threads::ThreadSorter;
+use crate::threads::{ThreadSorter, Threads};
 use crate::{
     Conversation, ExportedConversation, FilePiece, Item, ItemSink, Kind, Message, Omission,
     Omissions, Pin, SortedExport, User, UserMap, ids,
@@ -47,6 +52,7 @@ pub struct ExportSorter<'a> {
     /// The first six of these for each message with `reply_to`, with the key of that id.
     replies: Sorter<6>,
     file_spool: Spool,
+    /// For each file: the key of its address, and its start and end in `file_spool`.
     files: Sorter<4>,
     /// The file whose last piece has not come yet, and its bytes in `file_spool`.
     open_file: Option<(String, Range<u64>)>,
@@ -104,31 +110,11 @@ impl<'a> ExportSorter<'a> {
         let omissions = self.omissions;
         self.user_map.count_unused(omissions);
         let spool = self.spool.finish()?;
-        let (mut by_id, mut by_time) = (RecordWriter::new()?, Sorter::new()?);
-        let mut threads = ThreadSorter::new()?;
         let threaded = self.conversations.values().filter(|one| one.has_threads);
         let threaded: HashSet<u64> = threaded.map(|one| one.number).collect();
-        let mut previous = None;
-        self.messages.merge(
-            |[number, high, low, start, end, time, root_high, root_low]| {
-                if previous.replace([number, high, low]) == Some([number, high, low]) {
-                    let location = Message::read_at(&spool, start..end)?.location();
-                    omissions.add(Omission::Duplicate, &location);
-                    return Ok(());
-                }
-                let is_reply = [root_high, root_low] != [0, 0];
-                if is_reply {
-                    let reply = [number, root_high, root_low, time, start, end];
-                    threads.replies.push(reply)?;
-                } else if threaded.contains(&number) {
-                    threads.parents.push([number, time, start, end])?;
-                }
-                by_id.push([number, high, low, start, time, u64::from(is_reply)])?;
-                by_time.push([number, time, start, end])
-            },
-        )?;
-        let (by_id, by_time) = (by_id.finish()?, by_time.finish()?);
-        let threads = threads.finish(&spool, &by_id, omissions)?;
+        let (by_id, by_time, threads) =
+            index_messages(self.messages, &threaded, &spool, omissions)?;
+
         self.replies
             .merge(|[number, high, low, start, end, time]| {
                 let target = by_id.find(&[number, high, low])?;
@@ -138,11 +124,13 @@ impl<'a> ExportSorter<'a> {
                 }
                 Ok(())
             })?;
+
         let mut conversations = Vec::new();
         for (id, mut collected) in self.conversations {
             let (number, has_annotations) = (collected.number, collected.has_annotations);
             let positions = by_time.range(number)?;
             let messages = positions.end - positions.start;
+
             let mut pins = Vec::new();
             for pin in std::mem::take(&mut collected.pins) {
                 let [high, low] = key(&pin.message);
@@ -151,6 +139,7 @@ impl<'a> ExportSorter<'a> {
                     None => omissions.add(Omission::Pin, &format!("{id}, message {}", pin.message)),
                 }
             }
+
             let mut states = std::mem::take(&mut collected.states);
             let behind = collected.members_with_unread();
             let conversation = collected.describe(id, &self.users, omissions);
@@ -167,6 +156,7 @@ impl<'a> ExportSorter<'a> {
             {
                 states.entry(member.clone()).or_default().archived = Some(true);
             }
+
             // A direct conversation exists only with a message.
             let is_direct = conversation.kind == Kind::Direct;
             if conversation.members.is_empty() || (is_direct && messages == 0) {
@@ -185,6 +175,7 @@ impl<'a> ExportSorter<'a> {
                 in_parents: threads.parents.range(number)?,
             });
         }
+
         Ok(SortedExport {
             users: self.users,
             conversations,
@@ -324,6 +315,7 @@ impl<'a> ExportSorter<'a> {
         }
     }
 
+    /// Checks a message, maps its ids, and appends it to the spool.
     fn message(&mut self, mut message: Message) -> io::Result<()> {
         fit_message(&mut message, self.omissions);
         let conversation = match self.conversation_id(&message.conversation) {
@@ -341,6 +333,7 @@ impl<'a> ExportSorter<'a> {
                 return Ok(());
             }
         };
+
         let original = std::mem::replace(&mut message.conversation, conversation.clone());
         let references = message.reply_to.iter_mut().chain(&mut message.root);
         for id in references.chain([&mut message.id]) {
@@ -350,6 +343,7 @@ impl<'a> ExportSorter<'a> {
         if std::mem::take(&mut message.content.reply_to_seq) != 0 && message.reply_to.is_none() {
             self.omit(Omission::ReplyTarget, &message.location());
         }
+
         let mut map = |user: &mut String| self.user_map.apply(user);
         map(&mut message.sender);
         if !message.pinned_by.is_empty() {
@@ -362,6 +356,7 @@ impl<'a> ExportSorter<'a> {
         reactions
             .flat_map(|reaction| &mut reaction.user_ids)
             .for_each(map);
+
         let collected = self.collected(conversation);
         collected.has_annotations |= message.is_pinned || !message.reactions.is_empty();
         collected.has_threads |= message.root.is_some();
@@ -375,6 +370,7 @@ impl<'a> ExportSorter<'a> {
         if newest.is_none_or(|(at_ms, _)| *at_ms <= message.sent_at_ms) {
             collected.newest = Some((message.sent_at_ms, message.sender.clone()));
         }
+
         let Range { start, end } = self.spool.append(&message.encode_to_vec())?;
         let time = message.sent_at_ms as u64 * 1_000 + u64::from(message.fraction_us);
         if let Some([high, low]) = message.reply_to.as_deref().map(key) {
@@ -469,6 +465,7 @@ impl Collected {
                 members[..=position].rotate_right(1);
             }
         };
+
         if let Some((first, second)) = ids::direct_pair(&id) {
             let mut members = vec![first.to_owned(), second.to_owned()];
             members.dedup();
@@ -484,6 +481,7 @@ impl Collected {
         if let Some(author) = ids::author(&id) {
             return described_posts(author, self.description.unwrap_or_default(), self.members);
         }
+
         let mut group = self.description.unwrap_or_else(|| Conversation {
             name: id.clone(),
             ..Conversation::default()
@@ -494,6 +492,7 @@ impl Collected {
         group.admins.append(&mut self.admins);
         let mut senders: Vec<(String, usize)> = self.senders.into_iter().collect();
         senders.sort_by_key(|(_, position)| *position);
+
         // If the file names no owner, the first admin or the first sender becomes the owner.
         let mut members = std::mem::take(&mut group.members);
         members.extend(group.admins.iter().cloned());
@@ -508,6 +507,7 @@ impl Collected {
             // If the owner joined late, the import acts as the first member who did not.
             members.sort_by_key(|id| users.get(id).is_some_and(|user| user.is_deactivated));
         }
+
         for member in members.drain(members.len().min(MEMBERS_MAX as usize)..) {
             omissions.add(Omission::ExcessMember, &format!("{id}, user {member}"));
         }
@@ -526,6 +526,43 @@ impl Collected {
             ..group
         }
     }
+}
+
+/// Builds the indexes `by_id`, `by_time` and `threads` of a [`SortedExport`], without duplicates.
+/// `threaded` has the numbers of the conversations with threads.
+fn index_messages(
+    messages: Sorter<8>,
+    threaded: &HashSet<u64>,
+    spool: &File,
+    omissions: &Omissions,
+) -> io::Result<(Records<6>, Records<4>, Threads)> {
+    let (mut by_id, mut by_time) = (RecordWriter::new()?, Sorter::new()?);
+    let mut threads = ThreadSorter::new()?;
+
+    // The messages come in the order of their ids, so a duplicate directly follows its original.
+    let mut previous = None;
+    messages.merge(
+        |[number, high, low, start, end, time, root_high, root_low]| {
+            if previous.replace([number, high, low]) == Some([number, high, low]) {
+                let location = Message::read_at(spool, start..end)?.location();
+                omissions.add(Omission::Duplicate, &location);
+                return Ok(());
+            }
+            let is_reply = [root_high, root_low] != [0, 0];
+            if is_reply {
+                let reply = [number, root_high, root_low, time, start, end];
+                threads.replies.push(reply)?;
+            } else if threaded.contains(&number) {
+                threads.parents.push([number, time, start, end])?;
+            }
+            by_id.push([number, high, low, start, time, u64::from(is_reply)])?;
+            by_time.push([number, time, start, end])
+        },
+    )?;
+
+    let (by_id, by_time) = (by_id.finish()?, by_time.finish()?);
+    let threads = threads.finish(spool, &by_id, omissions)?;
+    Ok((by_id, by_time, threads))
 }
 
 /// Returns the description of a user's posts: the author, the followers and the rules that posts have.

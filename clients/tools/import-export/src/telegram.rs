@@ -162,6 +162,7 @@ impl Outline {
         if let Some(id) = id {
             return Ok(Some(user_id(&id)));
         }
+
         // In a direct chat, the exporter is the sender who is not the other user.
         for chat in self.chats.iter().filter(|chat| chat.is_direct()) {
             let Some(offset) = chat.messages_offset else {
@@ -215,12 +216,14 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
         sink.omit(Omission::DamagedRest, &format!("byte {}", scanner.offset()));
     }
     scanner.check()?;
+
     if outline.chats.is_empty() && !outline.has_chat_list {
         return Err(ReadError::WrongFormat {
             expected: "result.json of Telegram Desktop",
             why: "it has neither chats nor messages".to_owned(),
         });
     }
+
     outline.match_senders(&mut scanner)?;
     let exporter = outline.exporter_id(&mut scanner)?;
     let name = joined(&outline.exporter, &["first_name", "last_name"], " ");
@@ -237,6 +240,7 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
         previous_ms: 0,
         joined: BTreeMap::new(),
     };
+
     if let Some(exporter) = converter.exporter.clone().filter(|_| !name.is_empty()) {
         converter.named.insert(exporter.clone());
         let (mut user, fields) = (User::named(exporter, name), &outline.exporter);
@@ -245,6 +249,7 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
         user.describe([("username", &username), ("description", &fields["bio"])]);
         sink.push(Item::User(user))?;
     }
+
     for chat in &outline.chats {
         converter.chat(chat, &mut scanner, sink)?;
     }
@@ -277,7 +282,13 @@ struct Converter {
 }
 
 impl Converter {
-    fn name(&mut self, user: &str, name: String, sink: &mut dyn ItemSink) -> io::Result<()> {
+    /// Passes a user with this name to the sink, unless the name is empty or the user already has one.
+    fn push_user_once(
+        &mut self,
+        user: &str,
+        name: String,
+        sink: &mut dyn ItemSink,
+    ) -> io::Result<()> {
         if name.is_empty() || !self.named.insert(user.to_owned()) {
             return Ok(());
         }
@@ -302,6 +313,7 @@ impl Converter {
                 is_admin: false,
             })?;
         }
+
         if let Some(offset) = chat.messages_offset {
             scanner.seek(offset)?;
             self.previous_ms = 0;
@@ -312,17 +324,19 @@ impl Converter {
                 self.message(&post, &id, entry)
             })?;
         }
+
         for (user, name) in std::mem::take(&mut self.joined) {
-            self.name(&user, name, sink)?;
+            self.push_user_once(&user, name, sink)?;
             sink.push(Item::Member {
                 conversation: id.clone(),
                 user,
                 is_admin: false,
             })?;
         }
+
         sink.push(Item::Conversation(conversation))?;
         if chat.is_direct() {
-            self.name(&chat.user(), chat.name.clone(), sink)
+            self.push_user_once(&chat.user(), chat.name.clone(), sink)
         } else {
             Ok(())
         }
@@ -341,6 +355,7 @@ impl Converter {
         if chat.is_direct() {
             return with(&chat.user());
         }
+
         let id = chat.id.clone().unwrap_or_else(|| similar_id(&chat.name));
         // The file does not say whether a private group shows its history to new members.
         let mut settings = v1::ConversationUpdate::default();
@@ -375,7 +390,7 @@ impl Converter {
         match (post["action"].as_str(), &mut chat.settings) {
             (Some("create_group"), Some(_)) => {
                 if let Some(creator) = actor {
-                    self.name(
+                    self.push_user_once(
                         &creator,
                         text(&post["actor"]).unwrap_or_default(),
                         entry.sink,
@@ -437,7 +452,7 @@ impl Converter {
                     continue;
                 };
                 let user = self.resolved(user_id(&user));
-                self.name(&user, text(&recent["from"]).unwrap_or_default(), entry.sink)?;
+                self.push_user_once(&user, text(&recent["from"]).unwrap_or_default(), entry.sink)?;
                 let at_ms = self.time_ms(recent, "date").unwrap_or_default();
                 message.react(&emoji, user, at_ms);
                 named += 1;
@@ -458,6 +473,7 @@ impl Converter {
             Some("message") | None => {}
             Some(_) => return entry.skip(Omission::NoMessage),
         }
+
         let Some(sender) = sender(post).map(|sender| self.resolved(sender)) else {
             return entry.skip(Omission::NoSender);
         };
@@ -465,7 +481,8 @@ impl Converter {
             return entry.skip(Omission::NoTime);
         };
         self.previous_ms = sent_at_ms;
-        self.name(&sender, text(&post["from"]).unwrap_or_default(), entry.sink)?;
+        self.push_user_once(&sender, text(&post["from"]).unwrap_or_default(), entry.sink)?;
+
         let content = posts::content(post, entry);
         if content::is_empty(&content) {
             return entry.skip(Omission::NoText);
@@ -474,6 +491,7 @@ impl Converter {
         if !post["reply_to_peer_id"].is_null() && reply_to.take().is_some() {
             entry.omit(Omission::ReplyTarget);
         }
+
         // Old exports give the first day of 1970 to messages that were never edited.
         let edited_at_ms = self.time_ms(post, "edited").filter(|at_ms| *at_ms > DAY_MS);
         let mut message = Message {

@@ -25,7 +25,7 @@ pub(crate) fn exact_ms(value: &Value) -> Option<i64> {
     }
 }
 
-/// The same for a field whose numbers are always milliseconds.
+/// Like [`exact_ms`], for a field whose numbers are always milliseconds.
 pub(crate) fn milliseconds(value: &Value) -> Option<i64> {
     let dated = value.as_str().and_then(with_offset);
     dated.or_else(|| integer(value))

@@ -166,7 +166,7 @@ fn placeholder_replaces_only_a_changed_message_until_the_repair() {
     }));
     for source in [Source::Page, Source::Entry, Source::Change] {
         let device = run.device();
-        let stored = device.turn(|engine| engine.put(TEAM, lost.clone(), source));
+        let stored = device.turn(|engine| engine.merge_message(TEAM, lost.clone(), source));
         stored.expect("stored");
         device.wait(REFRESH_INTERVAL_MS);
         assert_eq!(device.items[0].text == "one", source != Source::Change);

@@ -18,6 +18,7 @@ use super::stream::{self, End};
 const FIRST_CONNECTS_MAX: usize = 96;
 /// After a stream of this length, the backoff starts again.
 const STABLE_TIME: Duration = Duration::from_secs(5);
+/// How long a device that a node has sent away counts as moving, and sets `handover` in its `Hello`.
 const HANDOVER_TIME: Duration = Duration::from_secs(5);
 /// The longest pause before the next node of a round.
 const NEXT_NODE_PAUSE_MAX: Duration = Duration::from_millis(50);
@@ -34,6 +35,7 @@ impl Crowd {
 }
 
 impl Device {
+    /// Opens one stream after the other, for the life of the process.
     async fn run(mut self) {
         // Each device has its own order of nodes, as behind a load balancer.
         let count = self.crowd.nodes.count();
@@ -47,6 +49,8 @@ impl Device {
             self.crowd.counts.borrow_mut().attempts += 1;
             let end = stream::run(&mut self, node).await;
 
+            // A spread is the time over which a node asks rejected devices to return. Such a node is alive
+            // and the next one may not be, so the device asks it once more.
             let has_spread =
                 self.obeys() && matches!(&end, End::Rejected(error) if error.spread().is_some());
             stays = has_spread && !stays;
@@ -80,14 +84,15 @@ impl Device {
             End::Broken(_) => (Duration::ZERO, None),
         };
 
-        let is_round_over = failed > 0 && failed.is_multiple_of(crowd.nodes.count());
-        asked.max(if is_round_over {
+        let has_tried_all_nodes = failed > 0 && failed.is_multiple_of(crowd.nodes.count());
+        asked.max(if has_tried_all_nodes {
             backoff(failed / crowd.nodes.count(), retry_delay_ms)
         } else {
             NEXT_NODE_PAUSE_MAX.mul_f64(rand::random())
         })
     }
 
+    /// Marks the device as disconnected, and counts why its stream or attempt has ended.
     fn count(&self, end: End, node: usize) {
         let slot = self.crowd.slot(self.user);
         let was_connected = slot.node.take().is_some();

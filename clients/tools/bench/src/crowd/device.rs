@@ -1,4 +1,7 @@
-//! The devices of one worker process: their state, and their probe sends.
+//! The devices of one worker process, and their state.
+//!
+//! A probe is a message that a random connected device sends, to measure the time until its
+//! acknowledgement.
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
@@ -18,12 +21,15 @@ use super::nodes::{Nodes, SEND_LIMIT};
 /// Number of random devices that a probe tries in order to find a connected one.
 const PICKS_MAX: usize = 64;
 
+/// The devices of one worker process. They all run on one thread.
 pub struct Crowd {
     pub nodes: Nodes,
     pub counts: RefCell<Counts>,
     /// Whether the impatient devices obey delays, too.
     pub obeys: Cell<bool>,
+    /// The share of the devices that ignore the delays that nodes ask for.
     pub impatient_share: f64,
+    /// The numbers of this worker's users. Each has one device, and one of `slots`.
     pub users: Range<usize>,
     slots: Vec<Slot>,
     all_users: usize,

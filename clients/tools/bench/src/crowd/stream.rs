@@ -28,8 +28,9 @@ const NO_RESPONSE: &str = "the node does not respond";
 
 /// Why a stream or an attempt has ended.
 pub enum End {
-    /// With the pause that the node asks for.
+    /// The node is draining, and asks for this pause.
     SentAway(Duration),
+    /// The node has answered the `Hello` with an error.
     Rejected(RequestError),
     Broken(String),
 }

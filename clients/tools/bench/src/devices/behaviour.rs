@@ -30,7 +30,8 @@ use crate::load::meter::{NANOS_PER_SECOND, Nanos};
 
 /// Time limit from dialing to `Welcome`.
 const CONNECT_LIMIT: Duration = Duration::from_secs(15);
-/// The pauses of the SDKs. After a connection that was stable, they reconnect within the spread.
+/// As in the SDKs: after a connection of this length, a device resets its backoff and reconnects
+/// within `RECONNECT_SPREAD`.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
 const RECONNECT_SPREAD: Duration = Duration::from_millis(50);
 /// The time from an arrival until an app confirms its cursor and marks as read.
@@ -63,7 +64,9 @@ struct Device {
     cursor: Option<u64>,
     /// Since when the device is not connected, or has not caught up.
     away_since: Option<Nanos>,
+    /// Whether the device is in `State::confirmations`.
     is_confirming: bool,
+    /// Whether the node accepts `MarkRead` on the stream. Otherwise the device makes a call.
     has_mark_read_frame: bool,
     /// The last request id of a frame that is no send. Sends use their scheduled time.
     request_id: u64,
@@ -77,13 +80,14 @@ impl Device {
         }
     }
 
-    fn ask(&mut self, frame: ClientFrameKind) {
+    /// Sends a frame with a new request id.
+    fn send_request(&mut self, frame: ClientFrameKind) {
         self.request_id += 1;
         self.send(self.request_id, frame);
     }
 
-    /// Returns whether a send waited for this response.
-    fn answered(&mut self, request_id: u64) -> bool {
+    /// Removes the send that a response answers. Returns false if there is none.
+    fn take_unanswered(&mut self, request_id: u64) -> bool {
         let before = self.unanswered.len();
         self.unanswered.retain(|stamp| stamp.due != request_id);
         self.unanswered.len() < before
@@ -98,7 +102,7 @@ impl Device {
 struct State {
     devices: Vec<Device>,
     ledger: Ledger,
-    /// When which user confirms, in the order of time. It has each user at most once.
+    /// The planned confirmations as a time and a user, earliest first. It has each user at most once.
     confirmations: VecDeque<(Nanos, usize)>,
     heartbeat_interval_ns: Nanos,
     sends: u64,
@@ -151,6 +155,7 @@ impl Devices {
                 devices[*user].memberships.push(membership);
             }
         }
+
         let devices = Arc::new(Self {
             clock: Clock::start(),
             plan,
@@ -178,7 +183,7 @@ impl Devices {
         act(&mut self.state().ledger)
     }
 
-    /// Ends a measurement. No device repeats its sends.
+    /// Ends a measurement. The devices drop their unanswered sends, so no later connection repeats them.
     pub fn finish(&self) -> Measurement {
         let mut state = self.state();
         for device in &mut state.devices {
@@ -218,6 +223,7 @@ impl Devices {
         if !state.ledger.offer(stamp, conversation.members.len()) {
             return;
         }
+
         let is_app = self.behaviour == Behaviour::App;
         if is_app {
             let typing = EphemeralEvent {
@@ -228,6 +234,7 @@ impl Devices {
         }
         device.unanswered.push(stamp);
         device.send(stamp.due, self.send_frame(stamp));
+
         state.sends += 1;
         if is_app && state.sends.is_multiple_of(SENDS_PER_HISTORY_READ) {
             let request = v1::ListMessagesRequest {
@@ -303,6 +310,7 @@ impl Devices {
                     next_user = (next_user + 1) % users;
                     next_heartbeat += state.heartbeat_interval_ns / users as u64;
                 }
+
                 while let Some(&(at, user)) = state.confirmations.front()
                     && at <= now
                 {
@@ -324,6 +332,7 @@ impl Devices {
         if device.link.is_none() {
             return;
         }
+
         let inbox_seq = device.cursor.unwrap_or(0);
         device.send(0, ClientFrameKind::CursorAck(CursorAck { inbox_seq }));
         for index in 0..device.memberships.len() {
@@ -339,7 +348,7 @@ impl Devices {
                 read_seq,
             };
             if device.has_mark_read_frame {
-                device.ask(ClientFrameKind::MarkRead(mark));
+                device.send_request(ClientFrameKind::MarkRead(mark));
             } else {
                 self.call(device, &mut state.ledger, user, "MarkRead", prefixed(&mark));
             }
@@ -391,6 +400,7 @@ impl Devices {
                 .map(|member| self.conversation_id(member.conversation));
             (ids.collect::<Vec<_>>(), device.cursor)
         });
+
         let mut link = self
             .servers
             .open(user, node, name, &conversation_ids)
@@ -422,6 +432,7 @@ impl Devices {
         }
     }
 
+    /// Stores a device's new link, watches its open conversations, and repeats its unanswered sends.
     fn welcomed(&self, user: usize, link: Link, welcome: &Welcome) {
         let has = |feature: &str| welcome.features.iter().any(|name| name == feature);
         let state = &mut *self.state();
@@ -433,6 +444,7 @@ impl Devices {
         device.has_mark_read_frame = has("mark_read_frame");
         // The entries of earlier runs are not read.
         device.cursor.get_or_insert(welcome.inbox_head);
+
         let open = device.memberships.iter().filter(|member| member.is_open);
         let watch = Watch {
             conversation_ids: open
@@ -442,8 +454,9 @@ impl Devices {
             live_messages: has("live_messages"),
         };
         if !watch.conversation_ids.is_empty() {
-            device.ask(ClientFrameKind::Watch(watch));
+            device.send_request(ClientFrameKind::Watch(watch));
         }
+
         for stamp in device.unanswered.clone() {
             device.send(stamp.due, self.send_frame(stamp));
         }
@@ -471,6 +484,7 @@ impl Devices {
                         .record(since, self.clock.now_ns());
                 }
             });
+
             *permit = None;
             match poll_fn(|cx| self.poll_link(user, cx)).await {
                 Interruption::Resync(to) => through = to,
@@ -491,6 +505,7 @@ impl Devices {
             let Some((inbox_cursor, own)) = next else {
                 return;
             };
+
             let request = prefixed(&v1::SyncRequest {
                 inbox_cursor,
                 page_size: PAGE_ENTRIES_MAX,
@@ -501,6 +516,7 @@ impl Devices {
                 .servers
                 .call::<SyncResponse>(own, caller, "Sync", request)
                 .await;
+
             let failure = match page {
                 Ok(page)
                     if page
@@ -523,6 +539,7 @@ impl Devices {
         }
     }
 
+    /// Handles the frames of a device's link until it ends, or the device must call `Sync`.
     fn poll_link(&self, user: usize, cx: &mut Context<'_>) -> Poll<Interruption> {
         let state = &mut *self.state();
         state.devices[user].waker.clone_from(cx.waker());
@@ -544,6 +561,7 @@ impl Devices {
                 }
                 Err(why) => (why, 0),
             };
+
             state.ledger.error(&why);
             state.devices[user].disconnect(self.clock.now_ns());
             return Poll::Ready(Interruption::Ended(Duration::from_millis(pause_ms.into())));
@@ -561,12 +579,12 @@ impl Devices {
                 self.on_message(state, user, message, Way::Inbox)
             }
             ServerFrameKind::SendAck(ack) => {
-                if state.devices[user].answered(ack.request_id) {
+                if state.devices[user].take_unanswered(ack.request_id) {
                     state.ledger.acked(ack.request_id, self.clock.now_ns());
                 }
             }
             ServerFrameKind::Error(error) => {
-                if state.devices[user].answered(error.request_id) {
+                if state.devices[user].take_unanswered(error.request_id) {
                     state.ledger.rejected(error.request_id, &error.reason);
                 } else {
                     state.ledger.error(&error.reason);
@@ -613,6 +631,7 @@ impl Devices {
                 .ledger
                 .error("message arrived at a user who is no member");
         };
+
         match way {
             Way::Live => state.ledger.shown(member, due, message.seq, now),
             Way::Inbox => state.ledger.delivered(member, due, message.seq, now),

@@ -56,7 +56,9 @@ struct Pending {
 /// A part of a measurement.
 #[derive(Debug)]
 pub struct Window {
+    /// The acknowledgements that arrived in the window.
     pub acks_within: u64,
+    /// The latencies of the sends that were scheduled in the window.
     pub ack: Latencies,
 }
 
@@ -112,6 +114,7 @@ impl Measurement {
 
 #[derive(Debug, Default)]
 pub struct Ledger {
+    /// The messages in flight. The key is the scheduled time, `due`, which identifies a message.
     pending: HashMap<Nanos, Pending>,
     /// For each conversation, how many arrivals may still come of messages that are not pending. A
     /// send that has failed can be stored all the same.
@@ -151,7 +154,7 @@ impl Ledger {
         self.measurement.errors.add(reason, 1);
     }
 
-    /// Notes when the load generator has got to a send.
+    /// Records how late the load generator starts the send that was scheduled for `due`.
     pub fn reached(&mut self, due: Nanos, now: Nanos) {
         if self.measurement.has(due) {
             self.measurement.generator_lag.record(due, now);
@@ -183,6 +186,7 @@ impl Ledger {
         if pending.awaited == 0 {
             self.pending.remove(&due);
         }
+
         if let Some(window) = self.measurement.window(now) {
             window.acks_within += 1;
         }
@@ -222,6 +226,8 @@ impl Ledger {
         member.delivered_seq = seq;
         let was_shown = member.live_seqs.contains(&seq);
         member.live_seqs.retain(|live| *live > seq);
+
+        // A message that is not pending is a duplicate, unless an uncertain send explains it.
         let Some(pending) = self.pending.get_mut(&due) else {
             match self.uncertain.get_mut(&member.conversation) {
                 Some(uncertain) if *uncertain > 0 => *uncertain -= 1,
@@ -236,6 +242,7 @@ impl Ledger {
         if pending.awaited == 0 && pending.is_acked {
             self.pending.remove(&due);
         }
+
         if self.measurement.has(due) && !was_shown {
             self.measurement.inbox.record(due, now);
             if member.is_open {

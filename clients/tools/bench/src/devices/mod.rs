@@ -132,6 +132,7 @@ pub async fn run(
             "raise the limit (ulimit -n), or use fewer --users",
         )
     })?;
+
     let (servers, behaviour) = if arguments.nats.is_empty() {
         let servers = Servers::carillon(cluster, arguments.transport, &arguments.web_endpoints)?;
         (servers, arguments.behaviour)
@@ -147,6 +148,7 @@ pub async fn run(
             pids.extend(found.iter().map(|node| node.pid));
         }
     }
+
     let plan = Plan::new(
         arguments.conversations,
         users,
@@ -158,6 +160,7 @@ pub async fn run(
         plan.conversations.len()
     ));
     servers.prepare(&plan).await?;
+
     let texts = Texts::new(rand::random(), load.payload as usize);
     let run = Run {
         load,
@@ -178,6 +181,7 @@ pub async fn run(
         steps: Vec::new(),
         reconnect_all: None,
     };
+
     for rate in &load.rate {
         say(&format!("{rate} sends/s for {:?}", load.duration));
         report.steps.push(run.step(*rate).await?);
@@ -245,6 +249,7 @@ impl Run<'_> {
         say(&format!("connecting {users} devices"));
         self.rest().await;
         let (before, began) = (self.usage(), Instant::now());
+
         let connecting = Arc::new(Semaphore::new(CONNECTING_MAX));
         // A device returns its permit when it is connected. The last rounds collect all permits.
         let mut collected = Vec::new();
@@ -267,6 +272,7 @@ impl Run<'_> {
             }
         }
         let seconds = began.elapsed().as_secs_f64();
+
         if self.load.rate.contains(&0) {
             // Timers of new connections must not count as idle work: NATS pings each after 2 s.
             sleep(self.load.warmup.min(REST_MAX)).await;
@@ -331,6 +337,7 @@ impl Run<'_> {
                 to,
             ));
         }
+
         self.sleep_until(from).await;
         let (before, own_before) = (self.usage(), Usage::own());
         let mut parts = Vec::new();
@@ -343,11 +350,13 @@ impl Run<'_> {
             }
         }
         let (after, own_after) = (self.usage(), Usage::own());
+
         if let Some(sending) = sending {
             sending.await?.context("the timer failed")?;
         }
         self.drain().await;
         let measurement = self.devices.finish();
+
         let windows = parts
             .into_iter()
             .enumerate()
@@ -362,6 +371,7 @@ impl Run<'_> {
                 }
             });
         let windows: Vec<Window> = windows.collect();
+
         let acks: u64 = measurement
             .windows
             .iter()

@@ -57,6 +57,8 @@ impl Plan {
                 open_members: 0,
             });
         };
+
+        // A fixed seed gives each run the same groups.
         let mut rng = StdRng::seed_from_u64(0);
         let (mut groups, mut first) = (0, 0);
         while kind != Conversations::Direct && first + 2 <= users {
@@ -75,6 +77,7 @@ impl Plan {
             );
             (groups, first) = (groups + 1, end);
         }
+
         if kind != Conversations::Groups {
             for one in (0..users - 1).step_by(2) {
                 add(
@@ -84,6 +87,7 @@ impl Plan {
                 );
             }
         }
+
         // Neighbouring users connect to different nodes, and so do the watchers of a conversation.
         let (mut memberships, mut open) = (0, 0);
         for conversation in &mut conversations {

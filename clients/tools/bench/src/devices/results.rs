@@ -156,6 +156,7 @@ impl LoadReport {
                 figure(connect.memory_kib_per_device, 1)
             ))?;
         }
+
         let mut table = output::table(&[
             "offered/s",
             "acked/s",
@@ -192,6 +193,7 @@ impl LoadReport {
         }
         output::show(&table)?;
         output::line("latencies are p50 / p99 in ms; cores and MiB are those of all servers")?;
+
         if let Some(all) = &self.reconnect_all {
             output::line(&format!(
                 "all reconnected in {} s, with {} s of CPU time; connect {}, ack {}",
@@ -207,6 +209,7 @@ impl LoadReport {
                 all.missing,
             ));
         }
+
         if problems.is_empty() {
             return output::line("no errors; each member got each message once and in order");
         }

@@ -100,7 +100,7 @@ impl Servers {
         self.addresses.len()
     }
 
-    /// Opens the link of a user's device. `node` counts round the servers.
+    /// Opens the link of a user's device to the server with the index `node`, modulo their number.
     pub async fn open(
         &self,
         user: usize,
@@ -116,6 +116,7 @@ impl Servers {
         else {
             return Link::nats(address, name, conversation_ids).await;
         };
+
         // Each node gets each transport.
         let codec = match (*transport, user / self.count() % 3) {
             (Transport::Websocket, _) | (Transport::Mixed, 0) => Codec::WebSocketJson,
@@ -173,6 +174,7 @@ impl Servers {
             .await
     }
 
+    /// Checks that each address accepts a connection.
     async fn reach(
         &self,
         addresses: &[String],
@@ -231,6 +233,7 @@ impl Servers {
             };
             ("CreateConversation", prefixed(&request))
         };
+
         let owner = (
             conversation.members[0],
             plan.users[conversation.members[0]].as_str(),

@@ -51,6 +51,7 @@ impl Dialer {
         let token = cluster.token_file.as_ref().map(std::fs::read_to_string);
         let token = token.transpose().context("cannot read --token-file")?;
         let config = cluster.ca.as_deref().map(tls_config).transpose()?;
+
         let connector = |mut config: ClientConfig, protocol: &str| {
             config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
             TlsConnector::from(Arc::new(config))
@@ -105,6 +106,7 @@ impl Dialer {
             _ => TcpStream::connect(address).await?,
         };
         socket.set_nodelay(true)?;
+
         let connector = match (&self.tls, protocol) {
             (None, _) => return Ok(Box::new(socket)),
             (Some((connector, _)), Protocol::Http1) | (Some((_, connector)), Protocol::Http2) => {
@@ -159,6 +161,7 @@ fn tls_config(ca: &Path) -> anyhow::Result<ClientConfig> {
         );
         builder.with_root_certificates(roots)
     };
+
     let mut config = builder.with_no_client_auth();
     // A real device cannot resume the session of another one.
     config.resumption = Resumption::disabled();

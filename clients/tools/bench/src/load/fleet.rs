@@ -85,17 +85,18 @@ struct StreamSlot {
     /// `None` after the stream has ended.
     out: Mutex<Option<SendStream<Bytes>>>,
     in_flight: AtomicU32,
+    /// The last inbox entry that has arrived, and the last one that a `CursorAck` has confirmed.
     inbox_seq: AtomicU64,
     acked_seq: AtomicU64,
 }
 
 impl StreamSlot {
     /// Sends a frame without a response.
-    fn tell(&self, frame: ClientFrameKind) -> Result<(), SendError> {
-        self.ask(0, frame)
+    fn send_without_id(&self, frame: ClientFrameKind) -> Result<(), SendError> {
+        self.send(0, frame)
     }
 
-    fn ask(&self, request_id: u64, frame: ClientFrameKind) -> Result<(), SendError> {
+    fn send(&self, request_id: u64, frame: ClientFrameKind) -> Result<(), SendError> {
         let mut out = self.out.lock().unwrap_or_else(PoisonError::into_inner);
         let stream = out.as_mut().ok_or(SendError::Ended)?;
         stream
@@ -140,6 +141,7 @@ impl Fleet {
             .try_collect()
             .await?;
         let (connections, first): (Vec<Connection>, Vec<_>) = dialed.into_iter().unzip();
+
         let others = users.iter().enumerate().skip(channels);
         let others: Vec<WelcomedStream> = futures_util::stream::iter(others)
             .map(|(user, id)| open(user, id, &connections[user % channels]))
@@ -147,6 +149,7 @@ impl Fleet {
             .try_collect()
             .await?;
         let mut opened: Vec<WelcomedStream> = first.into_iter().flatten().chain(others).collect();
+
         let interval_ms = opened.iter().map(|o| o.welcome.heartbeat_interval_ms).min();
         let mut readers = Vec::with_capacity(opened.len());
         let mut slots = Vec::with_capacity(opened.len());
@@ -165,6 +168,7 @@ impl Fleet {
             traffic: connections.iter().map(|c| c.traffic.clone()).collect(),
             listener,
         });
+
         for (user, read, frame_reader) in readers {
             tokio::spawn(fleet.clone().read(user, read, frame_reader));
         }
@@ -207,7 +211,7 @@ impl Fleet {
             client_message_id,
             content: Some(content),
         };
-        slot.ask(request_id, ClientFrameKind::Send(send))?;
+        slot.send(request_id, ClientFrameKind::Send(send))?;
         slot.in_flight.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
@@ -220,7 +224,7 @@ impl Fleet {
                 ..Watch::default()
             };
             // The reader of the stream reports its end.
-            let _ = slot.tell(ClientFrameKind::Watch(watch));
+            let _ = slot.send_without_id(ClientFrameKind::Watch(watch));
         }
     }
 
@@ -230,7 +234,7 @@ impl Fleet {
             let inbox_seq = slot.inbox_seq.load(Ordering::Relaxed);
             if slot.acked_seq.swap(inbox_seq, Ordering::Relaxed) != inbox_seq {
                 // The reader of the stream reports its end.
-                let _ = slot.tell(ClientFrameKind::CursorAck(CursorAck { inbox_seq }));
+                let _ = slot.send_without_id(ClientFrameKind::CursorAck(CursorAck { inbox_seq }));
             }
         })
         .await;
@@ -240,7 +244,7 @@ impl Fleet {
     async fn send_heartbeats(self: Arc<Self>, period: Duration) {
         self.for_each_spread(period / 2, |slot| {
             // The reader of the stream reports its end.
-            let _ = slot.tell(ClientFrameKind::Heartbeat(Heartbeat { nonce: 0 }));
+            let _ = slot.send_without_id(ClientFrameKind::Heartbeat(Heartbeat { nonce: 0 }));
         })
         .await;
     }
@@ -302,6 +306,7 @@ impl Fleet {
                     Err(error) => return error.to_string(),
                 }
             }
+
             match read.data().await {
                 Some(Ok(chunk)) => {
                     // This fails only if the stream has ended, which the next read reports.
@@ -370,6 +375,7 @@ impl Fleet {
     }
 }
 
+/// Opens a user's stream, sends the `Hello`, and waits for the `Welcome`.
 async fn open(user: usize, id: &str, connection: &Connection) -> Result<WelcomedStream, WireError> {
     let (mut out, mut read) = connection.open().await?;
     let hello = ClientFrameKind::Hello(Hello {
@@ -383,6 +389,7 @@ async fn open(user: usize, id: &str, connection: &Connection) -> Result<Welcomed
     });
     out.send_data(frames::encode(0, hello), false)
         .map_err(|source| connection.broken(source))?;
+
     let mut frame_reader = FrameReader::default();
     let welcomed = timeout(WELCOME_LIMIT, async {
         loop {
@@ -416,6 +423,7 @@ async fn open(user: usize, id: &str, connection: &Connection) -> Result<Welcomed
     })
 }
 
+/// Counts failures by their reason.
 #[derive(Debug, Default, Clone)]
 pub struct Reasons(BTreeMap<String, u64>);
 

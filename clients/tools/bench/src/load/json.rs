@@ -64,6 +64,7 @@ pub fn encode(request_id: u64, frame: &ClientFrameKind) -> String {
             mark.read_seq
         ),
     };
+
     match request_id {
         0 => format!("{{{body}}}"),
         _ => format!(r#"{{"request_id":{request_id},{body}}}"#),

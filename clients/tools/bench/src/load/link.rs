@@ -157,6 +157,7 @@ impl GrpcLink {
                     return Poll::Ready(Ok(frame));
                 }
             }
+
             let Some(chunk) = ready!(self.read.poll_data(cx)) else {
                 let trailers = ready!(self.read.poll_trailers(cx)).ok().flatten();
                 if let Some(error) = trailers.as_ref().and_then(transient_error) {
@@ -226,7 +227,8 @@ impl SocketLink {
                 Poll::Pending => return Ok(()),
             }
         }
-        // TLS may hold data back. This is no system call otherwise.
+
+        // TLS may hold data back. Without TLS, the flush makes no system call.
         match Pin::new(&mut self.socket).poll_flush(cx) {
             Poll::Ready(flushed) => flushed.map_err(failed),
             Poll::Pending => Ok(()),
@@ -239,6 +241,7 @@ impl SocketLink {
                 return Poll::Ready(Ok(frame));
             }
             self.write(cx)?;
+
             let mut space = [const { MaybeUninit::<u8>::uninit() }; READ_BYTES_MAX];
             let mut chunk = ReadBuf::uninit(&mut space);
             let read = ready!(Pin::new(&mut self.socket).poll_read(cx, &mut chunk));

@@ -181,7 +181,8 @@ impl Window {
     }
 }
 
-/// Measures a run. See the module's documentation.
+/// Counts the events of a fleet's streams in the current window. The request id of a send is its
+/// scheduled time, `due`.
 pub struct Meter {
     /// The id of this run, which distinguishes its messages from those of other runs.
     run: u64,
@@ -272,7 +273,7 @@ impl Meter {
     }
 
     /// Wakes the waiting task if the window has ended and is complete.
-    fn after(&self, window: &Window, now: Nanos) {
+    fn notify_if_settled(&self, window: &Window, now: Nanos) {
         if now >= window.to && window.is_settled() {
             self.settled.notify_one();
         }
@@ -292,7 +293,7 @@ impl Listener for Meter {
             if let Some(second) = window.second(due) {
                 second.ack.record(due, now);
             }
-            self.after(&window, now);
+            self.notify_if_settled(&window, now);
         }
     }
 
@@ -318,7 +319,7 @@ impl Listener for Meter {
             if let Some(second) = window.second(due) {
                 second.delivery.record(due, now);
             }
-            self.after(&window, now);
+            self.notify_if_settled(&window, now);
         }
     }
 

@@ -92,6 +92,7 @@ fn message(received: &mut BytesMut, line_bytes: usize) -> Result<Option<ServerFr
     } else {
         Some(0)
     };
+
     let is_valid = |(header_bytes, bytes): &(usize, usize)| {
         header_bytes <= bytes && *bytes <= MESSAGE_BYTES_MAX
     };
@@ -101,6 +102,7 @@ fn message(received: &mut BytesMut, line_bytes: usize) -> Result<Option<ServerFr
     if received.len() < line_bytes + bytes + 2 {
         return Ok(None);
     }
+
     let whole = received.split_to(line_bytes + bytes + 2).freeze();
     let headers = &whole[line_bytes..line_bytes + header_bytes];
     let payload = whole.slice(line_bytes + header_bytes..line_bytes + bytes);
@@ -110,6 +112,8 @@ fn message(received: &mut BytesMut, line_bytes: usize) -> Result<Option<ServerFr
             content: Some(Content::plain(payload)),
         })));
     }
+
+    // Any other subject is the response to a request. Without a payload, it has only a status.
     let request_id = subject.rsplit('.').next().and_then(|id| id.parse().ok());
     let request_id = request_id.unwrap_or(0);
     let reason = if payload.is_empty() {

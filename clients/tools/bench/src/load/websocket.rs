@@ -35,6 +35,7 @@ pub async fn upgrade(
     let failed = |error: std::io::Error| format!("the upgrade failed: {error}");
     socket.write_all(request.as_bytes()).await.map_err(failed)?;
     socket.flush().await.map_err(failed)?;
+
     let mut received = BytesMut::with_capacity(1 << 10);
     loop {
         if let Some(end) = received.windows(4).position(|four| four == b"\r\n\r\n") {
@@ -82,6 +83,8 @@ pub fn read(received: &mut BytesMut) -> Result<Option<(u8, Bytes)>, String> {
     if first & FINAL == 0 || short & MASKED != 0 {
         return Err("the server sent a fragmented or masked message".to_owned());
     }
+
+    // The length 126 or 127 means that the real length follows in 2 or 8 bytes.
     let (header_bytes, length) = match short {
         126 => (
             4,
@@ -102,6 +105,7 @@ pub fn read(received: &mut BytesMut) -> Result<Option<(u8, Bytes)>, String> {
         Some(length) if received.len() >= header_bytes + length as usize => length as usize,
         _ => return Ok(None),
     };
+
     received.advance(header_bytes);
     Ok(Some((first & !FINAL, received.split_to(length).freeze())))
 }

@@ -90,6 +90,7 @@ impl Connection {
             address: address.to_owned(),
             source,
         })?;
+
         let traffic = Arc::new(Traffic::default());
         let counted = CountingSocket {
             socket,
@@ -105,6 +106,7 @@ impl Connection {
                 address: address.to_owned(),
                 source,
             })?;
+
         // Every stream of the connection receives its error and reports it.
         let driver = tokio::spawn(async move { drop(driver.await) });
         Ok(Self {
@@ -152,6 +154,7 @@ impl Connection {
         let (answer, mut out) = self.request(method, Some(user)).await.map_err(broken)?;
         out.send_data(request, true).map_err(broken)?;
         let (head, mut read) = answer.await.map_err(broken)?.into_parts();
+
         let (mut frame_reader, mut response) = (FrameReader::default(), None);
         while let Some(chunk) = read.data().await {
             let chunk = chunk.map_err(broken)?;
@@ -166,6 +169,8 @@ impl Connection {
         if let Some(response) = response {
             return R::decode(response).map_err(|error| Status::internal(error.to_string()));
         }
+
+        // The call has failed. Its status is in the trailers, or in the headers if there are none.
         let trailers = read.trailers().await.map_err(broken)?;
         let status = Status::from_header_map(trailers.as_ref().unwrap_or(&head.headers));
         Err(status.unwrap_or_else(|| Status::unknown(format!("HTTP status {}", head.status))))

@@ -236,6 +236,7 @@ pub struct FlushArguments {
     node: Option<u64>,
 }
 
+#[expect(clippy::too_many_lines, reason = "one row for each subcommand")]
 pub async fn run(
     arguments: AdminArguments,
     cluster: &Cluster,
@@ -350,6 +351,7 @@ fn show_nodes(nodes: Vec<proto::NodeStatus>, output: Output) -> anyhow::Result<(
             nodes,
         }))?);
     }
+
     let mut table = output::table(&[
         "node",
         "state",
@@ -426,12 +428,14 @@ fn shard_table(shards: &[proto::ShardStatus]) -> comfy_table::Table {
         "shard", "slots", "state", "leader", "replicas", "term", "applied", "lag", "size",
     ]);
     for shard in shards {
+        // The row has the leader's numbers, or else those of the most advanced replica.
         let leader = shard.replicas.iter().find(|r| r.role() == Role::Leader);
         let seen = leader.or_else(|| shard.replicas.iter().max_by_key(|r| r.applied_index));
         let applied = seen.map_or(0, |r| r.applied_index);
         let known = |r: &&proto::ReplicaStatus| r.role() != Role::Unknown;
         let behind = shard.replicas.iter().filter(known);
         let behind = behind.map(|r| r.applied_index).min();
+
         let nodes: Vec<String> = shard
             .replicas
             .iter()
@@ -563,6 +567,7 @@ async fn checksum(
                 .collect()
         }
     };
+
     let mut table = output::table(&[
         "shard", "index", "node", "checksum", "keys", "size", "result",
     ]);
@@ -575,6 +580,7 @@ async fn checksum(
             .await
             .with_context(|| format!("cannot compute the checksum of shard {shard}"))?;
         consistent &= answer.consistent;
+
         let result = if answer.consistent {
             "equal"
         } else {
@@ -595,6 +601,7 @@ async fn checksum(
         value["shard_id"] = shard.into();
         list.push(value);
     }
+
     match output {
         Output::Table => output::show(&table)?,
         Output::Json => output::json(&json!({ "consistent": consistent, "shards": list }))?,

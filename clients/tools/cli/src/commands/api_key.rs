@@ -112,6 +112,7 @@ pub fn run(command: ApiKeyCommand, output: Output) -> anyhow::Result<()> {
     if !roles.is_empty() {
         entry += &format!("console_roles = {roles:?}\n");
     }
+
     match output {
         Output::Json => output::json(&json!({ "secret": secret, "entry": entry }))?,
         Output::Table => {

@@ -41,6 +41,7 @@ pub async fn run(
     };
     let page = server.call(request).await;
     let page = page.context("cannot list the recent errors")?;
+
     let mut table = output::table(&[
         "last at",
         "count",
@@ -68,6 +69,7 @@ pub async fn run(
         ]);
     }
     output::result(output, &output::table_text(&table), &to_value(&page))?;
+
     for node in &page.unreachable_node_ids {
         output::note(&format!(
             "node {node} did not answer, so its entries are missing"

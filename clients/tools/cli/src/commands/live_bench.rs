@@ -84,6 +84,7 @@ pub async fn run(
     );
     confirm::require("bench", arguments.confirm.as_deref(), &warning)?;
     warn_if_unoptimized(cluster).await?;
+
     let prefix = format!("carillon-bench-{:08x}", rand::random::<u32>());
     let backend = super::api(cluster, &prefix)?;
     let mut round_trip = Duration::MAX;
@@ -92,6 +93,7 @@ pub async fn run(
         backend.call(v1::GetServerInfoRequest {}).await?;
         round_trip = round_trip.min(began.elapsed());
     }
+
     let (mut groups, mut measurement) = (Vec::new(), Measurement::default());
     let load = async {
         for number in 0..arguments.groups {
@@ -106,10 +108,12 @@ pub async fn run(
         }
         send(arguments, &groups, &mut measurement).await
     };
-    let ended = tokio::select! {
+    let was_interrupted = tokio::select! {
         ended = load => ended.map(|()| false),
         interrupted = ctrl_c() => interrupted.map(|()| true).map_err(Into::into),
     };
+
+    // The groups are deleted after a failure or an interruption, too.
     for (owner, group) in groups {
         let request = v1::DeleteConversationRequest {
             conversation_id: group.to_string(),
@@ -119,7 +123,8 @@ pub async fn run(
             break;
         }
     }
-    if ended? {
+
+    if was_interrupted? {
         measurement.stopped = Some("interrupted".to_owned());
     }
     show(&mut measurement, round_trip, output)?;

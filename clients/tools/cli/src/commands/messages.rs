@@ -181,6 +181,7 @@ pub async fn history(
     if is_newest_first {
         page.messages.reverse();
     }
+
     match output {
         Output::Table => {
             let mut table = output::table(&["seq", "day", "time", "from", "message"]);

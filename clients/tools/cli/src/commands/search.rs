@@ -57,7 +57,8 @@ enum Sort {
     Descending,
 }
 
-/// Rejects options. Words may start with a hyphen, so clap takes all after the first for words.
+/// Rejects a search word that looks like an option. A word may start with a hyphen, so clap treats every
+/// argument after the first word as a word.
 fn parse_word(word: &str) -> Result<String, &'static str> {
     if word.starts_with("--") || matches!(word, "-c" | "-h" | "-n" | "-o") {
         return Err("this looks like an option; put options before the words");
@@ -103,6 +104,7 @@ pub async fn run(
     };
     let found = all(&api(cluster, user)?, request, arguments.limit as usize).await;
     let found = found.context("cannot search")?;
+
     if output == Output::Json {
         return Ok(output::json(&to_value(&found))?);
     }
@@ -119,6 +121,7 @@ pub async fn run(
         }
         return Ok(());
     }
+
     let paint = Paint::for_stdout();
     let mut table = output::table(&["day", "time", "conversation", "seq", "from", "message"]);
     for hit in &found.hits {

@@ -25,12 +25,15 @@ pub enum TokenCommand {
 pub async fn run(command: TokenCommand, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
     let TokenCommand::Check = command;
     let server = BackendClient::new(&cluster.endpoints, cluster.credentials()?)?;
+
     let mut line = String::new();
     let read = std::io::stdin().read_line(&mut line);
     read.context("cannot read the token from standard input")?;
     let token = line.trim().to_owned();
+
     let answer = server.call(v1::CheckTokenRequest { token }).await;
     let answer = answer.context("cannot check the token")?;
+
     let mut table = output::table(&["check", "result", "message"]);
     for check in &answer.checks {
         let result = if check.passed { "passed" } else { "failed" };
@@ -41,6 +44,7 @@ pub async fn run(command: TokenCommand, cluster: &Cluster, output: Output) -> an
         ]);
     }
     output::result(output, &output::table_text(&table), &to_value(&answer))?;
+
     if !answer.accepted {
         return Err(advised(
             "the cluster rejects the token",

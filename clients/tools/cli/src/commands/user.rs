@@ -94,7 +94,7 @@ struct UpdateArguments {
 
 impl UpdateArguments {
     /// Converts the options to the protocol's form.
-    fn wire(self) -> v1::ProfileUpdate {
+    fn into_proto(self) -> v1::ProfileUpdate {
         let until_ms = self.status_for.map_or(0, |length| {
             let length_ms = i64::try_from(length.as_millis()).unwrap_or(i64::MAX);
             now_ms().saturating_add(length_ms)
@@ -138,10 +138,12 @@ pub async fn run(command: UserCommand, cluster: &Cluster, output: Output) -> any
                 tags,
                 locks,
             } = *arguments;
-            let update = update.wire();
+            let update = update.into_proto();
             if update == v1::ProfileUpdate::default() && tags.is_empty() && locks.is_empty() {
                 bail!("no setting is given; see carillon user set --help");
             }
+
+            // An option with an empty value sets an empty list. Without the option, the list stays.
             let tags = (!tags.is_empty()).then(|| v1::UserTags {
                 tags: tags.into_iter().filter(|tag| !tag.is_empty()).collect(),
             });
@@ -151,6 +153,7 @@ pub async fn run(command: UserCommand, cluster: &Cluster, output: Output) -> any
                     .filter(|field| !field.is_empty())
                     .collect(),
             });
+
             let update = v1::UserUpdate {
                 user_id: user.clone(),
                 update: Some(update),
@@ -167,22 +170,23 @@ pub async fn run(command: UserCommand, cluster: &Cluster, output: Output) -> any
             reason,
         }) => {
             let banned = server.ban_user(&user, duration, &reason).await;
-            changed(output, &user, "ban", banned)
+            show_account_state(output, &user, "ban", banned)
         }
         UserCommand::RevokeTokens(UserArguments { user }) => {
             let revoked = server.revoke_tokens(&user).await;
-            changed(output, &user, "revoke the tokens of", revoked)
+            show_account_state(output, &user, "revoke the tokens of", revoked)
         }
         UserCommand::Reactivate(UserArguments { user }) => {
             let user_id = user.clone();
             let response = server.call(v1::ReactivateUserRequest { user_id }).await;
             let reactivated = response.map(|response| response.user.unwrap_or_default());
-            changed(output, &user, "reactivate", reactivated)
+            show_account_state(output, &user, "reactivate", reactivated)
         }
     }
 }
 
-fn changed(
+/// Prints the account's state after a change, or fails with "cannot `what` `user`".
+fn show_account_state(
     output: Output,
     user: &str,
     what: &str,

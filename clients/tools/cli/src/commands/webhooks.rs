@@ -121,6 +121,8 @@ async fn retry(server: &BackendClient, mut ids: Vec<String>, output: Output) -> 
         let count = ids.len();
         let answer = server.call(v1::RetryDeadLettersRequest { ids }).await;
         let answer = answer.context("cannot retry the events")?;
+
+        // An event without a result was not posted, so it goes into the next call.
         let all = answer.events.into_iter();
         let (posted, waiting): (Vec<_>, Vec<_>) = all.partition(|event| event.result.is_some());
         let last = posted.last().and_then(|event| event.result.as_ref());
@@ -140,6 +142,7 @@ async fn retry(server: &BackendClient, mut ids: Vec<String>, output: Output) -> 
         ids.into_iter()
             .map(|id| v1::RetriedDeadLetter { id, result: None }),
     );
+
     let (mut table, mut failed) = (output::table(&["event", "outcome", "message"]), 0_usize);
     for event in &events {
         let result = event.result.clone().unwrap_or_default();
@@ -156,6 +159,7 @@ async fn retry(server: &BackendClient, mut ids: Vec<String>, output: Output) -> 
     }
     let answer = v1::RetryDeadLettersResponse { events };
     output::result(output, &output::table_text(&table), &to_value(&answer))?;
+
     if failed > 0 {
         return Err(advised(
             format!(
@@ -168,6 +172,7 @@ async fn retry(server: &BackendClient, mut ids: Vec<String>, output: Output) -> 
     Ok(())
 }
 
+/// Reads all pages of the rejected events.
 async fn dead_letters(server: &BackendClient) -> anyhow::Result<Vec<v1::DeadLetter>> {
     let (mut all, mut token) = (Vec::new(), String::new());
     loop {

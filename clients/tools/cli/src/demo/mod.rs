@@ -25,7 +25,8 @@ pub const PICTURE: &[u8] = include_bytes!("ridge.png");
 pub const PICTURE_NAME: &str = "ridge.png";
 pub const PICTURE_TYPE: &str = "image/png";
 
-/// An attribute that Dave's profile gets last. Later runs must not undo what users have changed.
+/// The attribute of Dave's profile that marks the demo as complete. A later run then changes nothing,
+/// so it cannot undo what users have changed.
 const COMPLETE: &str = "demo-complete";
 const DELIVERY_LIMIT: Duration = Duration::from_secs(10);
 
@@ -123,7 +124,8 @@ async fn create_once(users: &[Api; 4], picture_url: Option<String>) -> Result<()
     dave.call(request).await.map(drop)
 }
 
-/// Waits for the delivery first: until then the user's list may not have the conversation.
+/// Marks a conversation as read. It waits for the delivery first, because until then the user's list may
+/// not have the conversation.
 async fn mark_read(user: &Api, conversation: &ConversationId, seq: u64) -> Result<(), ClientError> {
     let is_awaited = |message: v1::Message| {
         message.conversation_id == conversation.as_str() && message.seq >= seq

@@ -158,7 +158,7 @@ fn media(kind: &str, media: Option<&v1::Media>) -> String {
     }
 }
 
-/// The actor of a change that the application's moderators can make, who are no user.
+/// Names the actor of a change. The id is empty if one of the application's moderators made it.
 fn actor_or_moderator(actor_id: &str) -> &str {
     match actor_id {
         "" => "a moderator",
@@ -181,6 +181,10 @@ fn concealed(change: &Change) -> Option<&'static str> {
 }
 
 /// Describes a system message. The result is not yet [`printable`].
+#[expect(
+    clippy::too_many_lines,
+    reason = "one row for each kind of system message"
+)]
 fn change(system_message: &v1::SystemMessage) -> String {
     if let Some(text) = system_message.change.as_ref().and_then(concealed) {
         return text.to_owned();
@@ -322,6 +326,7 @@ fn updated(update: &v1::ConversationUpdate) -> String {
     if !update.attributes.is_empty() {
         parts.push("changed attributes".to_owned());
     }
+
     match update.send_permission() {
         v1::GroupPermission::Unspecified => {}
         v1::GroupPermission::Everyone => parts.push("allowed everyone to send messages".to_owned()),
@@ -345,6 +350,7 @@ fn updated(update: &v1::ConversationUpdate) -> String {
             v1::GroupPermission::Admins => parts.push(format!("allowed only admins to {action}")),
         }
     }
+
     match update.slow_mode_s {
         None => {}
         Some(0) => parts.push("ended slow mode".to_owned()),
@@ -371,6 +377,7 @@ fn updated(update: &v1::ConversationUpdate) -> String {
     parts.join(", ")
 }
 
+/// Joins the user ids with commas, without `except`.
 fn others(members: &[String], except: &str) -> String {
     let names: Vec<&str> = members
         .iter()

@@ -82,16 +82,19 @@ impl Import<'_> {
                     self.omissions
                         .add(Omission::Deactivation, &format!("user {}", user.id));
                 }
+
                 let blocks = user.blocks.iter();
                 // Two accounts may have become one user.
                 for block in blocks.filter(|block| is_active && block.user_id != user.id) {
                     let blocked = self.chat.as_user(&user.id)?.call(block.clone()).await;
                     blocked.with_context(|| format!("cannot set the blocks of {}", user.id))?;
                 }
-                // Before the profile, which tells a later run that the user is not new.
+
+                // The settings come first: once the profile exists, a later run skips them.
                 if is_new(&known) {
                     self.set_settings(user).await?;
                 }
+
                 let update = self.profile_update(user, known).await?;
                 if needs_tag {
                     updates.push(v1::UserUpdate {
@@ -102,6 +105,7 @@ impl Import<'_> {
                     updates.extend(update);
                 }
             }
+
             let updated = self.update_users(updates).await;
             updated.context("cannot set the profiles of the users")?;
         }
@@ -129,6 +133,8 @@ impl Import<'_> {
         Ok(())
     }
 
+    /// Returns the parts of a user's profile that the cluster lacks, and uploads the picture. `None` if
+    /// there are none.
     async fn profile_update(
         &self,
         user: &User,
@@ -138,6 +144,7 @@ impl Import<'_> {
         if let Some(Restriction::DeletedAtMs(_)) = known.restriction {
             return Ok(None);
         }
+
         let is_banned = known.restriction.is_some();
         let known = known.profile.unwrap_or_default();
         let mut update = user.profile.as_deref().cloned().unwrap_or_default();
@@ -150,11 +157,13 @@ impl Import<'_> {
             .take_if(|_| is_banned || !known.avatar_url.is_empty());
         let attributes = &mut update.attributes;
         attributes.retain(|name, _| !known.attributes.contains_key(name));
+
         if update.avatar_url.is_some() {
             let (api, location) = (self.chat.as_user(&user.id)?, format!("user {}", user.id));
             let avatar = &mut update.avatar_url;
             self.files.upload_avatar(&api, avatar, &location).await?;
         }
+
         let is_change = update != v1::ProfileUpdate::default();
         Ok(is_change.then(|| v1::UserUpdate {
             user_id: user.id.clone(),
@@ -171,6 +180,8 @@ impl Import<'_> {
             Reason::InvalidRequest,
             Reason::MediaNotFound,
         ];
+
+        // Halves a rejected batch until it finds the invalid profile.
         let mut parts = vec![updates];
         while let Some(mut part) = parts.pop().filter(|part| !part.is_empty()) {
             let error = match self.backend.update_users(part.clone()).await {

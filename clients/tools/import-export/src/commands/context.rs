@@ -8,8 +8,8 @@ use indicatif::ProgressBar;
 
 use super::files::Files;
 
-/// Number of times that a failed call of the backend's client is repeated. It waits only a third as
-/// long for an election as the calls of users do.
+/// Number of times that the import repeats a failed call of the [`BackendClient`]. That client waits only
+/// a third as long for an election as the calls of users do.
 pub(super) const RETRIES_MAX: u32 = 2;
 
 /// What the imports of all conversations share.

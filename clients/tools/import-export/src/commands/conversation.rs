@@ -83,6 +83,7 @@ pub(super) async fn import<'a>(
             .add(Omission::BannedOwner, &conversation.id);
         return Ok(0);
     }
+
     let error = match import_as(import, exported, owner).await {
         Ok(new_messages) => return Ok(new_messages),
         Err(error) => error,
@@ -129,7 +130,7 @@ async fn present_owner(chat: &Api, group: &Conversation) -> Result<Option<String
     Ok(None)
 }
 
-/// Imports a conversation with the calls of one user.
+/// Imports a conversation with the calls of one user. Returns the number of new messages.
 async fn import_as<'a>(
     import: &'a Import<'a>,
     exported: &'a ExportedConversation,
@@ -152,6 +153,7 @@ async fn import_as<'a>(
         progress: Progress::new(import, &conversation.id, timeline),
         new_messages: 0,
     };
+
     let existing = this.catch_up().await?;
     // Any user can create an empty group with this id, and wait for the messages.
     let has_messages = this.progress.next_index > 0 || this.progress.foreign_at_ms.is_some();
@@ -159,6 +161,8 @@ async fn import_as<'a>(
         has_messages || owner == conversation.creator(),
         "{owner} owns another group with this ID; change the ID in the file"
     );
+
+    // Only in a conversation that the import has created may it change members, roles and bans.
     let mut is_ours = true;
     if conversation.kind == Kind::Posts {
         if !has_messages {
@@ -171,7 +175,8 @@ async fn import_as<'a>(
             Some(group) => group,
             None => this.create().await.context("cannot create it")?,
         };
-        // Otherwise the group may only happen to have the same id, or users may have left unseen.
+        // If another user created a group with other messages, it may only share the id. Unreadable
+        // entries may say that users have left.
         is_ours = this.progress.unreadable == 0
             && (this.progress.foreign_at_ms.is_none()
                 || group.creator_id == *conversation.creator());
@@ -181,26 +186,31 @@ async fn import_as<'a>(
         added.context("cannot add its members")?;
         this.catch_up().await?;
     }
+
     if is_ours && !conversation.joined_after_ms.is_empty() {
         let added = this.add_late_members().await;
         added.context("cannot add the members who joined later")?;
     }
     this.import_through(i64::MAX).await?;
-    // As the creator, who reads all roots. A failed thread must not prevent the mutes below.
+
+    // Threads precede the change of roles, because only the creator reads all roots. Their error is
+    // returned last, so that a failed thread does not prevent the mutes.
     let new_replies = if is_flat {
         Ok(0)
     } else {
         this.import_threads().await
     };
+
     if !conversation.joined_after_ms.is_empty() {
         let restored = this.restore_late_roles(is_ours).await;
         restored.context("cannot set the roles of its members")?;
     }
-    // After the posts, so that they need no fan-out.
+    // Followers come after the posts, so that the posts need no fan-out.
     if conversation.kind == Kind::Posts {
         let added = this.add_followers().await;
         added.context("cannot add the followers")?;
     }
+
     let annotated = annotations::import(import, exported, &this.progress).await;
     annotated.context("cannot set its reactions and pins")?;
     let states = this.set_states().await;
@@ -472,6 +482,7 @@ impl ConversationImport<'_> {
                 break;
             }
             uploads += files.upload_all(&self.owner, &mut message).await?;
+
             let mut reply_to = None;
             // In a flat conversation, a reply refers to its root.
             if let Some(id) = message.reply_to.as_ref().or(message.root.as_ref()) {
@@ -485,6 +496,7 @@ impl ConversationImport<'_> {
                     self.import.omissions.add(Omission::ReplyTarget, &location);
                 }
             }
+
             bytes += message.encoded_len();
             batch.push(Prepared {
                 index,

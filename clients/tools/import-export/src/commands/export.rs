@@ -6,7 +6,7 @@ mod threads;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
@@ -136,58 +136,25 @@ pub async fn export(
         }
         rows => rows?,
     };
+
     // Posts are in no conversation list.
     let own_posts = posts_id(&arguments.actor.user);
     let mut ids: Vec<String> = if are_all {
         let listed = rows.iter().map(|row| row.0.clone());
         listed.chain([own_posts.clone()]).collect()
     } else {
-        arguments.conversations
-    };
-    let out: Box<dyn Write + Send> = match &arguments.to {
-        Some(file) => {
-            let created = File::create(file);
-            let created = created.with_context(|| format!("cannot write {}", file.display()))?;
-            Box::new(BufWriter::new(created))
-        }
-        None => Box::new(BufWriter::new(io::stdout())),
+        arguments.conversations.clone()
     };
     let mut states: HashMap<String, v1::ConversationState> = rows.into_iter().collect();
-    let privacy = if_permitted(privacy(&user, &arguments.actor.user).await, omissions);
-    let mut export = Export {
-        user,
-        backend: BackendClient::new(&cluster.endpoints, cluster.credentials()?)?,
-        privacy: privacy.context("cannot export the settings and blocks")?,
-        ignores_bans: arguments.ignore_bans,
-        user_id: &arguments.actor.user,
-        reads_as_others: arguments.format == ExportFormat::Jsonl && !arguments.own_view,
-        out: match arguments.format {
-            ExportFormat::Jsonl => ExportWriter::Lines(out),
-            ExportFormat::Parquet => ExportWriter::Table(Box::new(Table::new(out)?)),
-        },
-        omissions,
-        has_files: arguments.format == ExportFormat::Jsonl && !arguments.without_files,
-        written: HashSet::new(),
-        users: BTreeSet::new(),
-        messages: 0,
-        files: 0,
-    };
+
+    let mut export = Export::open(&arguments, cluster, user, omissions).await?;
     if are_all {
         ids.extend(export.own_threads().await?);
-        // An imported thread has no rows.
-        for (id, state) in states.iter().filter(|(id, _)| root_of(id).is_some()) {
-            if state.pinned || state.draft.is_some() || state.notifications.is_some() {
-                omissions.add(Omission::State, id);
-            }
-        }
+        count_thread_states(&states, omissions);
     }
+
     let selected = select(&ids);
-    let bar = if arguments.to.is_some() {
-        let template = "{bar:32} {pos}/{len} conversations  {eta}";
-        output::progress_bar(output, selected.len() as u64, template)
-    } else {
-        ProgressBar::hidden()
-    };
+    let bar = progress_bar(&arguments, selected.len(), output);
     let has_own_posts = selected.contains_key(&own_posts);
     for (id, selection) in selected {
         let written = match export.user.get_conversation(id.as_str()).await {
@@ -221,6 +188,7 @@ pub async fn export(
         bar.inc(1);
     }
     bar.finish_and_clear();
+
     // Blocks are private. Only posts need those of users outside the export.
     if !has_own_posts && let Some(own) = &mut export.privacy {
         own.blocks
@@ -229,9 +197,49 @@ pub async fn export(
     let written = export.profiles().await;
     written.context("cannot export the profiles of the users")?;
     export.out.finish()?;
-    let (messages, files) = (export.messages, export.files);
+
+    print_report(
+        arguments.to.as_deref(),
+        export.messages,
+        export.files,
+        omissions,
+        output,
+    )?;
+    let tallies = omissions.tallies();
+    let has_lost = tallies.contains_key(&Omission::UnavailableMessage);
+    Ok(ExitCode::from(if has_lost { INCOMPLETE } else { 0 }))
+}
+
+/// Counts the user's choices for threads as omissions, because an imported thread has no rows.
+fn count_thread_states(states: &HashMap<String, v1::ConversationState>, omissions: &Omissions) {
+    for (id, state) in states.iter().filter(|(id, _)| root_of(id).is_some()) {
+        if state.pinned || state.draft.is_some() || state.notifications.is_some() {
+            omissions.add(Omission::State, id);
+        }
+    }
+}
+
+/// Returns the bar that counts conversations. It shows only if the export goes to a file.
+fn progress_bar(arguments: &ExportArguments, conversations: usize, output: Output) -> ProgressBar {
+    if arguments.to.is_some() {
+        let template = "{bar:32} {pos}/{len} conversations  {eta}";
+        output::progress_bar(output, conversations as u64, template)
+    } else {
+        ProgressBar::hidden()
+    }
+}
+
+/// Prints the totals and the omissions. Without a file `to`, standard output has the export itself, so
+/// only the omissions appear, as notes.
+fn print_report(
+    to: Option<&Path>,
+    messages: u64,
+    files: u64,
+    omissions: &Omissions,
+    output: Output,
+) -> anyhow::Result<()> {
     let lines = report::lines(omissions);
-    match (&arguments.to, output) {
+    match (to, output) {
         (None, _) => lines.iter().try_for_each(|line| output::note(line))?,
         (Some(to), Output::Table) => {
             let to = to.display();
@@ -245,10 +253,7 @@ pub async fn export(
             output::json(&report::with_omissions(report, omissions))?;
         }
     }
-    report::finish(omissions)?;
-    let tallies = omissions.tallies();
-    let has_lost = tallies.contains_key(&Omission::UnavailableMessage);
-    Ok(ExitCode::from(if has_lost { INCOMPLETE } else { 0 }))
+    report::finish(omissions)
 }
 
 /// Returns the ids and states of all conversations in a user's list, including archived ones.
@@ -306,7 +311,7 @@ async fn privacy(api: &Api, id: &str) -> Result<User, ClientError> {
     }
 }
 
-/// Counts a read of restrictions that the cluster rejects.
+/// Returns `None`, and counts an omission, if the cluster rejects a read of restrictions.
 fn if_permitted<T>(
     read: Result<T, ClientError>,
     omissions: &Omissions,
@@ -320,7 +325,45 @@ fn if_permitted<T>(
     }
 }
 
-impl Export<'_> {
+impl<'a> Export<'a> {
+    /// Creates the output, and reads the user's privacy settings.
+    async fn open(
+        arguments: &'a ExportArguments,
+        cluster: &Cluster,
+        user: Api,
+        omissions: &'a Omissions,
+    ) -> anyhow::Result<Self> {
+        let out: Box<dyn Write + Send> = match &arguments.to {
+            Some(file) => {
+                let created = File::create(file);
+                let created =
+                    created.with_context(|| format!("cannot write {}", file.display()))?;
+                Box::new(BufWriter::new(created))
+            }
+            None => Box::new(BufWriter::new(io::stdout())),
+        };
+
+        let privacy = if_permitted(privacy(&user, &arguments.actor.user).await, omissions);
+        Ok(Self {
+            user,
+            backend: BackendClient::new(&cluster.endpoints, cluster.credentials()?)?,
+            privacy: privacy.context("cannot export the settings and blocks")?,
+            ignores_bans: arguments.ignore_bans,
+            user_id: &arguments.actor.user,
+            reads_as_others: arguments.format == ExportFormat::Jsonl && !arguments.own_view,
+            out: match arguments.format {
+                ExportFormat::Jsonl => ExportWriter::Lines(out),
+                ExportFormat::Parquet => ExportWriter::Table(Box::new(Table::new(out)?)),
+            },
+            omissions,
+            has_files: arguments.format == ExportFormat::Jsonl && !arguments.without_files,
+            written: HashSet::new(),
+            users: BTreeSet::new(),
+            messages: 0,
+            files: 0,
+        })
+    }
+
     /// Writes what the user has chosen for a conversation.
     fn state(&mut self, id: &str, user: &str, mut known: v1::ConversationState) -> io::Result<()> {
         // An import cannot store a read position.
@@ -353,6 +396,7 @@ impl Export<'_> {
         })
     }
 
+    /// Writes the description of a conversation, and then its selected messages and threads.
     async fn conversation(
         &mut self,
         conversation: v1::Conversation,
@@ -367,6 +411,7 @@ impl Export<'_> {
             v1::ConversationKind::Broadcast | v1::ConversationKind::Posts => Vec::new(),
             _ => all_members(&self.user, &id).await?,
         };
+
         let (is_group, may_have_bans) = match conversation.kind() {
             _ if matches!(self.out, ExportWriter::Table(_)) => (false, false),
             v1::ConversationKind::Direct
@@ -380,16 +425,20 @@ impl Export<'_> {
         if is_group && conversation.history_visibility() != v1::HistoryVisibility::FromStart {
             joined_after_ms = late_members(&self.user, &conversation, &members).await?;
         }
+
         let last_seq = conversation.last_seq;
         let mut described = described(conversation, members, joined_after_ms);
         let mut source = self.source(&described, id.clone(), last_seq).await?;
         let knows_bans = is_group && self.read_bans(&mut described).await?;
+
+        // Without its bans, an imported conversation would be open to the banned users.
         if may_have_bans && !knows_bans && !self.ignores_bans {
             close(&mut described);
             self.omissions.add(Omission::Bans, &id);
         }
         self.users.extend(described.members.iter().cloned());
         self.out.write(&Item::Conversation(described.clone()))?;
+
         while selection.is_whole
             && let Some(page) = source.next_page(&self.user).await?
         {
@@ -440,6 +489,7 @@ impl Export<'_> {
         }
     }
 
+    /// Writes a message and its files. Counts an entry without a content as an omission.
     async fn message(
         &mut self,
         entry: v1::Message,
@@ -459,21 +509,13 @@ impl Export<'_> {
             });
             return Ok(());
         };
+
+        // A table has no columns for annotations and edits, so it counts them as omissions.
         let annotations = entry.annotations.unwrap_or_default();
         let (id, seq) = (entry.conversation_id, entry.seq);
         let (mut reactions, mut edits) = (Vec::new(), Vec::new());
         if let ExportWriter::Lines(_) = self.out {
-            for v1::Reaction { reaction, .. } in annotations.reactions {
-                let users = self.reactors(&id, seq, &reaction).await?.into_iter();
-                let (user_ids, reacted_at_ms): (Vec<String>, Vec<i64>) =
-                    users.map(|user| (user.user_id, user.reacted_at_ms)).unzip();
-                self.users.extend(user_ids.iter().cloned());
-                reactions.push(Reaction {
-                    reaction,
-                    user_ids,
-                    reacted_at_ms,
-                });
-            }
+            reactions = self.reactions(&id, seq, annotations.reactions).await?;
             if entry.edited_at_ms != 0 {
                 let conversation_id = id.clone();
                 let request = v1::ListEditsRequest {
@@ -496,15 +538,17 @@ impl Export<'_> {
                 }
             }
         }
-        let answered = std::mem::take(&mut content.reply_to_seq);
+
+        let reply_to_seq = std::mem::take(&mut content.reply_to_seq);
         self.users.insert(entry.sender_id.clone());
         self.messages += 1;
-        // It is another user's message, which may be deleted later.
+        // The original of a repost is another user's message, which may be deleted later.
         for attachment in &mut content.attachments {
             if let Some(v1::attachment::Kind::Repost(repost)) = &mut attachment.kind {
                 repost.original = None;
             }
         }
+
         // In lines, a reply names its parent and its root's id, because an import changes the seqs.
         let thread = root_of(&id).filter(|_| matches!(self.out, ExportWriter::Lines(_)));
         let id_of = |seq: u64| match thread {
@@ -517,7 +561,7 @@ impl Export<'_> {
             sender: entry.sender_id,
             sent_at_ms: entry.sent_at_ms,
             fraction_us: 0,
-            reply_to: (answered > 0).then(|| id_of(answered)),
+            reply_to: (reply_to_seq > 0).then(|| id_of(reply_to_seq)),
             root: thread.map(|(_, root)| root.to_string()),
             root_at_us: None,
             is_placeholder: false,
@@ -532,14 +576,43 @@ impl Export<'_> {
             expires_after_read_s: entry.expires_after_read_s,
             is_withheld,
         };
+
+        self.files_of(&mut message, &location).await?;
+        Ok(self.out.write(&Item::Message(Box::new(message)))?)
+    }
+
+    /// Writes the files of a message and of its earlier contents.
+    async fn files_of(&mut self, message: &mut Message, location: &str) -> anyhow::Result<()> {
         let mut urls = Vec::new();
         for content in message.contents_mut() {
             visit_files(content, &mut |mut file| urls.push(file.url().clone()));
         }
         for url in urls {
-            self.file(&url, &location).await?;
+            self.file(&url, location).await?;
         }
-        Ok(self.out.write(&Item::Message(Box::new(message)))?)
+        Ok(())
+    }
+
+    /// Reads the users behind the reactions to a message.
+    async fn reactions(
+        &mut self,
+        id: &str,
+        seq: u64,
+        counted: Vec<v1::Reaction>,
+    ) -> anyhow::Result<Vec<Reaction>> {
+        let mut reactions = Vec::new();
+        for v1::Reaction { reaction, .. } in counted {
+            let users = self.reactors(id, seq, &reaction).await?.into_iter();
+            let (user_ids, reacted_at_ms): (Vec<String>, Vec<i64>) =
+                users.map(|user| (user.user_id, user.reacted_at_ms)).unzip();
+            self.users.extend(user_ids.iter().cloned());
+            reactions.push(Reaction {
+                reaction,
+                user_ids,
+                reacted_at_ms,
+            });
+        }
+        Ok(reactions)
     }
 
     /// Returns the users with a reaction to a message.
@@ -585,6 +658,7 @@ impl Export<'_> {
             }
             download => download.with_context(cannot)?,
         };
+
         let (mut offset, mut data, mut is_last) = (0, Vec::new(), false);
         while !is_last {
             match download.try_next().await.with_context(cannot)? {
@@ -602,6 +676,7 @@ impl Export<'_> {
                 offset += length;
             }
         }
+
         if self.written.len() >= REMEMBERED_MAX {
             self.written.clear();
         }
@@ -623,6 +698,7 @@ impl Export<'_> {
         Ok(user)
     }
 
+    /// Writes the users whom the export has named, with their pictures.
     async fn profiles(&mut self) -> anyhow::Result<()> {
         let mut users = std::mem::take(&mut self.users);
         users.extend(self.privacy.as_ref().map(|own| own.id.clone()));
@@ -663,6 +739,7 @@ impl Export<'_> {
     }
 }
 
+/// Converts a conversation to the export's form. The owner becomes the first member.
 fn described(
     conversation: v1::Conversation,
     mut members: Vec<v1::Member>,
@@ -672,6 +749,7 @@ fn described(
         Direct, Group, Channel, Posts, Room, SupportTeam, Support, Broadcast;
         Unspecified | Thread => Kind::Group
     });
+
     let settings = v1::ConversationUpdate {
         name: None,
         avatar_url: Some(conversation.avatar_url).filter(|url| !url.is_empty()),
@@ -694,6 +772,7 @@ fn described(
             conversation.reply_permission
         },
     };
+
     // An import may need another member in the owner's place, and takes the first one.
     members.sort_by_key(|member| member.role() != v1::MemberRole::Admin);
     members.sort_by_key(|member| member.role() != v1::MemberRole::Owner);

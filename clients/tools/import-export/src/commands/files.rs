@@ -149,11 +149,13 @@ impl<'a> Files<'a> {
         {
             media.thumbnail = thumbnail.into();
         }
+
         let remembered = self.uploaded.borrow().get(&url).cloned();
         if let Some(upload) = remembered {
             refer_to(upload, reference);
             return Ok(());
         }
+
         let (what, why) = match self.open(&url)? {
             Some(file) => {
                 let mime_type = type_of(&reference, &file);
@@ -181,8 +183,9 @@ impl<'a> Files<'a> {
             },
             None => (Omission::FileNotExported, String::new()),
         };
+
         self.omissions.add(what, &format!("{location}: {url}{why}"));
-        // The cluster would reject the whole message.
+        // With the address of a missing upload, the cluster would reject the whole message.
         if is_upload(&url) {
             *reference.url() = url.replacen("media:", MISSING_SCHEME, 1);
         }

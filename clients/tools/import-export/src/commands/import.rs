@@ -100,6 +100,7 @@ pub async fn import(
     let Some(any_user) = any_user.filter(|_| !arguments.dry_run) else {
         return report(export, &Outcomes::new(), omissions, output);
     };
+
     let total = conversations.iter().map(|entry| entry.messages).sum();
     let mut import = Import {
         export,
@@ -111,10 +112,14 @@ pub async fn import(
         chat: connect(cluster, any_user).await?,
         bar: output::progress_bar(output, total, "{bar:32} {pos}/{len} messages  {eta}"),
     };
+
     import.check_threads().await?;
     import.accounts = import.profiles().await?;
     let outcomes = import.conversations().await;
     import.bar.finish_and_clear();
+
+    // Bans come last, because the import acts as the users. The creator of a failed conversation stays
+    // active for the next run.
     let has_failed = |id: &str| outcomes.get(id).is_some_and(Result::is_err);
     let all = conversations.iter().map(|entry| &entry.conversation);
     let failed = all.filter(|conversation| has_failed(&conversation.id));
@@ -213,6 +218,7 @@ fn report(
             outcome,
         )
     });
+
     match output {
         Output::Table => {
             let mut table = output::table(&[
@@ -267,6 +273,7 @@ fn report(
             output::json(&report::with_omissions(report, omissions))?;
         }
     }
+
     report::finish(omissions)?;
     match outcomes.values().filter(|done| done.is_err()).count() {
         0 => Ok(exit_code(export, omissions, output)),

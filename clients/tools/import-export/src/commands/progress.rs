@@ -96,7 +96,7 @@ impl<'a> Progress<'a> {
     pub async fn catch_up(&mut self, owner: &Api, through: u64) -> anyhow::Result<()> {
         while self.last_seq < through {
             let end = through.min(self.last_seq + u64::from(PAGE_ENTRIES_MAX));
-            // Other pages leave out that users leave a large group.
+            // Asks by seqs, because other kinds of ranges omit that users have left a large group.
             let range = Range::seqs(self.last_seq + 1..=end);
             let page = owner.list_messages(self.id, range);
             let entries = page.await?.messages;
@@ -111,6 +111,7 @@ impl<'a> Progress<'a> {
         Ok(())
     }
 
+    /// Counts the entries through the seq `through` as unreadable.
     fn skip_unreadable(&mut self, through: u64) {
         let count = through.saturating_sub(self.last_seq);
         self.unreadable += count;
@@ -118,6 +119,8 @@ impl<'a> Progress<'a> {
         self.last_seq += count;
     }
 
+    /// Processes the next entry of the timeline: a system message, an unreadable entry, a message that is
+    /// not from the file, or an imported one.
     fn compare(&mut self, entry: v1::Message) -> io::Result<()> {
         if let Some(Body::System(system)) = entry.body {
             match system.change {
@@ -129,6 +132,7 @@ impl<'a> Progress<'a> {
             self.last_seq = entry.seq;
             return Ok(());
         }
+
         if entry.client_message_id.is_empty() {
             self.skip_unreadable(entry.seq);
             return Ok(());
@@ -138,6 +142,7 @@ impl<'a> Progress<'a> {
             self.last_seq = entry.seq;
             return Ok(());
         };
+
         // Each unreadable entry may be one of the messages in between.
         for missing in self.next_index + self.unreadable_at_end..index {
             let missing = self.timeline.message(missing)?;
@@ -145,6 +150,7 @@ impl<'a> Progress<'a> {
                 .omissions
                 .add(Omission::Gap, &missing.location());
         }
+
         self.record(index);
         if let Some(Body::Content(content)) = entry.body {
             let id = entry.client_message_id;

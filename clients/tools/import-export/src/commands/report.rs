@@ -21,7 +21,7 @@ pub struct ReportArguments {
 }
 
 impl ReportArguments {
-    /// Creates the account of a command.
+    /// Creates the counter of a command's omissions, and the file of `--left-out`.
     pub fn omissions(&self) -> anyhow::Result<Omissions> {
         let Some(path) = &self.left_out else {
             return Ok(Omissions::default());

@@ -14,7 +14,8 @@ fn is_exported(entry: &v1::Message) -> bool {
     entry.content().is_some() || has_replies(entry)
 }
 
-/// Reads [`Conversation::joined_after_ms`] from the timeline of a group.
+/// Reads [`Conversation::joined_after_ms`] from the timeline of a group: for each member, the time of the
+/// newest message before their join. It omits members who joined before the first message.
 pub(super) async fn late_members(
     api: &Api,
     group: &v1::Conversation,
@@ -37,11 +38,14 @@ pub(super) async fn late_members(
             }
         }
     }
+
+    // A join without a message since the previous join inherits that time.
     let mut newest_ms: Option<i64> = None;
     for at_ms in joins.values_mut() {
         newest_ms = newest_ms.max(*at_ms);
         *at_ms = newest_ms;
     }
+
     let late = members.iter();
     let late = late.filter_map(|one| Some((one.user_id.clone(), joins[&one.joined_seq]?)));
     Ok(late.collect())
@@ -84,7 +88,8 @@ pub(super) async fn seen_by(user: &Api, id: &str) -> Result<HashSet<u64>, Client
     Ok(seen)
 }
 
-/// Lets only those admit a user who could also lift a ban.
+/// Closes a conversation whose bans the export cannot read, so that a banned user cannot return alone.
+/// Only those who could lift a ban can then admit a user.
 pub(super) fn close(conversation: &mut Conversation) {
     let settings = conversation.settings.get_or_insert_default();
     if settings.add_members_permission() == v1::GroupPermission::Everyone {

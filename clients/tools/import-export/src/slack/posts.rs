@@ -49,6 +49,7 @@ impl Names {
     }
 }
 
+/// Converts an entry of a channel's file, or counts why it is no message.
 pub(super) fn message(
     post: &Value,
     conversation: &str,
@@ -69,6 +70,7 @@ pub(super) fn message(
         _ if post.get("text") == Some(&Value::Null) => return entry.skip(Omission::NoText),
         _ => {}
     }
+
     let Some(sender) = first_text([
         &post["user"],
         &post["comment"]["user"],
@@ -81,6 +83,7 @@ pub(super) fn message(
     let Some(at_us) = microseconds(&post["ts"]) else {
         return entry.skip(Omission::NoTime);
     };
+
     // Bots and users of other organizations are not in the list of users.
     if !names.users.contains_key(&sender)
         && let Some(name) = first_text([
@@ -97,10 +100,12 @@ pub(super) fn message(
         ]);
         entry.sink.push(Item::User(user))?;
     }
+
     let content = content(post, names, entry);
     if content::is_empty(&content) {
         return entry.skip(Omission::NoText);
     }
+
     // A root names itself. A `thread_broadcast` is one message, so it is only in its thread.
     let root = microseconds(&post["thread_ts"]).filter(|root| ![0, at_us].contains(root));
     let is_pinned = !entry.list(post, "pinned_to").is_empty();
@@ -121,6 +126,7 @@ pub(super) fn message(
     if !post["edited"].is_null() {
         message.edited_at_ms = microseconds(&post["edited"]["ts"]).unwrap_or(at_us) / 1_000;
     }
+
     for reaction in entry.list(post, "reactions") {
         let Some(name) = text(&reaction["name"]) else {
             entry.omit_part(Omission::UnreadablePart, "reactions");

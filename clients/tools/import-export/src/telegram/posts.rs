@@ -51,6 +51,7 @@ pub(super) fn content(post: &Value, entry: &mut Entry<'_>) -> v1::Content {
     for line in [contact, game].iter().filter(|line| !line.is_empty()) {
         words.start_line(line);
     }
+
     let mut content = words.content;
     for field in [
         "forwarded_from",
@@ -63,12 +64,14 @@ pub(super) fn content(post: &Value, entry: &mut Entry<'_>) -> v1::Content {
         let value = text(&post[field]).map(|value| (field.to_owned(), value));
         content.attributes.extend(value);
     }
+
     content.attachments.extend(attached_file(post, entry));
     content.attachments.extend(location(post, entry));
     if crate::content::is_empty(&content) {
         let words = text(&post["sticker_emoji"]).or_else(|| missing_file_text(post));
         content.text = words.unwrap_or_default();
     }
+
     for field in UNSUPPORTED_FIELDS {
         if !post[field].is_null() {
             entry.omit_part(Omission::UnsupportedPart, field);

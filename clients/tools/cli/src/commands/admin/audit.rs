@@ -43,6 +43,7 @@ pub async fn run(
         page_size: arguments.limit,
         page_token: String::new(),
     };
+
     let mut all = proto::ListAuditRecordsResponse::default();
     loop {
         let page = admin.call(request.clone()).await;
@@ -55,6 +56,7 @@ pub async fn run(
             break;
         }
     }
+
     if output == Output::Json {
         return Ok(output::json(&to_value(&all))?);
     }

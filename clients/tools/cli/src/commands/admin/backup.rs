@@ -22,7 +22,7 @@ use crate::output;
 /// Maximum number of attempts without progress, when nodes or the store fail.
 const TRIES_MAX: u32 = 10;
 /// Pause between two attempts.
-const AGAIN_AFTER: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 pub struct BackupArguments {
@@ -191,20 +191,22 @@ async fn create(
         name: arguments.name.unwrap_or_default(),
         bytes_per_s_max: arguments.rate * 1_000_000,
     };
+
+    // An attempt with progress resets the count, so that a long backup survives many interruptions.
     let (mut tries, mut furthest) = (0, 0);
     let done = loop {
         match attempt(admin, &mut request, &bar, &mut furthest).await {
             Ok(done) => break done,
-            Err(error) if may_pass(&error) && tries < TRIES_MAX => {
+            Err(error) if is_temporary(&error) && tries < TRIES_MAX => {
                 tries = if furthest > 0 { 1 } else { tries + 1 };
                 furthest = 0;
                 bar.set_message(format!("{error}; will retry"));
-                sleep(AGAIN_AFTER).await;
+                sleep(RETRY_INTERVAL).await;
             }
             Err(error) => {
                 bar.abandon();
                 let what = match request.name.as_str() {
-                    name if may_pass(&error) && !name.is_empty() => {
+                    name if is_temporary(&error) && !name.is_empty() => {
                         format!("backup {name} is incomplete; continue it with --name {name}")
                     }
                     _ => "cannot create a backup".to_owned(),
@@ -214,6 +216,7 @@ async fn create(
         }
     };
     bar.finish_and_clear();
+
     if output == Output::Json {
         return Ok(output::json(&to_value(&done))?);
     }
@@ -232,6 +235,7 @@ async fn create(
     if done.omits_uploads {
         output::line("it has no uploaded files; copy the bucket of [media] separately")?;
     }
+
     let restore = match store.strip_prefix("file://") {
         Some(directory) => format!("carillon dev --data NEW --restore {directory}"),
         None => format!("set restore.store = \"{store}\" in the configuration of its nodes"),
@@ -241,7 +245,7 @@ async fn create(
 }
 
 /// Whether an error is temporary, such as an unreachable node or store.
-fn may_pass(error: &ClientError) -> bool {
+fn is_temporary(error: &ClientError) -> bool {
     match error {
         ClientError::Unavailable { .. } | ClientError::Timeout { .. } => true,
         error => error.reason() == Some(Reason::BackupInterrupted.name()),
@@ -284,6 +288,7 @@ fn list(found: &proto::ListBackupsResponse, output: Output) -> anyhow::Result<()
     if all.is_empty() {
         return Ok(output::line("no backups")?);
     }
+
     let mut table = output::table(&[
         "cluster id",
         "cluster",
@@ -318,6 +323,7 @@ fn list(found: &proto::ListBackupsResponse, output: Output) -> anyhow::Result<()
         table.add_row(cells.into_iter().chain([at, size, new, verified, lacks]));
     }
     output::show(&table)?;
+
     for archive in &found.log_archives {
         output::line(&format!(
             "{}: point-in-time recovery from {} to {}",
@@ -336,7 +342,7 @@ async fn verify(
     output: Output,
 ) -> anyhow::Result<ExitCode> {
     let VerifyArguments { name, cluster } = arguments;
-    let mut all = own(admin, &store, cluster.as_deref()).await?;
+    let mut all = complete_backups(admin, &store, cluster.as_deref()).await?;
     all.retain(|backup| name.as_ref().is_none_or(|name| *name == backup.name));
     let backup = all.pop().ok_or_else(|| {
         crate::failure::advised(
@@ -345,6 +351,7 @@ async fn verify(
         )
     })?;
     let (name, lost) = (backup.name, backup.lost_segments.len());
+
     let request = proto::VerifyBackupRequest {
         store,
         cluster_id: cluster.unwrap_or_default(),
@@ -364,6 +371,7 @@ async fn verify(
         all.archive_problem = now.archive_problem;
     }
     bar.finish_and_clear();
+
     let (files, problems) = (all.files, &all.problems);
     if output == Output::Json {
         let mut value = to_value(&all);
@@ -387,6 +395,7 @@ async fn verify(
             problems.len()
         ))?;
     }
+
     let has_gap = !all.archive_problem.is_empty();
     if has_gap && output != Output::Json {
         output::line(&format::printable(&all.archive_problem))?;
@@ -417,6 +426,7 @@ async fn repair(admin: &AdminClient, store: &str, output: Output) -> anyhow::Res
         all.lost.extend(now.lost);
     }
     bar.finish_and_clear();
+
     if output == Output::Json {
         output::json(&to_value(&all))?;
     } else {
@@ -432,6 +442,7 @@ async fn repair(admin: &AdminClient, store: &str, output: Output) -> anyhow::Res
             all.lost.len()
         ))?;
     }
+
     if !all.repaired.is_empty() {
         output::note(
             "if you erased users while these segments were lost, their messages are back; run \
@@ -446,7 +457,7 @@ async fn repair(admin: &AdminClient, store: &str, output: Output) -> anyhow::Res
 }
 
 /// Returns the complete backups of one cluster, oldest first.
-async fn own(
+async fn complete_backups(
     admin: &AdminClient,
     store: &str,
     cluster: Option<&str>,
@@ -502,15 +513,23 @@ async fn delete(
 }
 
 /// Returns the names of the backups to delete. `all` is sorted, oldest first.
-fn old(all: &[proto::Backup], keep_last: u32, keep_within: Duration, now_ms: i64) -> Vec<String> {
+fn backups_to_prune(
+    all: &[proto::Backup],
+    keep_last: u32,
+    keep_within: Duration,
+    now_ms: i64,
+) -> Vec<String> {
     let before_ms = now_ms.saturating_sub(keep_within.as_millis() as i64);
-    // A damaged backup displaces no other one.
+
+    // Only intact backups count toward `keep_last`.
     let intact = Vec::from_iter((0..all.len()).filter(|index| !all[*index].damaged));
     let first_kept = intact.len().checked_sub(keep_last as usize);
-    let others = first_kept.map_or(0, |first| intact.get(first).copied().unwrap_or(all.len()));
-    let old = all[..others]
+    let candidates = first_kept.map_or(0, |first| intact.get(first).copied().unwrap_or(all.len()));
+    let old = all[..candidates]
         .iter()
         .filter(|backup| backup.taken_at_ms <= before_ms);
+
+    // The newest verified backup always stays.
     let verified = all.iter().rfind(|backup| backup.verified_at_ms > 0);
     let old = old.filter(|backup| Some(*backup) != verified);
     old.map(|backup| backup.name.clone()).collect()
@@ -522,10 +541,10 @@ async fn prune(
     arguments: &PruneArguments,
     output: Output,
 ) -> anyhow::Result<()> {
-    let all = own(admin, &store, None).await;
+    let all = complete_backups(admin, &store, None).await;
     let all = all.context("cannot list the backups")?;
     let keep_within = arguments.keep_within.unwrap_or_default();
-    let names = old(&all, arguments.keep_last, keep_within, format::now_ms());
+    let names = backups_to_prune(&all, arguments.keep_last, keep_within, format::now_ms());
     if !names.is_empty()
         && arguments.dry_run
         && let Some(contest) = super::stores::contest(admin).await?
@@ -560,7 +579,7 @@ mod tests {
                 ..proto::Backup::default()
             })
             .collect();
-        let old = |keep, days| old(&all, keep, days * DAY, 6 * day_ms).join(" ");
+        let old = |keep, days| backups_to_prune(&all, keep, days * DAY, 6 * day_ms).join(" ");
         assert_eq!(old(3, 0), "1 2");
         assert_eq!(old(1, 3), "1 2 3");
         assert_eq!(old(4, 3), "1");

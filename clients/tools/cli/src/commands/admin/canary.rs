@@ -68,6 +68,7 @@ pub(super) async fn run(
         }
         canary = current(admin).await?;
     }
+
     if let Some(canary) = &canary {
         let nodes = admin.list_nodes().await.context("cannot list the nodes")?;
         warn(warning(canary, &nodes).as_slice())?;

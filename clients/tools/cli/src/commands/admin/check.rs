@@ -43,6 +43,7 @@ pub async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<ExitCode
         slots(&shards),
         compare(admin, &shards, output).await?,
     ];
+
     let healthy = findings.iter().all(|finding| finding.problems.is_empty());
     show(&findings, healthy, output)?;
     Ok(if healthy {
@@ -52,6 +53,7 @@ pub async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<ExitCode
     })
 }
 
+/// Checks that the slot ranges of the shards have no gap and no overlap.
 fn slots(shards: &[proto::ShardStatus]) -> Finding {
     let mut next = 0;
     let mut gaps = Vec::new();

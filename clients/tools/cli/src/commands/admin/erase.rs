@@ -37,6 +37,7 @@ pub async fn run(
         skip_compaction,
         confirm,
     } = arguments;
+
     // No user ID has a comma.
     let ids = users.join(",");
     if !dry_run {
@@ -46,6 +47,7 @@ pub async fn run(
         );
         confirm::require(&ids, confirm.as_deref(), &warning)?;
     }
+
     let request = proto::EraseUserRequest {
         user_ids: users,
         dry_run,
@@ -59,29 +61,11 @@ pub async fn run(
     while let Some(now) = progress.next().await.map_err(failed)? {
         last = now;
         bar.set_position(now.slots.into());
-        if now.shards_rewriting > 0 {
-            let shards = now.shards_rewriting;
-            bar.set_message(format!(
-                "rewriting cold-tier files: {shards} shards remaining"
-            ));
-            continue;
-        }
-        if now.nodes_compacting > 0 {
-            let nodes = now.nodes_compacting;
-            bar.set_message(format!(
-                "rewriting the files of the nodes: {nodes} remaining"
-            ));
-            continue;
-        }
-        let what = if now.pass_number > 1 {
-            "verifying"
-        } else {
-            "scanning"
-        };
-        bar.set_message(format!("{what}: {} messages found", now.messages));
+        bar.set_message(progress_text(&now));
     }
     bar.finish_and_clear();
     anyhow::ensure!(last.done, "{doing}; run the command again");
+
     if output == Output::Json {
         output::json(&to_value(&last))?;
         return check_segments(&last);
@@ -111,6 +95,20 @@ fn check_segments(last: &proto::EraseUserResponse) -> anyhow::Result<()> {
         "cannot erase messages in lost cold-tier segments; a repair makes them readable again",
         "repair or abandon the segments as `carillon admin status` says, and run this command again",
     ))
+}
+
+/// Describes the present phase of an erasure.
+fn progress_text(progress: &proto::EraseUserResponse) -> String {
+    let (shards, nodes) = (progress.shards_rewriting, progress.nodes_compacting);
+    if shards > 0 {
+        format!("rewriting cold-tier files: {shards} shards remaining")
+    } else if nodes > 0 {
+        format!("rewriting the files of the nodes: {nodes} remaining")
+    } else if progress.pass_number > 1 {
+        format!("verifying: {} messages found", progress.messages)
+    } else {
+        format!("scanning: {} messages found", progress.messages)
+    }
 }
 
 fn report_remains(skip_compaction: bool) -> anyhow::Result<()> {

@@ -41,6 +41,7 @@ pub async fn metrics(
     if output == Output::Json {
         return Ok(output::json(&to_value(&history))?);
     }
+
     note_unreachable(&history.unreachable_node_ids)?;
     if history.node_counts.is_empty() {
         return Ok(output::line("no samples yet; a node takes one every 10 s")?);
@@ -84,6 +85,7 @@ pub async fn load(
     if output == Output::Json {
         return Ok(output::json(&to_value(&load))?);
     }
+
     note_unreachable(&load.unreachable_node_ids)?;
     let Some(busiest) = load.shards.first() else {
         return Ok(output::line("no commands in the last 20 s")?);
@@ -152,7 +154,7 @@ fn id_table(shard: &proto::ShardLoad) -> comfy_table::Table {
     table
 }
 
-/// Viewers get no ids.
+/// Formats an id. The cluster leaves it empty for a caller who is only a viewer.
 fn name(id: &str) -> String {
     format::printable(if id.is_empty() { "[hidden]" } else { id })
 }

@@ -1,6 +1,5 @@
-//! `carillon admin
-//! drain|decommission|cordon|uncordon|mark-lost|remove-node|join-token|moves|events`: the nodes of
-//! a cluster, and the replicas that move between them.
+//! The commands of `carillon admin` for the nodes of a cluster: `drain`, `decommission`, `cordon`,
+//! `uncordon`, `mark-lost`, `remove-node` and `join-token`. `moves` and `events` show what follows.
 
 use std::fmt;
 use std::process::ExitCode;
@@ -143,6 +142,7 @@ pub async fn drain(
             .await;
         set.with_context(|| format!("cannot {action} {selector}"))?;
     }
+
     if options.status && !options.wait {
         show_drain(admin, selector, output).await?;
         return Ok(ExitCode::SUCCESS);
@@ -151,6 +151,7 @@ pub async fn drain(
         show_state(admin, selector, output).await?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let drain = wait_drained(admin, selector, options.timeout, output).await?;
     let mut status = status(admin, selector.node).await?;
     // The node that answers may not have heard of the last transfers yet.
@@ -232,6 +233,7 @@ async fn wait_drained(
             }
             _ => drain.percent.into(),
         });
+
         if drain.done || Instant::now() >= deadline {
             bar.finish_and_clear();
             return Ok(drain);
@@ -345,6 +347,7 @@ pub async fn moves(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
     if output == Output::Json {
         return Ok(output::json(&to_value(&answer))?);
     }
+
     for split in &answer.splits {
         output::line(&format!(
             "shard {} is being split at slot {}; the new shard is {} ({}), since {}",
@@ -363,6 +366,7 @@ pub async fn moves(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
             format::format_time(merge.started_at_ms)
         ))?;
     }
+
     if answer.moves.is_empty() {
         output::line("no replicas are being moved")?;
     } else {
@@ -395,6 +399,7 @@ pub async fn moves(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
         }
         output::show(&table)?;
     }
+
     for blocker in &answer.blockers {
         output::line(&format!("blocked: {blocker}"))?;
     }

@@ -20,7 +20,7 @@ use crate::output;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// After this many responses without the merge, it was cancelled. One response is not enough: each
 /// may come from another node, which may learn of the merge later.
-const LOOKS_WITHOUT_MAX: u32 = 5;
+const POLLS_WITHOUT_MERGE_MAX: u32 = 5;
 
 #[derive(Debug, Args)]
 pub struct MergeArguments {
@@ -67,27 +67,29 @@ pub async fn run(
     let merge = admin.call(request).await;
     let merge = merge.with_context(|| format!("cannot merge shard {shard}"))?;
     warn(&merge.warnings)?;
-    let gone = merge.absorbed_shard_id;
-    let ended = wait(admin, shard, gone, arguments.timeout).await?;
+
+    let absorbed = merge.absorbed_shard_id;
+    let outcome = wait(admin, shard, absorbed, arguments.timeout).await?;
+
     if output == Output::Json {
         let mut value = to_value(&merge);
-        value["done"] = (ended == Outcome::Merged).into();
-        value["cancelled"] = (ended == Outcome::Cancelled).into();
+        value["done"] = (outcome == Outcome::Merged).into();
+        value["cancelled"] = (outcome == Outcome::Cancelled).into();
         output::json(&value)?;
     } else {
-        output::line(&match ended {
-            Outcome::Merged => format!("merged shard {gone} into shard {shard}"),
+        output::line(&match outcome {
+            Outcome::Merged => format!("merged shard {absorbed} into shard {shard}"),
             Outcome::Cancelled => "the merge was cancelled, and both shards are unchanged; \
                                  see the cause with `carillon admin moves` and `carillon admin \
                                  events`"
                 .to_owned(),
             Outcome::NotYet => format!(
-                "the merge of shard {gone} into shard {shard} is still running; see its blockers \
+                "the merge of shard {absorbed} into shard {shard} is still running; see its blockers \
                  with `carillon admin moves`"
             ),
         })?;
     }
-    Ok(if ended == Outcome::Merged {
+    Ok(if outcome == Outcome::Merged {
         ExitCode::SUCCESS
     } else {
         ExitCode::from(NOT_DONE)
@@ -97,23 +99,23 @@ pub async fn run(
 async fn wait(
     admin: &AdminClient,
     shard: u32,
-    gone: u32,
+    absorbed: u32,
     timeout: Duration,
 ) -> anyhow::Result<Outcome> {
     let started = Instant::now();
-    let mut looks_without = 0;
+    let mut polls_without_merge = 0;
     loop {
         // Query the moves first: if the merge completes between both calls, the list of shards
         // already shows it.
         let moves = admin.call(ListMovesRequest {}).await;
         let shards = admin.list_shards(None).await;
         if let (Ok(shards), Ok(moves)) = (shards, moves) {
-            if shards.iter().all(|known| known.shard_id != gone) {
+            if shards.iter().all(|known| known.shard_id != absorbed) {
                 return Ok(Outcome::Merged);
             }
             let runs = moves.merges.iter().any(|merge| merge.shard_id == shard);
-            looks_without = if runs { 0 } else { looks_without + 1 };
-            if looks_without == LOOKS_WITHOUT_MAX {
+            polls_without_merge = if runs { 0 } else { polls_without_merge + 1 };
+            if polls_without_merge == POLLS_WITHOUT_MERGE_MAX {
                 return Ok(Outcome::Cancelled);
             }
         }

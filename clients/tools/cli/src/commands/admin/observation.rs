@@ -4,6 +4,7 @@ use anyhow::Context;
 use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
 
+/// The responses of all calls that the status needs.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ClusterResponses {
     pub(super) cluster: proto::GetClusterResponse,
@@ -37,6 +38,7 @@ impl ClusterResponses {
             .context("cannot get the join token")?
             .join_token
             .is_empty();
+
         let mut drains = Vec::new();
         for node in nodes.iter().filter(|node| is_draining(node)) {
             // Without a leader of the meta group there is no response. The cluster's health already

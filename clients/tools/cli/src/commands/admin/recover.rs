@@ -90,7 +90,11 @@ pub async fn skip_entry(
 
 /// Fails if one of these nodes answers this command. It is then only cut off from the node that plans
 /// the recovery, and may have the newest copy.
-async fn check_silent(admin: &AdminClient, cluster: &Cluster, lost: &[u64]) -> anyhow::Result<()> {
+async fn check_unreachable(
+    admin: &AdminClient,
+    cluster: &Cluster,
+    lost: &[u64],
+) -> anyhow::Result<()> {
     let own = admin.get_cluster().await;
     let own = own.context("cannot get the cluster's status")?;
     let mut nodes = admin.list_nodes().await.context("cannot list the nodes")?;
@@ -107,6 +111,7 @@ async fn check_silent(admin: &AdminClient, cluster: &Cluster, lost: &[u64]) -> a
         let is_it = (&seen.cluster_id, seen.answering_node_id) == (&own.cluster_id, node.node_id);
         is_it.then(|| format!("node {} at {}", node.node_id, node.client_address))
     };
+
     let answers = future::join_all(nodes.iter().map(probe)).await;
     match Vec::from_iter(answers.into_iter().flatten()).join(", ") {
         running if running.is_empty() => Ok(()),
@@ -132,7 +137,8 @@ async fn copies(admin: &AdminClient, shards: &[u32]) -> anyhow::Result<Vec<Strin
         let mut replicas = plan.replicas.iter();
         let survivor = replicas.find(|replica| replica.replica_id == plan.survivor_replica_id);
         anyhow::Ok(match survivor {
-            // The command itself ends the blockers of other shards: it marks their nodes as lost.
+            // Only the meta group's blockers count. The command removes those of other shards, when it
+            // marks their nodes as lost.
             _ if shard_id == 0 && !plan.blockers.is_empty() => {
                 format!("  shard 0: blocked: {}", plan.blockers.join("; "))
             }
@@ -170,18 +176,20 @@ pub async fn run(
     if !arguments.unsafely {
         return show(shard, &recovery, output);
     }
+
     if !recovery.blockers.is_empty() {
         return Err(advised(
             format!("shard {shard} cannot be recovered now"),
             recovery.blockers.join("; "),
         ));
     }
-    let silent = recovery
+    let unreachable = recovery
         .replicas
         .iter()
         .filter(|replica| !replica.reachable);
-    let silent = Vec::from_iter(silent.map(|replica| replica.node_id));
-    check_silent(admin, cluster, &silent).await?;
+    let unreachable = Vec::from_iter(unreachable.map(|replica| replica.node_id));
+    check_unreachable(admin, cluster, &unreachable).await?;
+
     let typed = match &arguments.confirm {
         Some(typed) => typed.clone(),
         None => ask(shard, &recovery)?,
@@ -192,6 +200,7 @@ pub async fn run(
             format!("the name is {:?}", recovery.confirmation),
         ));
     }
+
     let request = proto::RecoverShardRequest {
         shard_id: shard,
         survivor_replica_id: recovery.survivor_replica_id,
@@ -201,6 +210,7 @@ pub async fn run(
         .call(request)
         .await
         .with_context(|| format!("cannot recover shard {shard}"))?;
+
     let text = format!(
         "recovered shard {shard} from replica {} on node {}, which is now replica {}; \
          `carillon admin moves` shows how the other replicas are rebuilt",
@@ -241,6 +251,7 @@ pub async fn cluster(
         .map(|shard| shard.shard_id)
         .collect();
     let ids: Vec<u32> = shards.iter().map(|shard| shard.shard_id).collect();
+
     let summary =
         json!({ "nodes_down": down, "shards_unavailable": ids, "shards_without_replica": gone });
     let done = |text: &str| output::result(output, text, &summary);
@@ -253,7 +264,8 @@ pub async fn cluster(
             "start a node that has them, or restore the cluster from a backup",
         ));
     }
-    check_silent(admin, cluster, &down).await?;
+    check_unreachable(admin, cluster, &down).await?;
+
     let copies = copies(admin, &ids).await?.join("\n");
     let plan = format!(
         "nodes that remain: {up:?}\n\
@@ -267,6 +279,7 @@ pub async fn cluster(
         let advice = "Nothing was changed. If the nodes still have their disks, start them. Else run: carillon admin recover-cluster --unsafe";
         return done(&format!("{plan}\n{advice}"));
     }
+
     let outcome = "the cluster was not recovered";
     let question = || {
         Ok(format!(
@@ -281,19 +294,8 @@ pub async fn cluster(
         let what = format!("{outcome}: the name does not match");
         return Err(advised(what, format!("the name is {name:?}")));
     }
-    let deadline = Instant::now() + RECOVERY_LIMIT;
-    let mut shown = String::new();
-    while let Err(error) = recover_all(admin, &down).await {
-        if Instant::now() >= deadline {
-            return Err(error.context("the cluster is not recovered yet; run the command again"));
-        }
-        let reason = format!("waiting: {error:#}");
-        if reason != shown && output != Output::Json {
-            output::note(&reason)?;
-        }
-        shown = reason;
-        sleep(CHECK_INTERVAL).await;
-    }
+
+    recover_with_retries(admin, &down, output).await?;
     done(
         "recovered the cluster; add nodes until `carillon admin status` shows no problem, and make a backup",
     )
@@ -309,6 +311,28 @@ async fn unavailable(admin: &AdminClient) -> anyhow::Result<Vec<proto::ShardStat
     Ok(shards)
 }
 
+/// Repeats [`recover_all`] until it succeeds or the time limit passes. Prints each new cause of a wait.
+async fn recover_with_retries(
+    admin: &AdminClient,
+    down: &[u64],
+    output: Output,
+) -> anyhow::Result<()> {
+    let deadline = Instant::now() + RECOVERY_LIMIT;
+    let mut shown = String::new();
+    while let Err(error) = recover_all(admin, down).await {
+        if Instant::now() >= deadline {
+            return Err(error.context("the cluster is not recovered yet; run the command again"));
+        }
+        let reason = format!("waiting: {error:#}");
+        if reason != shown && output != Output::Json {
+            output::note(&reason)?;
+        }
+        shown = reason;
+        sleep(CHECK_INTERVAL).await;
+    }
+    Ok(())
+}
+
 /// Starts the recoveries that are possible now. Fails while a shard has no quorum.
 async fn recover_all(admin: &AdminClient, down: &[u64]) -> anyhow::Result<()> {
     let recover = async |shard| {
@@ -321,12 +345,17 @@ async fn recover_all(admin: &AdminClient, down: &[u64]) -> anyhow::Result<()> {
             confirmation: plan.confirmation,
         };
         admin.call(request).await?;
+
+        // The recovery has only started. A later round finds out whether it has ended.
         Err(anyhow::anyhow!("shard {shard} has no leader yet"))
     };
     let shards = unavailable(admin).await?;
+
+    // The meta group comes first, because it records the states of the nodes.
     if shards.first().is_some_and(|shard| shard.shard_id == 0) {
         return recover(0).await;
     }
+
     let mut result = Ok(());
     for node in down.iter().filter(|_| !shards.is_empty()) {
         admin
@@ -361,6 +390,7 @@ fn show(
     if output == Output::Json {
         return Ok(output::json(&to_value(recovery))?);
     }
+
     let paint = Paint::for_stdout();
     let mut table = output::table(&[
         "replica",
@@ -400,6 +430,7 @@ fn show(
         ]);
     }
     output::show(&table)?;
+
     if recovery.survivor_replica_id != 0 {
         output::line(&format!(
             "\n{} replica {} on node {}: {}",
@@ -415,6 +446,7 @@ fn show(
             output::line(&format!("  - {loss}"))?;
         }
     }
+
     for blocker in &recovery.blockers {
         output::line(&format!("{} {blocker}", paint.warn("blocked:")))?;
     }

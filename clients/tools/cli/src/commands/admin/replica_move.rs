@@ -70,6 +70,7 @@ pub async fn run(
     let started = started.with_context(|| format!("cannot move shard {shard}"))?;
     warn(&started.warnings)?;
     let outcome = wait(admin, request, started.move_id, arguments.timeout, output).await;
+
     let mut value = to_value(&started);
     value["done"] = (outcome == Outcome::Moved).into();
     value["cancelled"] = (outcome == Outcome::Cancelled).into();

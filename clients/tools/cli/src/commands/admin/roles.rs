@@ -138,6 +138,7 @@ pub async fn promote(
         cancelled.context("cannot cancel the promotion")?;
         return show(&wait(admin, output, |_| true).await, output);
     }
+
     let mode = if arguments.failover {
         PromotionMode::Failover
     } else {
@@ -155,6 +156,7 @@ pub async fn promote(
              carillon admin promote --cancel",
         )?;
     }
+
     let cluster = wait(admin, output, |cluster| {
         let standby = cluster.standby.as_ref();
         standby.is_none_or(|standby| standby.promotion_mode() == PromotionMode::Unspecified)
@@ -182,6 +184,7 @@ pub async fn demote(
             .await
             .context("cannot demote the cluster")?;
     }
+
     let cluster = wait(admin, output, is_settled).await;
     match &cluster.demotion {
         Some(demotion) if arguments.cancel => Err(advised(
@@ -263,6 +266,7 @@ async fn wait(
             // The operation continues while a node is unreachable.
             Err(error) => error.to_string(),
         };
+
         if output == Output::Table && bar.is_hidden() && Instant::now() >= report_at {
             report_at = Instant::now() + REPORT_INTERVAL;
             // The wait does not depend on a reader of the progress.

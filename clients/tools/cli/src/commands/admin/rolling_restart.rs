@@ -57,6 +57,7 @@ pub async fn run(
         nodes.len() as u64,
         "{bar:32} {pos}/{len} nodes  {msg}",
     );
+
     let mut restarted = Vec::new();
     for node in &nodes {
         let began = Instant::now();
@@ -84,6 +85,7 @@ pub async fn run(
         restarted.push(json!({ "node_id": node, "seconds": seconds }));
     }
     bar.finish_and_clear();
+
     let text = format!("restarted {}", counted(nodes.len(), "node"));
     output::result(output, &text, &json!({ "restarted": restarted }))
 }
@@ -105,6 +107,7 @@ pub async fn all(admin: &AdminClient) -> anyhow::Result<Vec<u64>> {
     Ok(ids)
 }
 
+/// The restart of one node.
 pub struct NodeRestart<'a> {
     pub admin: &'a AdminClient,
     /// Shows what the restart waits for.
@@ -125,6 +128,7 @@ impl NodeRestart<'_> {
                 format!("start node {node} or mark it as lost, then run the command again"),
             ));
         }
+
         self.wait("waiting until the cluster can do without it", async || {
             let drain = self.admin.get_drain(node, NodeState::Draining);
             Ok(drain.await?.violations)
@@ -145,6 +149,8 @@ impl NodeRestart<'_> {
                 Ok((!drain.done).then_some(left).into_iter().collect())
             })
             .await?;
+
+        // A new boot id shows that the node has restarted.
         let request = proto::RestartNodeRequest {
             node_id: node,
             boot_id: before.boot_id,
@@ -163,6 +169,7 @@ impl NodeRestart<'_> {
         .with_context(|| {
             format!("node {node} stays drained; start it, then run: carillon admin uncordon {node}")
         })?;
+
         let uncordon = self
             .admin
             .set_node_state(node, NodeState::Active, false)
@@ -224,7 +231,8 @@ impl NodeRestart<'_> {
     }
 }
 
-/// Whether the node's replica of the shard is missing, or lags behind the leader.
+/// Whether the node's replica of the shard lags behind the leader, or the shard has no leader.
+/// False if the node has no replica of the shard.
 fn is_behind(shard: &proto::ShardStatus, node: u64) -> bool {
     let Some(own) = shard
         .replicas

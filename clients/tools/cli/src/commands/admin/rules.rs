@@ -106,6 +106,7 @@ pub async fn run(
             (options, done)
         }
     };
+
     change.force = options.force;
     if options.dry_run {
         let change = proto::PlanPlacementRequest {
@@ -114,6 +115,7 @@ pub async fn run(
         };
         return placement::dry_run(admin, change, output).await;
     }
+
     let updated = admin.call(change).await;
     let updated = updated.context("cannot change the rules")?;
     placement::warn(&updated.warnings)?;
@@ -135,6 +137,7 @@ async fn list(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
         let unmet: Vec<Value> = unmet.iter().map(to_value).collect();
         return Ok(output::json(&json!({ "rules": rules, "unmet": unmet }))?);
     }
+
     let shards = admin.list_shards(None).await;
     let shards = shards.context("cannot list the shards")?;
     let columns = [
@@ -171,6 +174,7 @@ async fn list(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
         ]);
     }
     output::show(&table)?;
+
     for goal in &unmet {
         let line = format!("rule {} is not met: {}", goal.rule, goal.reason);
         output::line(&format::printable(&line))?;

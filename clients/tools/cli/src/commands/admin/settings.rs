@@ -130,6 +130,7 @@ pub async fn run(
         ..proto::UpdateClusterSettingsRequest::default()
     };
     let warnings = warnings(admin, &change).await?;
+
     if arguments.options.dry_run {
         let change = proto::PlanPlacementRequest {
             added_nodes: arguments.add_nodes.unwrap_or(0),
@@ -140,6 +141,8 @@ pub async fn run(
         placement::dry_run(admin, change, output).await?;
         return Ok(placement::warn(&warnings)?);
     }
+
+    // Without options, the command only shows the settings.
     let settings = if change == proto::UpdateClusterSettingsRequest::default() {
         let settings = admin.get_cluster_settings().await;
         settings.context("cannot read the cluster settings")?
@@ -180,12 +183,9 @@ async fn warnings(
     Ok(warnings)
 }
 
-fn show(settings: &proto::ClusterSettings, output: Output) -> anyhow::Result<()> {
-    if output == Output::Json {
-        return Ok(output::json(&to_value(settings))?);
-    }
-    let mut table = output::table(&["setting", "value", "manager", "description"]);
-    for (name, value, description) in [
+/// Returns the name, the value and the description of each setting.
+fn rows(settings: &proto::ClusterSettings) -> [(&'static str, String, &'static str); 14] {
+    [
         (
             "unavailable-after-s",
             settings.unavailable_after_s.to_string(),
@@ -259,7 +259,15 @@ fn show(settings: &proto::ClusterSettings, output: Output) -> anyhow::Result<()>
             settings.finalize_upgrade_after_s.to_string(),
             "an upgrade is finalized after this; 0: never",
         ),
-    ] {
+    ]
+}
+
+fn show(settings: &proto::ClusterSettings, output: Output) -> anyhow::Result<()> {
+    if output == Output::Json {
+        return Ok(output::json(&to_value(settings))?);
+    }
+    let mut table = output::table(&["setting", "value", "manager", "description"]);
+    for (name, value, description) in rows(settings) {
         let field = name.replace('-', "_");
         let manager = placement::manager_cell(settings, |one| one.settings.contains(&field));
         table.add_row([name, value.as_str(), manager.as_str(), description]);

@@ -54,6 +54,7 @@ pub async fn run(
     let split = admin.call(request).await;
     let split = split.with_context(|| format!("cannot split shard {shard}"))?;
     warn(&split.warnings)?;
+
     let done = loop {
         // The shard does not exist until the cluster map contains it.
         if let Ok(shards) = admin.list_shards(Some(split.new_shard_id)).await
@@ -66,6 +67,7 @@ pub async fn run(
         }
         sleep(POLL_INTERVAL).await;
     };
+
     if output == Output::Json {
         let mut value = to_value(&split);
         value["done"] = done.into();

@@ -42,6 +42,7 @@ pub(super) async fn value(admin: &AdminClient) -> anyhow::Result<Value> {
     Ok(to_json(&ClusterResponses::ask(admin).await?))
 }
 
+/// Returns the lines of `carillon admin status`: the health, and then one row for each subject.
 fn screen(seen: &ClusterResponses, paint: Paint) -> Vec<String> {
     let cluster = &seen.cluster;
     let health = seen.diagnosis.health();
@@ -58,6 +59,7 @@ fn screen(seen: &ClusterResponses, paint: Paint) -> Vec<String> {
     if seen.nodes.is_empty() {
         return vec![format!("the cluster is {name}: {}", seen.why())];
     }
+
     let title = paint.bold(&format::printable(&cluster.cluster_name));
     let mut lines = vec![format!("{title} is {name}: {}", seen.why()), String::new()];
     let mut row = |name: &str, text: String| lines.push(format!("{name:<11} {text}"));
@@ -84,36 +86,8 @@ fn screen(seen: &ClusterResponses, paint: Paint) -> Vec<String> {
     };
     row("meta", meta);
     row("version", version_line(cluster, &seen.nodes));
-    let moves = &seen.moves.moves;
-    if moves.is_empty() {
-        row("moves", "none".to_owned());
-    }
-    for (number, running) in moves.iter().take(MOVES_SHOWN_MAX).enumerate() {
-        let label = if number == 0 { "moves" } else { "" };
-        row(label, move_line(running));
-    }
-    if moves.len() > MOVES_SHOWN_MAX {
-        let more = moves.len() - MOVES_SHOWN_MAX;
-        row("", format!("and {more} more: carillon admin moves"));
-    }
-    for split in &seen.moves.splits {
-        let (shard, new) = (split.shard_id, split.new_shard_id);
-        row(
-            "split",
-            format!("shard {shard} into shards {shard} and {new}"),
-        );
-    }
-    for merge in &seen.moves.merges {
-        row("merge", merge_line(merge));
-    }
-    let work = cluster.placement.iter().flat_map(placement::status_lines);
-    for (number, line) in work.enumerate() {
-        row(if number == 0 { "placement" } else { "" }, line);
-    }
-    for (number, (node, drain)) in seen.drains.iter().enumerate() {
-        let label = if number == 0 { "drains" } else { "" };
-        row(label, drain_line(*node, drain));
-    }
+    work_rows(seen, &mut row);
+
     if let Some(canary) = &cluster.canary {
         row("canary", super::canary::line(canary));
         if let Some(warning) = super::canary::warning(canary, &seen.nodes) {
@@ -191,6 +165,46 @@ fn version_line(cluster: &proto::GetClusterResponse, nodes: &[proto::NodeStatus]
         }
     }
     text
+}
+
+/// Calls `row` with a label and a text for each running move, split, merge, placement step and drain.
+fn work_rows(seen: &ClusterResponses, row: &mut impl FnMut(&str, String)) {
+    let moves = &seen.moves.moves;
+    if moves.is_empty() {
+        row("moves", "none".to_owned());
+    }
+    for (number, running) in moves.iter().take(MOVES_SHOWN_MAX).enumerate() {
+        let label = if number == 0 { "moves" } else { "" };
+        row(label, move_line(running));
+    }
+    if moves.len() > MOVES_SHOWN_MAX {
+        let more = moves.len() - MOVES_SHOWN_MAX;
+        row("", format!("and {more} more: carillon admin moves"));
+    }
+
+    for split in &seen.moves.splits {
+        let (shard, new) = (split.shard_id, split.new_shard_id);
+        row(
+            "split",
+            format!("shard {shard} into shards {shard} and {new}"),
+        );
+    }
+    for merge in &seen.moves.merges {
+        row("merge", merge_line(merge));
+    }
+
+    let work = seen
+        .cluster
+        .placement
+        .iter()
+        .flat_map(placement::status_lines);
+    for (number, line) in work.enumerate() {
+        row(if number == 0 { "placement" } else { "" }, line);
+    }
+    for (number, (node, drain)) in seen.drains.iter().enumerate() {
+        let label = if number == 0 { "drains" } else { "" };
+        row(label, drain_line(*node, drain));
+    }
 }
 
 fn nodes_line(nodes: &[proto::NodeStatus]) -> String {

@@ -39,6 +39,7 @@ pub async fn abandon(
             "repeat the segment's name after --confirm",
         ));
     }
+
     let request = proto::AbandonSegmentRequest {
         segment: segment.clone(),
         dry_run: confirm.is_none(),
@@ -49,6 +50,7 @@ pub async fn abandon(
     if output == Output::Json {
         return Ok(output::json(&to_value(&lost))?);
     }
+
     if lost.messages == 0 {
         return Ok(output::line("no message in this segment is lost")?);
     }
@@ -76,6 +78,7 @@ pub async fn show(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
     if output == Output::Json {
         return Ok(output::json(&to_value(&tiers))?);
     }
+
     let mut table = output::table(&["shard", "hot", "cold", "cold messages", "segments"]);
     let row = |name: String, of: &proto::ShardTiers| {
         [

@@ -94,6 +94,7 @@ pub async fn run(
             .call(proto::ListMovesRequest {})
             .await
             .context("cannot list the moves")?;
+
         let now = Instant::now();
         let rates: BTreeMap<u64, Rates> = nodes
             .iter()
@@ -108,6 +109,7 @@ pub async fn run(
         before = running
             .map(|node| (node.node_id, NodeCounters::of(node, now)))
             .collect();
+
         show(&nodes, &rates, &moves, output)?;
         updates += 1;
         if arguments.count.is_some_and(|max| updates >= max) {
@@ -135,6 +137,7 @@ fn show(
         let list: Vec<_> = list.collect();
         return output::json_line(&json!({ "nodes": list, "moves": moves.moves.len() }));
     }
+
     use std::io::IsTerminal as _;
     if std::io::stdout().is_terminal() {
         output::line(CLEAR)?;
@@ -169,6 +172,7 @@ fn show(
         ]);
     }
     output::show(&table)?;
+
     let running = moves.moves.len();
     if running > 0 {
         output::line(&format!(

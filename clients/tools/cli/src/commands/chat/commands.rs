@@ -101,6 +101,7 @@ impl Commands {
                 members: format!("{}: {said}", root.sender_id),
             });
         }
+
         let members = match (group.kind(), group.member_count) {
             (v1::ConversationKind::Room | v1::ConversationKind::Broadcast, _) => {
                 format!("{} participants", group.participant_count)
@@ -133,6 +134,7 @@ impl Commands {
         Ok(Outcome::Open(id.into()))
     }
 
+    /// Returns the position of the user's newest message. It has one only once it is stored.
     async fn last_own_seq(&self) -> anyhow::Result<u64> {
         ensure!(
             wait_for_outbox(&self.chat, STORE_LIMIT).await,

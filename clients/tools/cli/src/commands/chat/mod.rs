@@ -128,6 +128,7 @@ struct Signals(Vec<Signal>);
 
 impl Signals {
     fn listen() -> std::io::Result<Self> {
+        // A hangup ends the chat, too, unless the process has started with that signal ignored.
         let mut kinds = vec![
             SignalKind::interrupt(),
             SignalKind::terminate(),
@@ -147,7 +148,8 @@ impl Signals {
             .map(Self)
     }
 
-    /// Runs a task until it ends, or until a signal arrives. That is an error unless a person types.
+    /// Runs a task until it ends, or until a signal arrives. A signal is an error if the input is no
+    /// terminal, because a script then loses lines.
     async fn interrupt(
         &mut self,
         task: impl Future<Output = anyhow::Result<()>>,

@@ -74,14 +74,18 @@ pub fn parse(line: &str) -> Line {
     let Some(command) = line.strip_prefix('/') else {
         return Line::Say(line.to_owned());
     };
+
+    // Two slashes send a message that starts with one.
     if command.starts_with('/') {
         return Line::Say(command.to_owned());
     }
+
     let command = command.trim_start();
     let mut words = command.split_whitespace();
     let typed = words.next().unwrap_or_default();
     let name = full_name(typed);
     let rest: Vec<String> = words.map(str::to_owned).collect();
+
     match (name, rest.as_slice()) {
         ("list", []) => Line::List,
         ("history", []) => Line::History(HISTORY_DEFAULT),

@@ -37,6 +37,7 @@ pub async fn run(
     let layout = layout::made(dir)?;
     let plans = layout::plan(&layout, dir);
     let endpoints: Vec<String> = plans.iter().map(NodePlan::client_address).collect();
+
     let admin = AdminClient::new(&endpoints)?;
     let token = admin
         .call(GetJoinTokenRequest {})
@@ -48,12 +49,14 @@ pub async fn run(
             )
         })?
         .join_token;
+
     let peers: Vec<String> = plans.iter().map(NodePlan::peer_address).collect();
     let joining = next(&layout, dir, fresh)?;
     let mut plans = [joining.plan];
     plans[0].is_exposed = is_exposed;
     layout::write_joining(&plans[0], &peers, &token)?;
     layout::check_ports(&plans)?;
+
     let mut processes = Processes::start(&binary, &plans)?;
     let progress = Progress::new();
     let outcome = tokio::select! {
@@ -71,8 +74,9 @@ pub async fn run(
     };
     progress.finish();
     drop(progress);
+
     let mut name = "joining node".to_owned();
-    let lived = match outcome {
+    let exit_code = match outcome {
         Ok(()) if !stop.was_asked() => {
             let nodes = started_nodes(&admin, &plans, &processes).await?;
             let node_id = nodes[0].node_id;
@@ -93,7 +97,7 @@ pub async fn run(
         Err(error) => Err(error),
     };
     shut_down(&mut processes, &mut stop, &name, output).await?;
-    lived
+    exit_code
 }
 
 fn hints(node_id: u64) -> String {

@@ -108,6 +108,7 @@ pub async fn run(arguments: DevArguments, output: Output) -> anyhow::Result<Exit
         let dir = join::directory(arguments.data)?;
         return join::run(&dir, arguments.fresh, is_exposed, output).await;
     }
+
     let mut stop = Stop::listen()?;
     let binary = processes::find_node_binary()?;
     let dir = match &arguments.data {
@@ -118,6 +119,7 @@ pub async fn run(arguments: DevArguments, output: Output) -> anyhow::Result<Exit
     if arguments.fresh {
         layout::remove_nodes(&dir)?;
     }
+
     // An existing cluster keeps its number of shards.
     let default_shards = || match layout::made(&dir) {
         Ok(made) => made.shards,
@@ -137,6 +139,7 @@ pub async fn run(arguments: DevArguments, output: Output) -> anyhow::Result<Exit
     if let Some(note) = arguments.listen.note(layout.port_base) {
         output::note(&note)?;
     }
+
     let mut processes = Processes::start(&binary, &plans)?;
     let progress = Progress::new();
     let outcome = tokio::select! {
@@ -144,7 +147,8 @@ pub async fn run(arguments: DevArguments, output: Output) -> anyhow::Result<Exit
         () = stop.asked() => Ok(()),
     };
     drop(progress);
-    let lived = match outcome {
+
+    let exit_code = match outcome {
         Ok(()) if !stop.was_asked() => {
             supervise(&mut processes, &binary, &plans, &mut stop, output).await
         }
@@ -152,7 +156,7 @@ pub async fn run(arguments: DevArguments, output: Output) -> anyhow::Result<Exit
         Err(error) => Err(error),
     };
     shut_down(&mut processes, &mut stop, "cluster", output).await?;
-    lived
+    exit_code
 }
 
 /// Waits until the cluster is ready, and reports it.

@@ -57,6 +57,7 @@ pub async fn run(
             .unwrap_or("all conversations")
     );
     confirm::require(&sender, arguments.confirm.as_deref(), &warning)?;
+
     let mut request = v1::DeleteMessagesRequest {
         conversation_id: arguments.conversation.unwrap_or_default(),
         sender_id: sender.clone(),
@@ -64,6 +65,7 @@ pub async fn run(
         page_token: arguments.page_token.unwrap_or_default(),
         ..Default::default()
     };
+
     let mut total = v1::DeleteMessagesResponse::default();
     let progress = output::progress_bar(output, 0, "{spinner} {elapsed} {msg}");
     let mut interrupt = pin!(tokio::signal::ctrl_c());
@@ -78,6 +80,7 @@ pub async fn run(
             let what = format!("cannot delete all messages of {sender}; {}", totals(&total));
             because(cause, what, continuation(&request))
         })?;
+
         total.deleted_messages += page.deleted_messages;
         total.deleted_reactions += page.deleted_reactions;
         total.incomplete |= page.incomplete;

@@ -24,8 +24,7 @@ use view::View;
 
 /// Number of unsent messages at which the chat stops reading its input.
 const UNSENT_MAX: usize = 20;
-/// Time between two looks at the timeline while several messages are unsent. Each one compares the
-/// whole window.
+/// Pause before printing while several messages are unsent, because each print compares the whole window.
 const BUSY_PRINT_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval of the check for slow messages.
 const SLOW_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -73,11 +72,13 @@ impl PlainChat<'_> {
         show(&self.paint.dim(&format!("connected to {endpoint}")))
     }
 
+    /// Runs the lines of the input and prints the changes, until the input or the session ends.
     async fn follow(&mut self) -> anyhow::Result<()> {
         let mut lines = lines::read()?;
         // The lines that were taken since the last print.
         let mut unprinted = 0;
         loop {
+            // A burst of lines is printed together.
             let is_full = self.transcript.unsent_count() + unprinted >= UNSENT_MAX;
             if unprinted == 0 || lines.is_empty() || is_full {
                 if self.transcript.unsent_count() + unprinted > 1 {
@@ -89,6 +90,7 @@ impl PlainChat<'_> {
             if let Connection::Ended { .. } = self.transcript.snapshot.connection {
                 return Ok(());
             }
+
             let unsent_count = self.transcript.unsent_count();
             let line = tokio::select! {
                 line = lines.recv(), if unsent_count < UNSENT_MAX => line,
@@ -100,6 +102,7 @@ impl PlainChat<'_> {
                 Some(Err(reason)) => Line::Wrong(reason),
                 None => Line::Quit,
             };
+
             if matches!(line, Line::Say(_) | Line::Blank) {
                 unprinted += 1;
             } else {
@@ -110,6 +113,7 @@ impl PlainChat<'_> {
                 wait_for_outbox(&self.views.chat, STORE_LIMIT).await;
                 self.print_changes().await?;
             }
+
             if line == Line::Quit {
                 return Ok(());
             }
@@ -131,11 +135,14 @@ impl PlainChat<'_> {
         let (Some(timeline), Some(open)) = (self.views.timeline(), &snapshot.open) else {
             return Ok(());
         };
+
+        // A rejected message is printed once, and then removed from the outbox.
         for item in &open.items {
             if let Delivery::Rejected { .. } = item.delivery {
                 timeline.discard(&item.id).await?;
             }
         }
+
         // The user's own messages are never unread, so a burst of them needs no read positions.
         let received = open.items.iter().filter(|item| !item.is_own);
         let has_unread = received.filter_map(|item| item.seq).max() > Some(open.state.read_seq);
@@ -263,6 +270,7 @@ impl PlainChat<'_> {
                 break items;
             }
         };
+
         let older = &older[older.len().saturating_sub(count)..];
         show(&self.transcript.earlier(timeline.id(), older))?;
         if timeline.state().has_newer {

@@ -147,6 +147,7 @@ impl Transcript {
         if open.state.has_older && oldest_seq > Some(self.last_seq + 1) {
             lines.push(paint.dim("… some messages are not shown; see them with: carillon history"));
         }
+
         // A printed line cannot grow, so a partial message waits until it is finished.
         for item in open.items.iter().filter(|item| item.partial.is_none()) {
             if let Delivery::Rejected { error } = &item.delivery {
@@ -154,6 +155,8 @@ impl Transcript {
                 lines.push(paint.bad(&format::printable(&format!("not sent: {error}"))));
                 continue;
             }
+
+            // An unsent message is printed at once, and not again when it is stored.
             let Some(seq) = item.seq else {
                 self.unsent.entry(item.id.clone()).or_insert_with(|| {
                     lines.push(self.view.message(&item.message));
@@ -164,6 +167,7 @@ impl Transcript {
                 });
                 continue;
             };
+
             let text = format::content(&item.message);
             if let Some(unsent) = self.unsent.remove(&item.id) {
                 if unsent.is_reported {
@@ -178,6 +182,7 @@ impl Transcript {
             }
             printed.insert(seq, text);
         }
+
         self.last_seq = self.last_seq.max(open.newest_seq());
         while printed.len() > PRINTED_MAX {
             printed.pop_first();
@@ -213,6 +218,7 @@ impl Transcript {
             self.reported_read_seq = open.peer_read_seq();
             lines.push(paint.dim(&format!("✓✓ read by {}", format::printable(peer))));
         }
+
         let Some(old) = &self.snapshot.open else {
             return lines;
         };

@@ -42,6 +42,7 @@ impl Areas {
         let spacing = MARGIN * u16::from(list_width > 0);
         let columns = Layout::horizontal(columns).spacing(spacing);
         let [conversations, main] = columns.areas(screen);
+
         let has_border = size.height >= HEIGHT_FOR_BORDER;
         // The messages keep at least half of the screen.
         let input_rows = input_rows.min((size.height / 2).max(1));
@@ -58,6 +59,7 @@ impl Areas {
             Constraint::Length(input_rows + 2 * u16::from(has_border)),
         ])
         .areas(main);
+
         let indented = |area: Rect| area.inner(Margin::new(MARGIN, 0));
         let input_text = if has_border {
             // Leave one column besides the border on both sides.

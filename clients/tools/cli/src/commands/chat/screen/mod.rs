@@ -66,12 +66,15 @@ impl Screen<'_> {
                     self.update(Event::Failed(error));
                 }
             }
+
+            // Keys that already wait share one frame.
             if count % EVENTS_PER_FRAME_MAX != 0
                 && let Some(Some(event)) = self.terminal.next().now_or_never()
             {
                 self.update(Event::Terminal(event));
                 continue;
             }
+
             self.terminal.draw(&self.model)?;
             let event = tokio::select! {
                 event = self.terminal.next() => match event {

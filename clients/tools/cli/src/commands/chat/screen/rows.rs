@@ -105,6 +105,7 @@ fn body(message: &TimelineItem, context: &Context<'_>) -> Vec<Line<'static>> {
         ));
         first.push(Span::raw(pad));
     }
+
     let mut indent: usize = first.iter().map(|span| text::width(&span.content)).sum();
     let mut rows = Vec::new();
     if indent + TEXT_CELLS_MIN > context.width {
@@ -112,6 +113,7 @@ fn body(message: &TimelineItem, context: &Context<'_>) -> Vec<Line<'static>> {
         rows.push(Line::from(std::mem::take(&mut first)));
         indent = 0;
     }
+
     let cells = (context.width - indent).max(1);
     if reply_to_seq(message).is_some() {
         let line = Line::from(answered(context.answered, cells)).dim();
@@ -123,6 +125,7 @@ fn body(message: &TimelineItem, context: &Context<'_>) -> Vec<Line<'static>> {
     rows
 }
 
+/// Adds a row. The first one starts with the time and the name in `first`; later ones are indented.
 fn push_indented(
     rows: &mut Vec<Line<'static>>,
     first: &mut Vec<Span<'static>>,
@@ -151,6 +154,7 @@ fn words(item: &TimelineItem) -> String {
     }
 }
 
+/// Quotes the message to which another one replies.
 fn answered(message: Option<&TimelineItem>, cells: usize) -> String {
     let text = match message {
         Some(message) => format!("↪ {}: {}", safe(&message.sender.id), words(message)),
@@ -172,6 +176,7 @@ fn content(message: &TimelineItem, context: &Context<'_>) -> Vec<Span<'static>> 
     if message.edited {
         spans.push(Span::styled(" (edited)", dim));
     }
+
     if message.kind != ItemKind::Content {
         return spans;
     }
@@ -189,6 +194,7 @@ fn content(message: &TimelineItem, context: &Context<'_>) -> Vec<Span<'static>> 
     if let Some(text) = format::reply_count(&message.message) {
         spans.push(Span::raw(text).fg(Color::Cyan));
     }
+
     if message.is_own {
         // A non-breaking space keeps the mark on the row of the last word.
         spans.push(Span::raw("\u{a0}"));

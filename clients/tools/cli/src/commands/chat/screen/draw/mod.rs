@@ -51,6 +51,7 @@ fn draw_conversations(model: &Model, areas: &Areas, frame: &mut Frame<'_>) {
         ..rows
     };
     frame.render_widget(Line::from(" Conversations").dim(), heading);
+
     let list = model.snapshot.conversations.iter();
     let lines: Vec<Line<'_>> = list
         .take(rows.height.into())
@@ -108,6 +109,7 @@ fn draw_title(model: &Model, area: Rect, frame: &mut Frame<'_>) {
         Some(false) => spans.push(Span::raw("  ○ offline").dim()),
         None => spans.push(Span::raw(format!("  {}", safe(&model.details.members))).dim()),
     }
+
     let others = model.snapshot.conversations.iter();
     let others = others.filter(|other| other.conversation_id != open.id && !model.is_muted(other));
     let elsewhere = others.map(unread).fold(0, u32::saturating_add);
@@ -142,6 +144,7 @@ fn draw_messages(model: &Model, area: Rect, frame: &mut Frame<'_>) {
         draw_centered(vec![Line::from(text).dim()], area, frame);
         return;
     }
+
     let rows = pane.visible(model.viewport());
     // The newest message is next to the input box, even if there are few messages.
     let height = u16::try_from(rows.len())
@@ -178,6 +181,7 @@ fn draw_input(model: &Model, areas: &Areas, frame: &mut Frame<'_>) {
         };
         frame.render_widget(Line::styled("> ", style), areas.input);
     }
+
     let text = areas.input_text;
     let input = model.input.area();
     frame.render_widget(input, text);
@@ -219,6 +223,7 @@ fn draw_border(model: &Model, area: Rect, frame: &mut Frame<'_>) {
     } else {
         Color::Yellow
     };
+
     let mut block = Block::bordered()
         .border_type(BorderType::Rounded)
         .border_style(Style::new().fg(colour))

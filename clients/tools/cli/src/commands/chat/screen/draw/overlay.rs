@@ -46,6 +46,8 @@ pub fn draw(model: &Model, overlay: &Overlay, frame: &mut Frame<'_>) {
             ("Conversations · Enter opens one", rows.collect(), top)
         }
     };
+
+    // The box is as large as its content, within the screen.
     let width = rows
         .iter()
         .map(Line::width)
@@ -60,6 +62,7 @@ pub fn draw(model: &Model, overlay: &Overlay, frame: &mut Frame<'_>) {
         ratatui::layout::Constraint::Length(width + FRAME_WIDTH),
         ratatui::layout::Constraint::Length(height.saturating_add(FRAME_HEIGHT).min(size.height)),
     );
+
     let rest = rows
         .len()
         .saturating_sub(top + usize::from(area.height - FRAME_HEIGHT.min(area.height)));
@@ -73,6 +76,7 @@ pub fn draw(model: &Model, overlay: &Overlay, frame: &mut Frame<'_>) {
         .padding(Padding::horizontal(1))
         .title(Line::from(format!(" {title} ")).bold())
         .title_bottom(Line::from(hint).dim().right_aligned());
+
     let visible: Vec<Line<'static>> = rows.into_iter().skip(top).collect();
     frame.render_widget(Clear, area);
     frame.render_widget(Paragraph::new(visible).block(block), area);

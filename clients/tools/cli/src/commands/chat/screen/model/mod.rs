@@ -114,6 +114,7 @@ impl Model {
             Event::Outcome(outcome) => self.show_outcome(outcome),
             Event::Failed(error) => self.complain(&format!("{error:#}")),
         }
+
         if let Some(title) = self.title() {
             self.input.set_placeholder(format!("Message {title}"));
         }
@@ -123,7 +124,8 @@ impl Model {
             self.effects.extend(pane.settle(view));
         }
         self.load_details();
-        // The other effects are for the conversation that is open now.
+
+        // `Open` goes last, because the other effects are for the conversation that is open now.
         self.effects
             .sort_by_key(|effect| matches!(effect, Effect::Open(_)));
         std::mem::take(&mut self.effects)

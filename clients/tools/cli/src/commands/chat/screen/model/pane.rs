@@ -1,6 +1,8 @@
-//! The area of the messages: which part of the timeline is visible.
+//! The area of the messages: which part of the timeline is visible. It does no I/O.
 //!
-//! Pure. Invariant: while the user reads older messages, new ones do not move them.
+//! A message has several rows on the screen. The pane follows the newest message until the user scrolls
+//! up. From then on it is anchored at the top row, so that new messages do not move the text. The divider
+//! is the line above the first unread message.
 
 use carillon_sdk::{ItemKind, TimelineItem};
 use ratatui::text::Line;
@@ -72,6 +74,7 @@ impl Pane {
         &self.open
     }
 
+    /// Takes the new content of the conversation.
     pub fn show(&mut self, open: OpenConversation) {
         let start = |open: &OpenConversation| {
             let first = open.items.first().map(|item| item.id.clone());
@@ -97,6 +100,7 @@ impl Pane {
         if self.open.state.is_loading {
             return None;
         }
+
         if self.seeks_divider {
             let oldest_seq = self.open.items.first().and_then(|item| item.seq);
             if self.open.state.has_older
@@ -107,11 +111,14 @@ impl Pane {
             }
             self.show_divider(view);
         }
+
+        // If the newest message is visible, the pane follows new ones again.
         if let Some((index, row)) = self.anchored(view)
             && !self.fills_screen(index, row, view, 1)
         {
             self.show_latest();
         }
+
         if self.is_latest() && self.open.newest_seq() != self.seen_seq {
             self.seen_seq = self.open.newest_seq();
             Some(Effect::MarkRead)
@@ -190,6 +197,7 @@ impl Pane {
                 (index, row) = (index + 1, 0);
             }
         }
+
         self.show_latest();
         if index < self.open.items.len() {
             self.anchor_at(index, row, view);
@@ -228,6 +236,7 @@ impl Pane {
         }
     }
 
+    /// Like [`Self::top`], with the newest message at the bottom.
     fn latest_top(&self, view: Viewport) -> (usize, usize) {
         let mut left = view.height;
         for index in (0..self.open.items.len()).rev() {
