@@ -38,6 +38,7 @@ Fields without a default are optional unless they are marked as required. The AP
                 .unwrap_or("Time since the resource was created.");
             let _ = writeln!(page, "| {}{shown} | {} |", column.name, cell(what));
         }
+
         let schema = version.schema.and_then(|schema| schema.open_api_v3_schema);
         let parts = schema.and_then(|schema| schema.properties);
         for part in ["spec", "status"] {
@@ -59,6 +60,7 @@ fn object(page: &mut String, path: &str, schema: &JSONSchemaProps) {
         page,
         "| field | type | default | meaning |\n|---|---|---|---|"
     );
+
     let fields = schema.properties.iter().flatten();
     for (name, field) in fields.clone() {
         let required = schema.required.iter().flatten().any(|field| field == name);
@@ -73,6 +75,7 @@ fn object(page: &mut String, path: &str, schema: &JSONSchemaProps) {
         );
         let _ = writeln!(page, "| `{name}` | {kind} | {default} | {} |", cell(what));
     }
+
     rules(page, schema);
     for (name, field) in fields {
         let (inner, path) = match &field.items {

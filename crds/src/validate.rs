@@ -1,7 +1,8 @@
-//! The rules of an [`ImCluster`] in Rust, equal to the CEL rules of the schema. They apply to
-//! objects that were stored before a rule existed. Of the rules about changes, only those that one
-//! object shows are here. Only this module checks schedules, the parts of a Pod, and the role during
-//! a restore in place.
+//! Validates an [`ImCluster`] in Rust, with the same rules as the CEL expressions of its schema.
+//!
+//! The API server checks only writes, so an object may have been stored before a rule existed. This module
+//! sees one object, and omits the rules that need the previous one. It also has checks that the schema
+//! lacks: schedules, the parts of a Pod, and the role during a restore in place.
 //!
 //! `tests/rules.rs` checks that both give the same results.
 
@@ -11,7 +12,8 @@ use std::time::Duration;
 use crate::ImCluster;
 use crate::cluster::change::RESERVED_CLAIM_PREFIXES;
 use crate::cluster::{
-    Auth, Console, Media, Placement, Push, Role, ServiceType, Storage, WebhookEvent,
+    Auth, ColdTier, Console, ImClusterSpec, Media, Placement, Push, Role, ServiceType, Storage,
+    WebhookEvent,
 };
 use crate::limits::{
     ARCHIVE_INTERVAL_MIN, FINALIZE_AFTER_MAX, NAME_BYTES_MAX, NODES_MAX, OFFLOAD_AFTER_MIN,
@@ -40,6 +42,7 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
             });
         }
     };
+
     let spec = &cluster.spec;
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     check(
@@ -53,6 +56,59 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
         "spec.tls.secret.name",
         "must not be the name of the ImCluster and -ca: the operator stores its own CA there",
     );
+
+    check_counts(spec, &mut check);
+    if let Some(placement) = &spec.placement {
+        check_placement(placement, spec.shards, &mut check);
+    }
+    check_volume_sizes(&spec.storage, &mut check);
+    check_claim_metadata(&spec.storage, &mut check);
+
+    check_rotation(spec, &mut check);
+    if let Some(auth) = &spec.auth {
+        check_auth(auth, &mut check);
+        check_issuers(auth, &mut check);
+    }
+    if let Some(web) = &spec.web {
+        check_origins(&web.origins, &mut check);
+    }
+    if let Some(console) = &spec.console {
+        check_console(console, &mut check);
+    }
+
+    let mut events = spec.webhooks.iter().flat_map(|webhooks| &webhooks.events);
+    check(
+        spec.push.is_some() || !events.any(|event| *event == WebhookEvent::NotificationCreated),
+        "spec.webhooks.events",
+        "NotificationCreated needs spec.push, which may be {}",
+    );
+    if let Some(push) = &spec.push {
+        check_push(push, &mut check);
+    }
+
+    if let Some(media) = &spec.media {
+        check_media(media, &mut check);
+    }
+    if let Some(cold) = &spec.cold {
+        check_cold(cold, &mut check);
+    }
+    check_archive_and_role(cluster, &mut check);
+
+    check_delays(spec, &mut check);
+    check_candidates(name, spec, &mut check);
+    check_pod_template(spec, &mut check);
+    check_service(spec, &mut check);
+    if let Some(window) = &spec.update_strategy.maintenance_window
+        && let Err(error) = Schedule::parse(&window.schedule, window.time_zone.as_deref())
+    {
+        let field = "spec.updateStrategy.maintenanceWindow";
+        check(false, field, &error.to_string());
+    }
+    broken
+}
+
+/// Checks the numbers of nodes, replicas and shards.
+fn check_counts(spec: &ImClusterSpec, check: &mut impl FnMut(bool, &'static str, &str)) {
     check(
         (1..=NODES_MAX).contains(&spec.nodes),
         "spec.nodes",
@@ -75,23 +131,23 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
         "spec.shards",
         "must be from 1 to 4095",
     );
-    if let Some(placement) = &spec.placement {
-        check_placement(placement, spec.shards, &mut check);
-    }
-    let size = quantity::bytes(&spec.storage.size);
+}
+
+fn check_volume_sizes(storage: &Storage, check: &mut impl FnMut(bool, &'static str, &str)) {
+    let size = quantity::bytes(&storage.size);
     check(
         size.is_some_and(|size| size > 0),
         "spec.storage.size",
         "must be a size such as 100Gi",
     );
-    if let Some(grow) = &spec.storage.auto_grow {
+    if let Some(grow) = &storage.auto_grow {
         check(
             quantity::bytes(&grow.max_size) >= size,
             "spec.storage.autoGrow.maxSize",
             "must be at least spec.storage.size",
         );
     }
-    if let Some(warm) = &spec.storage.warm {
+    if let Some(warm) = &storage.warm {
         let size = quantity::bytes(&warm.size);
         let grow = warm.auto_grow.as_ref();
         check(
@@ -105,7 +161,9 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
             "must be at least spec.storage.warm.size",
         );
     }
-    check_claim_metadata(&spec.storage, &mut check);
+}
+
+fn check_rotation(spec: &ImClusterSpec, check: &mut impl FnMut(bool, &'static str, &str)) {
     check(
         spec.tls.secret.is_none() || spec.tls.rotation.revision.is_none(),
         "spec.tls.rotation.revision",
@@ -116,77 +174,69 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
         "spec.tls.rotation.overlap",
         "must be at most 720h",
     );
-    if let Some(auth) = &spec.auth {
-        check(
-            auth.jwks.is_some() || auth.api_keys.is_some() || !auth.issuers.is_empty(),
-            "spec.auth",
-            "needs jwks, issuers or apiKeys",
-        );
-        check(
-            auth.jwks.is_some() || (auth.issuer.is_none() && auth.audience.is_none()),
-            "spec.auth",
-            "issuer and audience need spec.auth.jwks: they restrict tokens",
-        );
-        check_issuers(auth, &mut check);
-    }
-    if let Some(web) = &spec.web {
-        let has_usual_port = |origin: &String| {
-            let (http, https) = (
-                origin.starts_with("http://"),
-                origin.starts_with("https://"),
-            );
-            (http && origin.ends_with(":80")) || (https && origin.ends_with(":443"))
-        };
-        check(
-            !web.origins.iter().any(has_usual_port),
-            "spec.web.origins",
-            "must omit default ports (80, 443), as browsers do",
-        );
-        let mut schemes = web
-            .origins
-            .iter()
-            .filter_map(|origin| origin.split_once("://"));
-        check(
-            !schemes.any(|(scheme, _)| matches!(scheme, "file" | "ftp" | "ws" | "wss")),
-            "spec.web.origins",
-            "must have the scheme of the page, such as https",
-        );
-    }
-    if let Some(console) = &spec.console {
-        check_console(console, &mut check);
-    }
-    let mut events = spec.webhooks.iter().flat_map(|webhooks| &webhooks.events);
+}
+
+fn check_auth(auth: &Auth, check: &mut impl FnMut(bool, &'static str, &str)) {
     check(
-        spec.push.is_some() || !events.any(|event| *event == WebhookEvent::NotificationCreated),
-        "spec.webhooks.events",
-        "NotificationCreated needs spec.push, which may be {}",
+        auth.jwks.is_some() || auth.api_keys.is_some() || !auth.issuers.is_empty(),
+        "spec.auth",
+        "needs jwks, issuers or apiKeys",
     );
-    if let Some(push) = &spec.push {
-        check_push(push, &mut check);
-    }
-    if let Some(media) = &spec.media {
-        check_media(media, &mut check);
-    }
-    if let Some(cold) = &spec.cold {
-        check(
-            Duration::from(cold.offload_after) >= OFFLOAD_AFTER_MIN,
-            "spec.cold.offloadAfter",
-            "must be at least 24h",
+    check(
+        auth.jwks.is_some() || (auth.issuer.is_none() && auth.audience.is_none()),
+        "spec.auth",
+        "issuer and audience need spec.auth.jwks: they restrict tokens",
+    );
+}
+
+/// Rejects origins that no browser sends.
+fn check_origins(origins: &[String], check: &mut impl FnMut(bool, &'static str, &str)) {
+    let has_usual_port = |origin: &String| {
+        let (http, https) = (
+            origin.starts_with("http://"),
+            origin.starts_with("https://"),
         );
-        let is_old = |age: &str| {
-            let age: Result<crate::duration::Duration, _> = age.parse();
-            age.is_ok_and(|age| Duration::from(age) >= OFFLOAD_AFTER_MIN)
-        };
-        let mut ages = cold
-            .offload_after_by_kind
-            .iter()
-            .flat_map(|ages| ages.all());
-        check(
-            ages.all(|(_, age)| age == "never" || is_old(age)),
-            "spec.cold.offloadAfterByKind",
-            "must be at least 24h for each kind, or never",
-        );
-    }
+        (http && origin.ends_with(":80")) || (https && origin.ends_with(":443"))
+    };
+    check(
+        !origins.iter().any(has_usual_port),
+        "spec.web.origins",
+        "must omit default ports (80, 443), as browsers do",
+    );
+
+    let mut schemes = origins.iter().filter_map(|origin| origin.split_once("://"));
+    check(
+        !schemes.any(|(scheme, _)| matches!(scheme, "file" | "ftp" | "ws" | "wss")),
+        "spec.web.origins",
+        "must have the scheme of the page, such as https",
+    );
+}
+
+fn check_cold(cold: &ColdTier, check: &mut impl FnMut(bool, &'static str, &str)) {
+    check(
+        Duration::from(cold.offload_after) >= OFFLOAD_AFTER_MIN,
+        "spec.cold.offloadAfter",
+        "must be at least 24h",
+    );
+
+    let is_old = |age: &str| {
+        let age: Result<crate::duration::Duration, _> = age.parse();
+        age.is_ok_and(|age| Duration::from(age) >= OFFLOAD_AFTER_MIN)
+    };
+    let mut ages = cold
+        .offload_after_by_kind
+        .iter()
+        .flat_map(|ages| ages.all());
+    check(
+        ages.all(|(_, age)| age == "never" || is_old(age)),
+        "spec.cold.offloadAfterByKind",
+        "must be at least 24h for each kind, or never",
+    );
+}
+
+/// Checks the log archive, and the role `Standby`, which needs an archive or a source to restore.
+fn check_archive_and_role(cluster: &ImCluster, check: &mut impl FnMut(bool, &'static str, &str)) {
+    let spec = &cluster.spec;
     let archive = spec.backups.as_ref();
     if let Some(archive) = archive.and_then(|backups| backups.log_archive.as_ref()) {
         check(
@@ -195,6 +245,7 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
             "must be at least 1s",
         );
     }
+
     if spec.role == Role::Standby {
         check(
             spec.restore.is_some() || archive.is_some_and(|backups| backups.log_archive.is_some()),
@@ -210,6 +261,9 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
             "must be Primary during a restore in place: create a new cluster for a standby",
         );
     }
+}
+
+fn check_delays(spec: &ImClusterSpec, check: &mut impl FnMut(bool, &'static str, &str)) {
     let delay = spec.update_strategy.finalize_delay();
     check(
         delay.is_ok_and(|delay| delay.map(Duration::from) <= Some(FINALIZE_AFTER_MAX)),
@@ -222,6 +276,13 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
         "spec.failureReplacement.after",
         "must be from 30s to 168h",
     );
+}
+
+fn check_candidates(
+    name: &str,
+    spec: &ImClusterSpec,
+    check: &mut impl FnMut(bool, &'static str, &str),
+) {
     if let Some(scale_in) = &spec.scale_in {
         let prefix = format!("{name}-");
         check(
@@ -233,6 +294,9 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
             "must be names of members: the name of the ImCluster, '-' and a number",
         );
     }
+}
+
+fn check_pod_template(spec: &ImClusterSpec, check: &mut impl FnMut(bool, &'static str, &str)) {
     check(
         spec.pod_template
             .labels
@@ -244,6 +308,9 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
     for mistake in spec.pod_template.mistakes() {
         check(false, "spec.podTemplate", &mistake);
     }
+}
+
+fn check_service(spec: &ImClusterSpec, check: &mut impl FnMut(bool, &'static str, &str)) {
     let service = &spec.service;
     check(
         service.r#type != ServiceType::NodePort || service.per_member.is_none(),
@@ -262,13 +329,6 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
         "spec.service.externalTrafficPolicy",
         "needs the type NodePort or LoadBalancer",
     );
-    if let Some(window) = &spec.update_strategy.maintenance_window
-        && let Err(error) = Schedule::parse(&window.schedule, window.time_zone.as_deref())
-    {
-        let field = "spec.updateStrategy.maintenanceWindow";
-        check(false, field, &error.to_string());
-    }
-    broken
 }
 
 /// The API server would reject each new claim with an invalid label, so no lost member could be

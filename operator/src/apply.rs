@@ -17,14 +17,14 @@ use crate::ownership::{self, ForeignOwner, OwnerChange, Ownership};
 use crate::watches;
 
 /// The cause in the API server's error when it rejects a new object because the namespace is being
-/// deleted. There the Pods are deleted before the ImCluster.
-const NAMESPACE_ENDS: &str = "NamespaceTerminating";
+/// deleted. Kubernetes then deletes the Pods before the ImCluster, so the operator tries to recreate them.
+const NAMESPACE_TERMINATING: &str = "NamespaceTerminating";
 /// Maximum number of deletions of one kind in one reconciliation.
 const PRUNED_MAX: usize = 64;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {
-    #[error("{action} {kind} {name}: {}", told(.source))]
+    #[error("{action} {kind} {name}: {}", api_message(.source))]
     Request {
         action: &'static str,
         kind: &'static str,
@@ -47,16 +47,16 @@ pub struct NameConflict {
 }
 
 /// The API server's message, without the parts that repeat the object.
-pub(crate) fn told(error: &kube::Error) -> String {
+pub(crate) fn api_message(error: &kube::Error) -> String {
     match error {
-        error if namespace_ends(error) => "its namespace is being deleted".to_owned(),
+        error if is_namespace_terminating(error) => "its namespace is being deleted".to_owned(),
         kube::Error::Api(status) => status.message.lines().next().unwrap_or_default().to_owned(),
         other => other.to_string(),
     }
 }
 
 /// Whether the API server rejected a request because the namespace is being deleted.
-pub fn namespace_ends(error: &kube::Error) -> bool {
+pub fn is_namespace_terminating(error: &kube::Error) -> bool {
     let kube::Error::Api(status) = error else {
         return false;
     };
@@ -64,7 +64,7 @@ pub fn namespace_ends(error: &kube::Error) -> bool {
     status.code == 403
         && causes
             .into_iter()
-            .any(|cause| cause.reason == NAMESPACE_ENDS)
+            .any(|cause| cause.reason == NAMESPACE_TERMINATING)
 }
 
 impl ApplyError {
@@ -87,7 +87,9 @@ impl ApplyError {
 
     /// Whether the API server, an admission policy or a quota does not allow the request.
     pub fn is_forbidden(&self) -> bool {
-        let error = self.request().filter(|error| !namespace_ends(error));
+        let error = self
+            .request()
+            .filter(|error| !is_namespace_terminating(error));
         matches!(error, Some(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422))
     }
 

@@ -54,7 +54,7 @@ pub(crate) struct ApplyCache {
     /// Whether an object was changed or deleted externally since it was applied.
     pub dirty: bool,
     /// UID of an ImCluster whose namespace is being deleted.
-    pub namespace_ends: Option<String>,
+    pub in_terminating_namespace: Option<String>,
     /// UID and generation of the ImCluster for which all owner references were set.
     pub owners_match: Option<(String, i64)>,
     /// Hashes of the versions of claims whose labels and annotations were compared with the spec.

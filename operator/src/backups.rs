@@ -83,7 +83,7 @@ enum BackupError {
     Secrets(#[from] secrets::SecretsError),
     #[error("{0}")]
     Apply(#[from] ApplyError),
-    #[error("{}", apply::told(.0))]
+    #[error("{}", apply::api_message(.0))]
     Kube(#[from] Box<kube::Error>),
     #[error("the purge waits until the ImCluster {0} has restored this backup, or is deleted")]
     InUse(String),
@@ -96,7 +96,7 @@ pub struct Backups {
     pub client: Client,
     pub caches: Caches,
     pub leadership: Leadership,
-    /// The clusters with a running backup. One at a time, so no cluster takes all places.
+    /// The clusters with a running backup. Each cluster runs one at a time, so that it cannot take all slots.
     pub busy: Arc<Mutex<BTreeSet<Key>>>,
 }
 
@@ -167,7 +167,7 @@ impl Backups {
 
     /// Returns the next check of the complete backups of a cluster; `None` if it has none.
     pub fn begin_check(&self, cluster: &Key) -> Option<Reconciliation> {
-        let backups = self.complete(cluster);
+        let backups = self.complete_backups(cluster);
         if backups.is_empty() {
             return None;
         }
@@ -183,6 +183,7 @@ impl Backups {
         Some(Box::pin(task.instrument(span)))
     }
 
+    /// Creates or purges a backup once, and writes an error to its status.
     async fn attempt(&self, cached: &ImBackup) -> Result<(), BackupError> {
         // The cache may not have the result of the last attempt yet.
         let api = Api::<ImBackup>::namespaced(self.client.clone(), &key(cached).0);
@@ -196,11 +197,12 @@ impl Backups {
         } else {
             self.create(&mut backup).await
         };
+
         match &result {
             Ok(()) | Err(BackupError::Cancelled) => {}
             Err(BackupError::Admin(_)) if !backup.spec.purge && self.is_hibernating(&backup) => {
                 let status = status::hibernated(&backup, Timestamp::now());
-                return self.update(&mut backup, status).await;
+                return self.update_status(&mut backup, status).await;
             }
             Err(error) => {
                 let is_final = matches!(
@@ -212,7 +214,7 @@ impl Backups {
                 );
                 let status =
                     status::after_error(&backup, &error.to_string(), is_final, Timestamp::now());
-                self.update(&mut backup, status).await?;
+                self.update_status(&mut backup, status).await?;
             }
         }
         result
@@ -242,6 +244,7 @@ impl Backups {
         Ok(GrpcAdmin::for_long_calls(&endpoints, &credentials).await?)
     }
 
+    /// Copies the data, verifies it if necessary, and records the success.
     async fn create(&self, backup: &mut ImBackup) -> Result<(), BackupError> {
         let (cluster, cluster_id) = self.cluster_of(backup)?;
         let (stored, may_copy) = destination(backup, &cluster_id).ok_or(BackupError::Foreign)?;
@@ -250,36 +253,40 @@ impl Backups {
         self.record_name(backup, &stored).await?;
         let Some(_turn) = Turn::take(&self.busy, key(&cluster)) else {
             let status = status::waiting(backup, Timestamp::now());
-            return self.update(backup, status).await;
+            return self.update_status(backup, status).await;
         };
+
         let admin = self.connect(&cluster).await?;
         if admin.cluster_id().await? != cluster_id {
             return Err(BackupError::OtherCluster(cluster_id));
         }
         let started = status::started(backup, Timestamp::now());
-        self.update(backup, started).await?;
+        self.update_status(backup, started).await?;
+
         let mut done = self.copy(backup, &admin, &stored, may_copy).await?;
         let mut problem = None;
         if done.damaged || backup.spec.verify && done.verified_at_ms == 0 {
             let status = status::verifying(backup, Timestamp::now());
-            self.update(backup, status).await?;
+            self.update_status(backup, status).await?;
             let store = backup.spec.store.clone();
             let call = admin.verify_backup(&store, &done.cluster_id, &done.name);
             problem = self.while_wanted(backup, call, None).await?;
             done.verified_at_ms = Timestamp::now().as_millisecond();
         }
-        // Before the result, because the retention acts on that.
-        let mut earlier = self.complete(&key(&cluster));
+
+        // Check the earlier backups before this one succeeds: its success makes the schedule purge old ones.
+        let mut earlier = self.complete_backups(&key(&cluster));
         earlier.retain(|other| other.spec.store == backup.spec.store);
         if let Err(error) = self.refresh(earlier, &admin).await {
             tracing::warn!(%error, "cannot compare earlier backups with the store");
         }
+
         if let Some(problem) = problem {
             return Err(BackupError::Damaged(problem));
         }
         tracing::info!(bytes = done.bytes, "backup complete");
         let status = status::succeeded(backup, &done, Timestamp::now());
-        self.update(backup, status).await
+        self.update_status(backup, status).await
     }
 
     async fn record_name(&self, backup: &mut ImBackup, stored: &str) -> Result<(), BackupError> {
@@ -287,7 +294,7 @@ impl Backups {
             backup: Some(stored.to_owned()),
             ..backup.status.clone().unwrap_or_default()
         };
-        self.update(backup, named).await
+        self.update_status(backup, named).await
     }
 
     /// Copies the data, or finds the earlier copy, and records that it is complete.
@@ -308,12 +315,15 @@ impl Backups {
             let call = admin.create_backup(&store, name, rate, &report);
             done = self.while_wanted(backup, call, Some(&progress)).await?;
         }
+
         // A cluster that has met a copy of its disks may use a directory with a longer name.
         let done = match done.filter(|done| done.cluster_id.starts_with(cluster_id)) {
             Some(done) => Some(done),
             None => admin.complete_backups(&store).await?.remove(stored),
         };
         let done = done.ok_or_else(|| BackupError::Missing(stored.to_owned()))?;
+
+        // Record that the copy is complete, so that no later attempt copies again.
         self.must_lead()?;
         let stored = format!("{}/{}", done.cluster_id, done.name);
         self.record_name(backup, &stored).await?;
@@ -344,13 +354,13 @@ impl Backups {
             if let Some(progress) = progress {
                 let progress = *progress.borrow();
                 let status = status::running(backup, progress, Timestamp::now());
-                self.update(backup, status).await?;
+                self.update_status(backup, status).await?;
             }
         }
     }
 
     /// The backups of a cluster that are complete, or were so until their store lost files.
-    fn complete(&self, (namespace, cluster): &Key) -> Vec<ImBackup> {
+    fn complete_backups(&self, (namespace, cluster): &Key) -> Vec<ImBackup> {
         self.caches.backups(namespace, |backup| {
             backup.spec.cluster == *cluster
                 && (point_in_time(backup).is_some() || status::was_complete(backup))
@@ -363,7 +373,7 @@ impl Backups {
         let clusters = self.caches.clusters_in(&cluster.0);
         for backup in &mut backups {
             if let Some(status) = status::after_restore(backup, &clusters, Timestamp::now()) {
-                self.update(backup, status).await?;
+                self.update_status(backup, status).await?;
             }
         }
         let own = clusters.iter().find(|one| one.name_any() == cluster.1);
@@ -393,12 +403,13 @@ impl Backups {
             };
             for mut backup in backups {
                 let status = status::refreshed(&backup, &in_store, Timestamp::now());
-                self.update(&mut backup, status).await?;
+                self.update_status(&mut backup, status).await?;
             }
         }
         result
     }
 
+    /// Deletes the files of a backup from its store, and then the resource.
     async fn purge(&self, backup: &ImBackup) -> Result<(), BackupError> {
         if let Some((cluster_id, name)) = stored_as(backup) {
             let stored = format!("{cluster_id}/{name}");
@@ -420,6 +431,8 @@ impl Backups {
         Ok(())
     }
 
+    /// Creates the backup that is due, and marks expired ones for a purge. Returns the time until the
+    /// next run.
     async fn run_schedule(&self, resource: &ImBackupSchedule) -> Result<Duration, BackupError> {
         let (namespace, name) = key(resource);
         let is_its = |backup: &ImBackup| backup.labels().get(SCHEDULE_LABEL) == Some(&name);
@@ -436,15 +449,18 @@ impl Backups {
                 ClusterState::Running
             }
         });
+
         let plan = schedule::plan(resource, &backups, state, now);
         if let Some(backup) = &plan.create {
             self.must_lead()?;
             let api = Api::<ImBackup>::namespaced(self.client.clone(), &namespace);
             match api.create(&PostParams::default(), backup).await {
+                // An earlier attempt has created it: the name follows from the scheduled time.
                 Err(kube::Error::Api(status)) if status.code == 409 => {}
                 result => drop(result.map_err(Box::new)?),
             }
         }
+
         for backup in plan.purge {
             self.must_lead()?;
             let (uid, change) = (
@@ -461,6 +477,7 @@ impl Backups {
             )
             .await?;
         }
+
         if resource.status.as_ref() != Some(&plan.status) {
             self.write_status(BACKUP_SCHEDULE, resource, &plan.status)
                 .await?;
@@ -472,7 +489,7 @@ impl Backups {
         Ok(next.map_or(IDLE, |next| next.unsigned_abs().min(IDLE)))
     }
 
-    async fn update(
+    async fn update_status(
         &self,
         backup: &mut ImBackup,
         status: ImBackupStatus,

@@ -54,7 +54,9 @@ impl CertificateAuthority {
 pub struct CaState {
     pub issuing: CertificateAuthority,
     pub next: Option<CertificateAuthority>,
+    /// When `next` was added to the bundle, in seconds since 1970; 0 without a next CA.
     next_since_s: u64,
+    /// When a CA was last removed from the bundle, in seconds since 1970; 0 if never.
     dropped_at_s: u64,
     /// Each trusted certificate in PEM; those of the issuing CA are first.
     trusted: Vec<String>,
@@ -79,7 +81,7 @@ impl CaState {
         // The time of the last removal from the bundle is unknown: assume now.
         all.dropped_at_s = now_s;
         all.trusted.extend(tls::blocks(bundle));
-        all.tidy();
+        all.normalize_bundle();
         all
     }
 
@@ -123,6 +125,7 @@ impl CaState {
             (Some(foreign), Some(_)) => foreign.issuing,
             (None, _) => wanted()?,
         };
+
         let adopted = match trusted {
             None => CaState::first(next.clone()),
             Some(trusted) => CaState::adopted(next.clone(), trusted, now_s),
@@ -157,6 +160,7 @@ impl CaState {
                 revision: revision(annotation),
             })
         };
+
         let issuing = ca(CERTIFICATE, KEY, CA_REVISION_ANNOTATION)?;
         let next = ca(NEXT_CERTIFICATE, NEXT_KEY, NEXT_CA_REVISION_ANNOTATION);
         let next = next.filter(CertificateAuthority::can_issue);
@@ -171,7 +175,7 @@ impl CaState {
                 .unwrap_or_default(),
             trusted: tls::blocks(&text(data, BUNDLE).unwrap_or_default()),
         };
-        all.tidy();
+        all.normalize_bundle();
         Some(all)
     }
 
@@ -211,11 +215,12 @@ impl CaState {
         issuing.is_ok_and(|id| trusted.is_ok_and(|all| all.contains(&id)))
     }
 
+    /// Starts a rotation: adds `next` to the bundle, in place of an earlier next CA.
     pub fn begin(&mut self, next: CertificateAuthority, now_s: u64) {
         self.cancel(now_s);
         self.next = Some(next);
         self.next_since_s = now_s;
-        self.tidy();
+        self.normalize_bundle();
     }
 
     /// Cancels the rotation. The next CA is removed from the bundle, because it has issued nothing.
@@ -228,25 +233,27 @@ impl CaState {
             self.dropped_at_s = now_s;
         }
         self.next_since_s = 0;
-        self.tidy();
+        self.normalize_bundle();
     }
 
+    /// Makes the next CA the issuing one. The old one stays in the bundle.
     pub fn switch(&mut self) {
         if let Some(next) = self.next.take() {
             self.issuing = next;
         }
         self.next_since_s = 0;
-        self.tidy();
+        self.normalize_bundle();
     }
 
+    /// Completes a rotation: only the CAs in use stay in the bundle.
     pub fn finish(&mut self, now_s: u64) {
         self.trusted.clear();
         self.dropped_at_s = now_s;
-        self.tidy();
+        self.normalize_bundle();
     }
 
     /// Puts the CAs in use first in the bundle, and removes duplicates.
-    fn tidy(&mut self) {
+    fn normalize_bundle(&mut self) {
         let mut all: Vec<String> = Vec::new();
         let current = self.current();
         let current = current.flat_map(|authority| tls::blocks(&authority.issued.certificate));

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use carillon_crds::ImBackup;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::core::{DeserializeGuard, DynamicObject, PartialObjectMeta};
-use kube::runtime::reflector::store;
+use kube::runtime::reflector::{Store, store};
 use kube::{Api, Client, Resource, ResourceExt};
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
@@ -86,7 +86,7 @@ impl Queues {
 
     fn pod_changed(&self, pod: &Pod) {
         self.touch_cluster_of(pod);
-        if zones::waits(pod) {
+        if zones::needs_zone_annotation(pod) {
             self.pods.touch(key(pod));
         }
     }
@@ -181,12 +181,14 @@ impl<C: Connect> Controller<C> {
         }
     }
 
+    /// Returns the reconciliation of an ImCluster; `None` if it no longer exists or is unreadable.
     fn begin(&self, key: &Key) -> Option<Reconciliation> {
         let (namespace, name) = key;
         let Some(cluster) = caches::resource(&self.caches.clusters, key) else {
             self.reconciler.evict(namespace, name);
             return None;
         };
+
         let objects = self.caches.objects(key);
         let reconciler = self.reconciler.clone();
         let telemetry = self.telemetry.clone();
@@ -213,6 +215,7 @@ impl<C: Connect> Controller<C> {
     }
 }
 
+/// Starts one watch for each kind. Each fills its cache, and queues the resources that a change concerns.
 fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<Queues>) -> Caches {
     let ((clusters, writer), to) = (store(), queues.clone());
     let changed = move |cluster: &_| to.clusters.touch(key(cluster));
@@ -274,7 +277,26 @@ fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<
         changed,
     );
 
-    // A Kubernetes node concerns only the clusters with a Pod on it.
+    let hosts = start_host_cache(watches, client, queues, &pods);
+
+    Caches {
+        clusters,
+        backups,
+        schedules,
+        shards,
+        pods,
+        claims,
+        hosts,
+    }
+}
+
+/// Starts the watch of Kubernetes nodes. A change of one concerns only the Pods on it, and their clusters.
+fn start_host_cache(
+    watches: &Watches,
+    client: &Client,
+    queues: &Arc<Queues>,
+    pods: &Store<Pod>,
+) -> Store<Node> {
     let ((hosts, writer), to, all_pods) = (store(), queues.clone(), pods.clone());
     let changed = move |host: &Node| {
         let is_there = |pod: &Pod| {
@@ -293,14 +315,5 @@ fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<
         watches::trim_host,
         changed,
     );
-
-    Caches {
-        clusters,
-        backups,
-        schedules,
-        shards,
-        pods,
-        claims,
-        hosts,
-    }
+    hosts
 }

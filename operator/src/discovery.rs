@@ -39,6 +39,7 @@ impl Discovery {
         if !answer.asked.is_none_or(old) {
             return answer.missing.clone();
         }
+
         for kind in OPTIONAL {
             let group = format!("{}/{}", kind.group, kind.version);
             let is_available = match self.client.list_api_group_resources(&group).await {
@@ -65,6 +66,7 @@ impl Discovery {
                 );
             }
         }
+
         answer.asked = Some(Instant::now());
         answer.missing.clone()
     }

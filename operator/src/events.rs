@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource;
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 
-use crate::apply::namespace_ends;
+use crate::apply::is_namespace_terminating;
 use crate::build::FIELD_MANAGER;
 
 /// Maximum length of a note in bytes. The API server rejects longer ones.
@@ -96,7 +96,7 @@ impl Events {
             .await
         {
             Ok(()) => {}
-            Err(error) if namespace_ends(&error) => {}
+            Err(error) if is_namespace_terminating(&error) => {}
             Err(error) => tracing::warn!(%error, reason, "cannot publish Kubernetes event"),
         }
     }
@@ -109,6 +109,8 @@ struct StepEvent<'a> {
     note: String,
 }
 
+/// Returns the event for a step; `None` if users need none.
+#[expect(clippy::too_many_lines, reason = "one row for each kind of step")]
 fn event_of(step: &Step) -> Option<StepEvent<'_>> {
     let (reason, member, note) = match step {
         Step::CreateVolume {

@@ -19,7 +19,7 @@ type Name = (&'static str, String, String);
 
 struct Entry {
     cluster: String,
-    print: String,
+    fingerprint: String,
 }
 
 #[derive(Default)]
@@ -29,7 +29,7 @@ pub struct ObjectVersions {
 
 /// Returns a hash that changes with the fields that the operator owns. It does not change with the
 /// status, if the API server counts generations of this kind.
-fn print(meta: &ObjectMeta) -> String {
+fn fingerprint(meta: &ObjectMeta) -> String {
     let version = match meta.generation {
         Some(generation) => json!(generation),
         None => json!(meta.resource_version),
@@ -56,7 +56,7 @@ impl ObjectVersions {
     fn set(&self, kind: Kind, meta: &ObjectMeta) -> Option<Entry> {
         let entry = Entry {
             cluster: cluster(meta)?,
-            print: print(meta),
+            fingerprint: fingerprint(meta),
         };
         self.entries().insert(named(kind, meta), entry)
     }
@@ -75,9 +75,9 @@ impl ObjectVersions {
     /// Records an object from a watch. Returns its ImCluster if the change was external.
     pub fn seen(&self, kind: Kind, meta: &ObjectMeta) -> Option<Key> {
         let before = self.set(kind, meta);
-        let news = before.is_none_or(|before| before.print != print(meta));
+        let is_external = before.is_none_or(|before| before.fingerprint != fingerprint(meta));
         let key = (meta.namespace.clone()?, cluster(meta)?);
-        news.then_some(key)
+        is_external.then_some(key)
     }
 
     /// Records a deletion from a watch. Returns its ImCluster if the deletion was external.

@@ -128,6 +128,7 @@ impl Election {
     /// Tries to get and renew the Lease until `stop` is cancelled, and then releases it.
     pub async fn run(mut self, stop: CancellationToken) {
         while !stop.is_cancelled() {
+            // The leadership counts from before the request, because its answer may be late.
             let sent = Instant::now();
             match tokio::time::timeout(REQUEST_TIMEOUT, self.attempt()).await {
                 Ok(Ok(true)) => {
@@ -149,7 +150,7 @@ impl Election {
         }
         if self.leadership.leads() {
             self.leadership.set(None);
-            if let Err(error) = self.give_back().await {
+            if let Err(error) = self.release().await {
                 tracing::warn!(%error, "cannot release Lease");
             }
         }
@@ -201,7 +202,7 @@ impl Election {
         }
     }
 
-    async fn give_back(&self) -> Result<(), kube::Error> {
+    async fn release(&self) -> Result<(), kube::Error> {
         let Some(mut lease) = self.leases.get_opt(NAME).await? else {
             return Ok(());
         };

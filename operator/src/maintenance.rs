@@ -1,8 +1,9 @@
 //! Holds back restarts that only a change of the operator causes (decision 0058).
 //!
-//! Each Pod has the spec that it was built from. If this operator builds the desired revision from
-//! that spec, too, then the difference comes from the operator: from a new release, or from another
-//! default, such as the image repository.
+//! A Pod's *revision* is a hash of its settings, and an annotation has the spec that it was built from. For
+//! an outdated Pod, the operator builds a revision from that old spec again. If the result is the desired
+//! revision, the user has changed nothing that matters. The difference then comes from a new release of
+//! the operator, or from another default, such as the image repository.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard};

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{ContainerStatus, Node, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{ContainerStatus, Node, PersistentVolumeClaim, Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use kube::ResourceExt;
 use kube::core::DeserializeGuard;
@@ -91,12 +91,12 @@ impl Kubernetes {
     ) -> plan::ObservedState {
         let selection = &self.selection;
         let answered = cluster.as_ref().ok().map(|cluster| cluster.id.clone());
-        let cluster_made = selection.cluster_made(answered.as_deref());
+        let existing_cluster_id = selection.existing_cluster_id(answered.as_deref());
         let other_cluster = answered.filter(|id| selection.rejects(id));
         plan::ObservedState {
             now_s,
-            cluster_made,
-            is_replaced: selection.is_replaced,
+            existing_cluster_id,
+            awaits_restore: selection.awaits_restore,
             replacing: selection.replacing.clone(),
             inactive: self.inactive.clone(),
             claims: self.claims.clone(),
@@ -123,18 +123,27 @@ impl Kubernetes {
 
 /// Converts the objects. Ignores Pods and claims that do not belong to the ImCluster.
 pub fn parse(owner: &ImCluster, objects: &Objects) -> Kubernetes {
-    let (cluster, namespace) = (&owner.name_any(), &owner.namespace().unwrap_or_default());
-    let zone_key = &owner.spec.topology.zone_key;
+    // The selection comes first: it decides which Pods and claims are active.
     let mut kubernetes = Kubernetes {
         selection: select_volumes(owner, objects),
         ..Kubernetes::default()
     };
+    add_pods(owner, objects, &mut kubernetes);
+    add_claims(owner, objects, &mut kubernetes);
+    add_hosts(owner, objects, &mut kubernetes);
+    kubernetes
+}
+
+/// Sorts the Pods into preflight Pods, Pods of inactive volumes, and those of the members.
+fn add_pods(owner: &ImCluster, objects: &Objects, kubernetes: &mut Kubernetes) {
+    let (cluster, namespace) = (&owner.name_any(), &owner.namespace().unwrap_or_default());
     for pod in &objects.pods {
         let is_owned = ownership::of(owner, &pod.metadata) == Ownership::Owned;
         if is_owned && pod.labels().contains_key(PREFLIGHT_LABEL) {
             kubernetes.preflight_pods.push(pod.clone());
             kubernetes.files.extend(files(cluster, pod));
         }
+
         let Some(member) = member(owner, POD, &pod.metadata) else {
             continue;
         };
@@ -143,6 +152,7 @@ pub fn parse(owner: &ImCluster, objects: &Objects) -> Kubernetes {
             kubernetes.inactive.pods.insert(member, parse_pod(pod));
             continue;
         }
+
         if pod.labels().contains_key(LEAVING_LABEL) {
             kubernetes.leaving.insert(member.clone());
         }
@@ -163,6 +173,10 @@ pub fn parse(owner: &ImCluster, objects: &Objects) -> Kubernetes {
         }
         kubernetes.pods.insert(member, parsed);
     }
+}
+
+/// Sorts the claims into inactive ones, second volumes and data volumes.
+fn add_claims(owner: &ImCluster, objects: &Objects, kubernetes: &mut Kubernetes) {
     let mut superseded = BTreeSet::new();
     for claim in &objects.claims {
         let Some((member, set, volume)) = identify_claim(owner, claim) else {
@@ -185,9 +199,16 @@ pub fn parse(owner: &ImCluster, objects: &Objects) -> Kubernetes {
         }
         kubernetes.claims.insert(member, parse_claim(owner, claim));
     }
+
+    // A member must also move if only its second volume has another storage class.
     for (member, claim) in &mut kubernetes.claims {
         claim.is_superseded |= superseded.contains(member);
     }
+}
+
+/// Adds the Kubernetes nodes that the members use, and counts the zones of all of them.
+fn add_hosts(owner: &ImCluster, objects: &Objects, kubernetes: &mut Kubernetes) {
+    let zone_key = &owner.spec.topology.zone_key;
     let (used, mut zones) = (objects.host_names(), BTreeSet::new());
     for host in &objects.hosts {
         // Pods can run on a Kubernetes node without the label, in no zone.
@@ -204,9 +225,9 @@ pub fn parse(owner: &ImCluster, objects: &Objects) -> Kubernetes {
         }
     }
     kubernetes.zones = zones.len();
-    kubernetes
 }
 
+/// Selects the set of volumes that the members use. A restore in place creates a second set.
 fn select_volumes(owner: &ImCluster, objects: &Objects) -> Selection {
     let mut sets = BTreeMap::<VolumeSet, SetMarks>::new();
     for pod in &objects.pods {
@@ -292,11 +313,11 @@ pub fn seconds(time: &Time) -> u64 {
 }
 
 /// Normal waiting reasons of a starting container.
-const ON_ITS_WAY: [&str; 2] = ["ContainerCreating", "PodInitializing"];
+const STARTING_REASONS: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 /// Waiting reason of a container that has crashed repeatedly.
-const ENDS_AGAIN: &str = "CrashLoopBackOff";
+const CRASH_LOOP: &str = "CrashLoopBackOff";
 /// Maximum length of a node's last error, in characters.
-const LAST_WORDS_MAX: usize = 400;
+const LAST_ERROR_CHARS_MAX: usize = 400;
 /// The beginning of the error of a node that has an empty volume, and finds no cluster.
 const NO_DATA: &str = "the data directory is empty";
 
@@ -321,12 +342,13 @@ fn disk_at_exit(container: &ContainerStatus, name: &str) -> Option<plan::Disk> {
 
 /// Returns the error with which the node exited the last time. Kubernetes provides the end of its
 /// log.
-pub fn last_words(container: &ContainerStatus) -> Option<String> {
+pub fn last_error(container: &ContainerStatus) -> Option<String> {
     let mut states = [&container.state, &container.last_state]
         .into_iter()
         .flatten();
     let ended = states.find_map(|state| state.terminated.as_ref())?;
     let lines: Vec<&str> = ended.message.as_ref()?.lines().map(str::trim).collect();
+
     // `Error:` is from the start of a node, with causes in the next lines. `carillon-node:` is from
     // later, with a stack trace.
     let error = |line: &str| line.strip_prefix("Error: ").map(str::to_owned);
@@ -334,6 +356,7 @@ pub fn last_words(container: &ContainerStatus) -> Option<String> {
     let last = lines
         .iter()
         .rposition(|line| error(line).or(death(line)).is_some())?;
+
     let mut words = error(lines[last]).or(death(lines[last]))?;
     if error(lines[last]).is_some() {
         let causes = lines[last + 1..].iter();
@@ -347,7 +370,7 @@ pub fn last_words(container: &ContainerStatus) -> Option<String> {
             words.push_str(number.map_or(cause, |(_, cause)| cause));
         }
     }
-    Some(words.chars().take(LAST_WORDS_MAX).collect())
+    Some(words.chars().take(LAST_ERROR_CHARS_MAX).collect())
 }
 
 pub fn node_container(pod: &Pod) -> Option<&ContainerStatus> {
@@ -376,9 +399,40 @@ fn other_containers_trouble(pod: &Pod) -> Option<String> {
         let reason = waiting
             .reason
             .as_deref()
-            .filter(|reason| !ON_ITS_WAY.contains(reason))?;
+            .filter(|reason| !STARTING_REASONS.contains(reason))?;
         let message = waiting.message.as_deref().unwrap_or_default();
         Some(format!("container {}: {reason}: {message}", container.name))
+    })
+}
+
+fn pod_condition<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition> {
+    let all = pod.status.as_ref()?.conditions.as_ref()?;
+    all.iter().find(|condition| condition.type_ == kind)
+}
+
+/// Returns why the scheduler finds no Kubernetes node for the Pod.
+fn scheduling_trouble(pod: &Pod) -> Option<String> {
+    let scheduled = pod_condition(pod, "PodScheduled").filter(|one| one.status == "False")?;
+    let message = scheduled.message.clone()?;
+    Some(if message.contains("unbound immediate") {
+        format!("check that the storage class of spec.storage exists and works: {message}")
+    } else {
+        message
+    })
+}
+
+/// Returns why the node's container does not run. After repeated crashes, that includes the node's error.
+fn node_container_trouble(container: &ContainerStatus) -> Option<String> {
+    let waiting = container.state.as_ref()?.waiting.as_ref()?;
+    let reason = waiting.reason.as_deref().unwrap_or_default();
+    if STARTING_REASONS.contains(&reason) {
+        return None;
+    }
+
+    let error = last_error(container).filter(|_| reason == CRASH_LOOP);
+    Some(match error.or_else(|| waiting.message.clone()) {
+        Some(message) => format!("{reason}: {message}"),
+        None => reason.to_owned(),
     })
 }
 
@@ -387,40 +441,10 @@ pub fn parse_pod(pod: &Pod) -> plan::Pod {
     let phase = status
         .and_then(|status| status.phase.as_deref())
         .unwrap_or_default();
-    let conditions = status.and_then(|status| status.conditions.as_ref());
-    let condition = |kind: &str| {
-        let mut all = conditions.into_iter().flatten();
-        all.find(|condition| condition.type_ == kind)
-    };
-    let ready = condition("Ready").filter(|ready| ready.status == "True");
+    let ready = pod_condition(pod, "Ready").filter(|ready| ready.status == "True");
     let container = node_container(pod);
     let state = container.and_then(|container| container.state.as_ref());
-    let waiting = state
-        .and_then(|state| state.waiting.as_ref())
-        .filter(|waiting| {
-            let reason = waiting.reason.as_deref().unwrap_or_default();
-            !ON_ITS_WAY.contains(&reason)
-        })
-        .map(|waiting| {
-            let reason = waiting.reason.clone().unwrap_or_default();
-            let words = container
-                .filter(|_| reason == ENDS_AGAIN)
-                .and_then(last_words);
-            match words.or_else(|| waiting.message.clone()) {
-                Some(message) => format!("{reason}: {message}"),
-                None => reason,
-            }
-        });
-    let unscheduled = condition("PodScheduled")
-        .filter(|scheduled| scheduled.status == "False")
-        .and_then(|scheduled| scheduled.message.clone())
-        .map(|message| {
-            if message.contains("unbound immediate") {
-                format!("check that the storage class of spec.storage exists and works: {message}")
-            } else {
-                message
-            }
-        });
+
     let annotations = pod.annotations();
     plan::Pod {
         uid: Uid(pod.uid().unwrap_or_default()),
@@ -444,7 +468,7 @@ pub fn parse_pod(pod: &Pod) -> plan::Pod {
         lacks_data: ready.is_none()
             && container
                 .filter(|container| container.started != Some(true))
-                .and_then(last_words)
+                .and_then(last_error)
                 .is_some_and(|words| words.starts_with(NO_DATA)),
         needs_new_place: annotations.contains_key(NEW_PLACE_ANNOTATION),
         ended: matches!(phase, "Succeeded" | "Failed"),
@@ -459,8 +483,8 @@ pub fn parse_pod(pod: &Pod) -> plan::Pod {
         restarts: container
             .map(|container| u32::try_from(container.restart_count).unwrap_or_default())
             .unwrap_or_default(),
-        trouble: unscheduled
-            .or(waiting)
+        trouble: scheduling_trouble(pod)
+            .or_else(|| container.and_then(node_container_trouble))
             .or_else(|| other_containers_trouble(pod)),
         disk_at_exit: container.and_then(|container| disk_at_exit(container, "data")),
         warm_disk_at_exit: container.and_then(|container| disk_at_exit(container, "warm")),
@@ -567,7 +591,7 @@ mod tests {
 
     #[test]
     fn crashed_pod_reports_its_last_error() {
-        let said = |log| trouble(log, ENDS_AGAIN);
+        let said = |log| trouble(log, CRASH_LOOP);
         let failed =
             "starts\nError: the state cannot be opened\n\nCaused by:\n    no second disk\n";
         let why = "CrashLoopBackOff: the state cannot be opened: no second disk";

@@ -1,4 +1,8 @@
-//! Where members may run, and when the operator stops waiting for a better place.
+//! Supports the repair of the *spread*: the members should run in different zones and on different
+//! Kubernetes nodes. A *place* is such a zone or Kubernetes node.
+//!
+//! The module counts the places that may run members, and keeps a new member out of the taken ones. It
+//! postpones the repair if the scheduler finds no place.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,6 +35,7 @@ pub fn places(spec: &ImClusterSpec, hosts: &[Arc<Node>]) -> Places {
         let required = nodes.required_during_scheduling_ignored_during_execution?;
         Some(required.node_selector_terms)
     });
+
     let is_eligible = |host: &&Arc<Node>| {
         let mut selector = template.node_selector.iter();
         let mut taints = host.spec.iter().flat_map(|spec| &spec.taints).flatten();
@@ -40,6 +45,7 @@ pub fn places(spec: &ImClusterSpec, hosts: &[Arc<Node>]) -> Places {
             && taints.all(|taint| is_tolerated(taint, &template.tolerations))
             && terms.as_ref().is_none_or(matches_one)
     };
+
     let (most, mut count) = (spec.replication_factor as usize, 0);
     let mut zones = BTreeSet::new();
     for host in hosts.iter().filter(is_eligible) {
@@ -122,6 +128,8 @@ pub fn require_new_place(
         }
         Some(MoveReason::Superseded) | None => return,
     };
+
+    // A Kubernetes node must match only one of the terms, so each term gets the rules.
     pod["metadata"]["annotations"][NEW_PLACE_ANNOTATION] = json!("true");
     let affinity = &mut pod["spec"]["affinity"]["nodeAffinity"];
     let terms =

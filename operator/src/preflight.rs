@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{KeyToPath, Pod, PodSpec, Secret};
 use kube::api::PostParams;
 use kube::{Api, Client};
 
-use crate::apply::told;
+use crate::apply::api_message;
 use crate::build::config::NodeFiles;
 use crate::build::{Context, names, pod};
 use crate::ca::{CERTIFICATE, KEY};
@@ -32,11 +32,11 @@ pub enum PreflightError {
     MissingSecret(String),
     #[error("the Secret {name} has no key {key}; add it, or correct the key in the spec")]
     MissingKey { name: String, key: String },
-    #[error("the API server rejects the Pods of this spec: {}", told(.0))]
+    #[error("the API server rejects the Pods of this spec: {}", api_message(.0))]
     RejectedPod(Box<kube::Error>),
     #[error("the new Pod would exceed {0} of a ResourceQuota; raise it, or lower spec.resources")]
     Quota(String),
-    #[error("cannot read the Secret {name}: {}", told(.source))]
+    #[error("cannot read the Secret {name}: {}", api_message(.source))]
     Unreadable {
         name: String,
         source: Box<kube::Error>,
@@ -121,6 +121,8 @@ fn exceeded_resource(error: &str, old: &PodSpec) -> Option<String> {
             .collect()
     };
     let (used, limited) = (amounts("used: ")?, amounts("limited: ")?);
+
+    // The old Pod is deleted first, so its share of the quota is free for the new one.
     let freed = |resource: &str| {
         let (kind, name) = resource.split_once('.').unwrap_or(("requests", resource));
         let containers = old
@@ -139,6 +141,7 @@ fn exceeded_resource(error: &str, old: &PodSpec) -> Option<String> {
         // The number of Pods does not change.
         (!resource.ends_with("pods")).then(|| amounts.sum::<u64>())
     };
+
     amounts("requested: ")?
         .into_iter()
         .find_map(|(resource, requested)| {
@@ -164,6 +167,7 @@ pub async fn check(
     let member = outdated.unwrap_or(&first);
     let pod: Pod = serde_json::from_value(pod::pod(context, files, member, &Start::Join).body)
         .map_err(|error| PreflightError::RejectedPod(Box::new(kube::Error::SerdeError(error))))?;
+
     let secrets: Api<Secret> = Api::namespaced(client.clone(), context.namespace);
     for (name, keys) in provided_secrets(context, member, &pod) {
         let data = match secrets.get_opt(&name).await {
@@ -178,6 +182,7 @@ pub async fn check(
             return Err(PreflightError::MissingKey { name, key });
         }
     }
+
     if outdated.is_none() {
         return Ok(());
     }
@@ -209,13 +214,13 @@ pub fn result(pod: &Pod, may_skip: bool) -> Preflight {
     if exit.is_some_and(|exit| exit.exit_code == 0) {
         return pulled_images(pod);
     }
-    // The other containers fail on purpose.
+    // Ignore the other containers. They only pull an image, and fail on purpose.
     let mut alone = pod.clone();
     if let Some(status) = &mut alone.status {
         status.container_statuses = Some(Vec::from_iter(container.cloned()));
     }
     let trouble = observe::parse_pod(&alone).trouble;
-    match (container.and_then(observe::last_words), trouble) {
+    match (container.and_then(observe::last_error), trouble) {
         (Some(error), _) => Preflight::Failed(format!("the node rejects this spec: {error}")),
         (None, Some(trouble))
             if may_skip && NODE_IS_FULL.iter().any(|text| trouble.contains(text)) =>
@@ -258,7 +263,7 @@ pub fn has_expired(pod: &Pod, observed: &ObservedState) -> bool {
     let ended_s = exit
         .and_then(|exit| exit.finished_at.as_ref())
         .map(observe::seconds);
-    observed.is_replaced
+    observed.awaits_restore
         && observed.pods.values().any(|pod| !pod.terminating)
         && ended_s.is_some_and(|ended_s| observed.now_s > ended_s + BACKUP_CHECK_AGE_S_MAX)
 }
@@ -291,8 +296,8 @@ mod tests {
             };
             let observed = ObservedState {
                 now_s,
-                cluster_made: None,
-                is_replaced: true,
+                existing_cluster_id: None,
+                awaits_restore: true,
                 replacing: None,
                 other_cluster: None,
                 inactive: Default::default(),

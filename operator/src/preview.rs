@@ -152,13 +152,16 @@ impl Preview {
         if let Some(reason) = desired.unsupported_upgrade.take() {
             return Err(reason);
         }
-        // So no member counts as removed only because its move begins.
+
+        // During a pause no move begins. So a member that must move counts as replaced, and not as removed.
         desired.update_strategy.paused = true;
         let observed = observed(&kubernetes, report, now_s);
         let members = Members::of(&desired, &observed);
         let names = |all: &[&Member<'_>]| -> Vec<MemberName> {
             all.iter().map(|member| member.name.clone()).collect()
         };
+
+        // Sort the members by what happens to them.
         let removed: Vec<_> = members.leaving().collect();
         let (replaced, kept): (Vec<_>, Vec<_>) =
             members.staying().partition(|member| member.is_superseded());
@@ -176,12 +179,15 @@ impl Preview {
                 .chain(warm.zip(desired.warm));
             sizes.any(|(bytes, size)| bytes < size.bytes)
         });
+
         let free = (0..).map(|index| MemberName::new(&name, index));
         let free = free.filter(|name| members.all.iter().all(|member| member.name != *name));
         let missing = (desired.nodes as usize).saturating_sub(kept.len());
         let joining: Vec<MemberName> = free.take(missing).collect();
+
+        // Find what the placement settings can use once the replaced members have left.
         let mut capacity = Capacity::of(&desired, &observed, &members);
-        // The operator stores these before the first member leaves.
+        // The operator stores the members of the rules before the first member leaves.
         let rule_members = capacity.rule_members(&desired);
         for member in &replaced {
             capacity.nodes.remove(&member.name);
@@ -190,10 +196,11 @@ impl Preview {
         let accepted = &report.cluster.settings.shards.preferred_leader_zones;
         new_zones.retain(|zone| !capacity.zones.contains(zone) && !accepted.contains(zone));
         new_zones.truncate(joining.len());
+
         let leaving = removed.iter().chain(&replaced);
         desired.placement.rule_members = rule_members;
         Ok(Preview {
-            restores: observed.is_replaced,
+            restores: observed.awaits_restore,
             added: joining[..missing.saturating_sub(replaced.len())].to_vec(),
             removed: names(&removed),
             replaced: names(&replaced),

@@ -1,6 +1,7 @@
 //! Turns the cluster's diagnosis, `ListProblems`, into parts of the status (decision 0067). Pure.
 //!
-//! Only a mismatch changes the plan and the condition Ready, because the spec has caused it.
+//! A *mismatch* is a problem in which a node's configuration contradicts its data, such as another object
+//! store. Only a mismatch changes the plan and the condition Ready, because the spec has caused it.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +38,7 @@ fn mismatches(problems: &[proto::Problem]) -> BTreeMap<NodeId, Mismatch> {
     for problem in problems {
         let text = format!("{}; {}", problem.message, problem.action);
         let mismatch = match (problem.kind(), problem.severity()) {
-            // Its action is not for Kubernetes.
+            // Omit the problem's action: it does not apply to Kubernetes.
             (OriginMismatch, _) => Mismatch::Origin(short(&problem.message)),
             (StoreMismatch, proto::Severity::Critical) => Mismatch::Store(format!(
                 "{} (see {})",

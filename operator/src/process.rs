@@ -122,7 +122,7 @@ fn parse_digest(text: &str) -> Result<(String, String), &'static str> {
 
 /// Runs the operator until it receives SIGTERM.
 pub fn run(options: Options) -> BoxFuture<'static, anyhow::Result<()>> {
-    Box::pin(run_until_told(options))
+    Box::pin(run_until_signal(options))
 }
 
 /// The kubelet gives each Pod the search domain `svc.DOMAIN`.
@@ -137,18 +137,20 @@ fn detect_cluster_domain() -> String {
         .to_owned()
 }
 
-async fn run_until_told(options: Options) -> anyhow::Result<()> {
+async fn run_until_signal(options: Options) -> anyhow::Result<()> {
     let filter = EnvFilter::try_new(&options.log).context("--log is not a valid filter")?;
     let log = tracing_subscriber::fmt().with_env_filter(filter);
     match options.log_format {
         LogFormat::Json => log.json().init(),
         LogFormat::Text => log.init(),
     }
+
     let client = Client::try_default().await.context(
         "cannot find the Kubernetes API server: it needs a kubeconfig or a service \
                   account",
     )?;
     let client = crate::size_limits::limit(client);
+
     let stop = CancellationToken::new();
     let election = Election::new(
         client.clone(),
@@ -159,12 +161,14 @@ async fn run_until_told(options: Options) -> anyhow::Result<()> {
         },
     );
     let leadership = election.leadership();
+
     let telemetry = Telemetry::new(leadership.clone());
     let listener = crate::http_server::bind(options.listen)
         .await
         .with_context(|| format!("cannot listen on {}", options.listen))?;
     let served = telemetry::router(telemetry.clone());
     let serving = tokio::spawn(crate::http_server::serve(listener, served));
+
     let scope = match options.namespace {
         Some(namespace) => Scope::Namespace(namespace),
         None => Scope::All,
@@ -188,6 +192,7 @@ async fn run_until_told(options: Options) -> anyhow::Result<()> {
         options.max_concurrent_reconciles,
         &stop,
     );
+
     let electing = tokio::spawn(election.run(stop.clone()));
     let controlling = tokio::spawn(controller.run(stop.clone()));
     tracing::info!(
@@ -195,6 +200,7 @@ async fn run_until_told(options: Options) -> anyhow::Result<()> {
         ?scope,
         "carillon-operator started"
     );
+
     let mut terminate = signal(SignalKind::terminate())?;
     // Cancel-safe: each future is awaited once.
     tokio::select! {
@@ -202,10 +208,10 @@ async fn run_until_told(options: Options) -> anyhow::Result<()> {
         interrupted = tokio::signal::ctrl_c() => interrupted?,
         ended = serving => anyhow::bail!("the HTTP server stopped: {ended:?}"),
     }
+
     tracing::info!("stopping carillon-operator");
     stop.cancel();
-    // Stop the controller before the election releases the Lease: without it this operator must not
-    // write.
+    // The controller aborts its work, and the election releases the Lease. Wait for both.
     controlling.await.context("the controller task panicked")?;
     electing
         .await

@@ -1,5 +1,7 @@
 //! The queue of due reconciliations. Pure: the caller passes the time.
 //!
+//! Each running reconciliation takes a *slot*. Each namespace counts as one tenant.
+//!
 //! Invariants: a resource has at most one reconciliation at a time. If it changes during the
 //! reconciliation, another one follows. No namespace takes more than half of the slots that the
 //! others leave. Under a soft [`Limit`], tenants whose work hangs never delay another one.
@@ -46,6 +48,7 @@ struct Entry {
     due: Instant,
     failures: u32,
     running: bool,
+    /// The resource has changed during its running reconciliation.
     touched: bool,
 }
 

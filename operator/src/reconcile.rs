@@ -1,8 +1,13 @@
 //! Reconciles one ImCluster: observe → resolve → plan → apply → status.
 //!
-//! The only state in memory is [`ApplyCache`], which saves requests and may be lost at any time. It
-//! has the hash of the applied objects, the certificates, and whether an object was changed or
-//! deleted externally.
+//! * *Observe* reads the Pods and claims, and asks the members about their cluster.
+//! * *Resolve* derives the desired state from the spec.
+//! * *Plan* compares the two states, and returns the steps that are safe now.
+//! * *Apply* writes the shared objects, such as Services, and runs the steps.
+//! * *Status* reports the result in the ImCluster, also after a failed step.
+//!
+//! [`ApplyCache`] saves requests between two reconciliations, and may be lost at any time. It has the
+//! hash of the applied objects, the certificates, and whether an object was changed or deleted externally.
 
 mod certificates;
 mod claims;
@@ -16,6 +21,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use carillon_crds::cluster::DeletionPolicy;
 use carillon_crds::{ImCluster, ImClusterStatus};
 use carillon_operator_plan::{
     DesiredState, MemberName, Members, ObservedState, Plan, Preflight, Step, plan,
@@ -46,7 +52,7 @@ use crate::placement;
 use crate::problems::Diagnosis;
 use crate::queue::{Key, key};
 use crate::resolve::{self, NodeImages, Target};
-use crate::scaling;
+use crate::scaling::{self, Damping};
 use crate::secrets::{self, SecretsError};
 use crate::specs::{self, StoredCluster};
 use crate::status::{self, Facts, Failure};
@@ -98,13 +104,13 @@ impl From<NameConflict> for ReconcileError {
 impl ReconcileError {
     /// Whether the error means that the namespace is being deleted, so that no object can be
     /// created.
-    fn namespace_ends(&self) -> bool {
+    fn is_namespace_terminating(&self) -> bool {
         match self {
             ReconcileError::Kube(error) | ReconcileError::Secrets(SecretsError::Kube(error)) => {
-                apply::namespace_ends(error)
+                apply::is_namespace_terminating(error)
             }
             ReconcileError::Apply(error) | ReconcileError::Secrets(SecretsError::Apply(error)) => {
-                error.request().is_some_and(apply::namespace_ends)
+                error.request().is_some_and(apply::is_namespace_terminating)
             }
             _ => false,
         }
@@ -166,6 +172,32 @@ struct Observation<A> {
     report: Option<ClusterReport>,
     diagnosis: Option<Diagnosis>,
     admin: Option<A>,
+}
+
+/// What one reconciliation has read and built before it plans.
+struct Inputs<'a, A> {
+    context: &'a Context<'a>,
+    files: &'a NodeFiles,
+    target: &'a Target,
+    objects: &'a Objects,
+    observation: &'a Observation<A>,
+    /// Why the ImCluster's own spec is invalid. `context` then has the last valid spec.
+    mistake: Option<&'a str>,
+}
+
+/// The desired state, and the changes that it holds back.
+struct Goal {
+    desired: DesiredState,
+    damping: Damping,
+    /// When the Pods of an earlier operator will restart, if they must wait.
+    update_pending: Option<&'static str>,
+}
+
+/// The result of the writes of one reconciliation, for the status.
+struct Outcome {
+    /// The deletion policy that the owner references implement; `None` if their update has failed.
+    deletion_policy: Option<DeletionPolicy>,
+    failure: Option<Failure>,
 }
 
 impl<C: Connect> Reconciler<C> {
@@ -241,11 +273,14 @@ impl<C: Connect> Reconciler<C> {
         if stored.metadata.deletion_timestamp.is_some() {
             return Ok(IDLE);
         }
+
         let valid = stored.valid();
         let mistake = match valid.and_then(|cluster| self.with_valid_config(cluster)) {
             Ok(cluster) => return self.reconcile_spec(&cluster, None, objects).await,
             Err(mistake) => mistake.chars().take(MISTAKE_MAX).collect::<String>(),
         };
+
+        // Publish the event only once: afterwards a condition has the same text.
         let mistake = format!("the spec is not applied: {mistake}");
         let before = stored.status.clone().unwrap_or_default();
         if before
@@ -255,6 +290,8 @@ impl<C: Connect> Reconciler<C> {
         {
             self.events.warning(stored, "InvalidSpec", &mistake).await;
         }
+
+        // A running cluster still needs repairs, so continue with its last valid spec.
         if let Some(cluster) = stored.last_valid() {
             return self.reconcile_spec(&cluster, Some(&mistake), objects).await;
         }
@@ -272,7 +309,7 @@ impl<C: Connect> Reconciler<C> {
         Ok(cluster)
     }
 
-    /// With a `mistake`, `cluster` has the last valid spec in place of its own.
+    /// Reconciles a valid spec. With a `mistake`, `cluster` has the last valid spec in place of its own.
     async fn reconcile_spec(
         &self,
         cluster: &ImCluster,
@@ -283,8 +320,11 @@ impl<C: Connect> Reconciler<C> {
         let namespace = cluster.namespace().unwrap_or_default();
         let cache = self.cache(&namespace, &name);
         let mut cache = cache.lock().await;
-        // The ImCluster is about to be deleted, too. A watch reports that.
-        if cache.namespace_ends.is_some() && cache.namespace_ends == cluster.uid() {
+
+        // The namespace is being deleted, and so will the ImCluster be. A watch reports that.
+        if cache.in_terminating_namespace.is_some()
+            && cache.in_terminating_namespace == cluster.uid()
+        {
             return Ok(IDLE);
         }
         cache.dirty |= self.take_dirty(&(namespace.clone(), name.clone()));
@@ -293,136 +333,69 @@ impl<C: Connect> Reconciler<C> {
             // the status is based on the cluster.
             cache.credentials = secrets::credentials(&self.client, &namespace, &name).await?;
         }
+
         let observation = self.observe(cluster, objects, &cache).await;
         let target = self.target(cluster, &observation);
         let context = context(cluster, &name, &namespace, &target);
         let files = config::files(&context)?;
-        let mut desired = resolve::desired(&context, &files, target.unsupported_upgrade.clone());
-        let (observed, kubernetes) = (&observation.observed, &observation.kubernetes);
-        let damping = scaling::damp(cluster, observed, &mut desired);
-        let update_pending =
-            self.hold_back_operator_changes(&context, (observed, kubernetes), &mut desired);
-        if cluster.spec.topology.repair && cache.repair.allows(Instant::now()) {
-            desired.places = placement::places(&cluster.spec, &objects.hosts);
-        }
-        let members = Members::of(&desired, observed);
-        if cache
-            .repair
-            .observe(&members, desired.nodes, Instant::now())
-        {
-            let note = "a new member found no better place; the next attempt is in 6 hours";
-            self.events.warning(cluster, "RepairPostponed", note).await;
-        }
-        if observed.cluster_made.is_none() || observed.cluster.is_err() {
-            // A restored cluster has a new one, and a withdrawn restore needs the old one again.
+        let inputs = Inputs {
+            context: &context,
+            files: &files,
+            target: &target,
+            objects,
+            observation: &observation,
+            mistake,
+        };
+
+        let mut goal = self.resolve_goal(&inputs, &mut cache).await;
+        let observed = &observation.observed;
+        if observed.existing_cluster_id.is_none() || observed.cluster.is_err() {
+            // A restored cluster has a new token, and a withdrawn restore needs the old one again.
             cache.join_token = None;
         }
-        let mut planned = plan(&desired, observed);
-        if !planned.is_empty() && !desired.paused && !desired.stops(observed) {
-            // The invalid spec may be an attempt to withdraw the rollout or the restore.
-            let is_changing =
-                observed.is_replaced || members.all.iter().any(|member| member.outdated(&desired));
-            desired.preflight = match mistake.filter(|_| is_changing) {
-                Some(mistake) => Preflight::Failed(mistake.to_owned()),
-                None => {
-                    let states = (&desired, observed);
-                    let preflight =
-                        self.preflight(&context, &files, states, kubernetes, &mut cache);
-                    preflight.await
-                }
-            };
-            planned = plan(&desired, observed);
-        }
-        if mistake.is_some() {
-            // A restore cannot be withdrawn after this step.
-            let steps = &mut planned.steps;
-            steps.retain(|step| !matches!(step, Step::CompleteRestore { .. }));
-        }
-        // Also while the cluster is paused: it can be deleted then.
+        let planning = self.plan_with_preflight(&inputs, &mut goal.desired, &mut cache);
+        let planned = planning.await;
+        let desired = &goal.desired;
+
+        // Each of the three writes runs even if an earlier one has failed. The owners are also updated
+        // during a pause, because a user can delete a paused cluster.
         let owners = self.update_owners(cluster, objects, &mut cache).await;
         let deletion_policy = owners.is_ok().then_some(cluster.spec.deletion_policy);
         let result = if desired.paused {
             Ok(())
         } else {
-            self.change(
-                &context,
-                &files,
-                &observation,
-                &desired,
-                &planned,
-                &mut cache,
-            )
-            .await
+            self.apply_plan(&inputs, desired, &planned, &mut cache)
+                .await
         };
         let claims = self.update_claim_metadata(cluster, objects, &mut cache);
         let result = result.and(owners).and(claims.await);
-        if result.as_ref().is_err_and(ReconcileError::namespace_ends) {
+        if result
+            .as_ref()
+            .is_err_and(ReconcileError::is_namespace_terminating)
+        {
             tracing::info!("namespace is being deleted; creating no more objects in it");
-            cache.namespace_ends = cluster.uid();
+            cache.in_terminating_namespace = cluster.uid();
             return Ok(IDLE);
         }
+
         let is_settled = planned.is_empty();
-        let diagnosis = observation.diagnosis.as_ref();
-        // No watch reports the end of an election.
-        let is_available = diagnosis.is_some_and(|diagnosis| diagnosis.is_available);
-        let report = observation.report.as_ref();
-        let rebalances = report.is_some_and(|report| report.remaining_work.is_some());
         let is_rejected = matches!(result, Err(ReconcileError::SettingsRejected(_)));
-        let after = if is_settled && (is_available || desired.hibernated) && !rebalances {
-            IDLE
-        } else if is_rejected && planned.steps.len() == 1 && planned.blockers.is_empty() {
-            REJECTED
-        } else {
-            BUSY
-        };
-        let invalid = mistake.map(|mistake| Failure {
-            reason: "InvalidSpec",
-            message: mistake.to_owned(),
-        });
-        if let Some(reason) = &damping.wait {
-            planned.stabilizes(reason);
-        }
-        let mut certificates = cache.certificates.clone();
-        if let Some(rotation) = cache.rotation.as_ref().filter(|_| !desired.paused) {
-            planned.rotates(&rotation.blocker);
-            if let Some(certificates) = &mut certificates {
-                certificates.rotation = Some(rotation.blocker.clone());
-            }
-        }
-        let facts = Facts {
-            generation: cluster.meta().generation,
-            now: Time(Timestamp::now()),
-            name: &name,
-            namespace: &namespace,
-            desired: &desired,
-            observed: &observation.observed,
-            plan: &planned,
-            target: &target,
-            cluster: observation.report.as_ref(),
-            kubernetes,
-            update_pending,
-            scaling: damping.status,
-            backups: observed
-                .cluster_made
-                .as_ref()
-                .and_then(|id| backups::summary(id, &objects.backups, cache.archived_since)),
-            certificates,
+        let after = next_interval(desired, &observation, &planned, is_rejected);
+        let outcome = Outcome {
             deletion_policy,
-            diagnosis,
-            console_url: console::url(&context),
-            valid_spec: json!(cluster.spec).to_string(),
-            good_spec: specs::next_good(&context, &desired, observed, kubernetes),
-            failure: invalid.or_else(|| result.as_ref().err().map(ReconcileError::failure)),
+            failure: result.as_ref().err().map(ReconcileError::failure),
         };
-        // Before the status, so that the shards of a small cluster are current when it is Ready.
-        self.update_shards(&context, report, objects).await?;
-        self.write_status(cluster, &facts).await?;
-        // This rollout stops no member, so another one may have its turn. One that has broken its
-        // cluster keeps it: the operator's change may break other clusters, too.
+        self.publish_status(&inputs, &goal, planned, outcome, &cache)
+            .await?;
+
+        // Only a few clusters may roll out a change of the operator at a time. If this rollout stops no
+        // member, another cluster may have its turn. A rollout that has broken its cluster keeps the
+        // turn, because the same change may break other clusters, too.
         if is_settled || desired.paused || matches!(desired.preflight, Preflight::Failed(_)) {
             self.rollouts.end(&(namespace, name));
         }
-        // The back-off after an error would delay the repair of members.
+
+        // Rejected settings do not count as an error: its back-off would delay the repair of members.
         if !is_rejected {
             result?;
         }
@@ -433,17 +406,154 @@ impl<C: Connect> Reconciler<C> {
         })
     }
 
+    /// Derives the desired state from the spec. Three changes may have to wait: a scale-in, restarts that
+    /// only a new operator causes, and moves that spread the members better.
+    async fn resolve_goal(&self, inputs: &Inputs<'_, C::Admin>, cache: &mut ApplyCache) -> Goal {
+        let (context, cluster) = (inputs.context, inputs.context.cluster);
+        let Observation {
+            observed,
+            kubernetes,
+            ..
+        } = inputs.observation;
+
+        let unsupported_upgrade = inputs.target.unsupported_upgrade.clone();
+        let mut desired = resolve::desired(context, inputs.files, unsupported_upgrade);
+        let damping = scaling::damp(cluster, observed, &mut desired);
+        let update_pending =
+            self.hold_back_operator_changes(context, (observed, kubernetes), &mut desired);
+
+        // Without places, the plan does not repair the spread.
+        if cluster.spec.topology.repair && cache.repair.allows(Instant::now()) {
+            desired.places = placement::places(&cluster.spec, &inputs.objects.hosts);
+        }
+        let members = Members::of(&desired, observed);
+        let now = Instant::now();
+        let is_postponed = cache.repair.observe(&members, desired.nodes, now);
+        if is_postponed {
+            let note = "a new member found no better place; the next attempt is in 6 hours";
+            self.events.warning(cluster, "RepairPostponed", note).await;
+        }
+
+        Goal {
+            desired,
+            damping,
+            update_pending,
+        }
+    }
+
+    /// Plans the next steps, and stores the result of the preflight in `desired`. The preflight checks
+    /// that Pods of the spec can start. It makes requests, so it runs only if a first plan has work.
+    async fn plan_with_preflight(
+        &self,
+        inputs: &Inputs<'_, C::Admin>,
+        desired: &mut DesiredState,
+        cache: &mut ApplyCache,
+    ) -> Plan {
+        let Observation {
+            observed,
+            kubernetes,
+            ..
+        } = inputs.observation;
+
+        let mut planned = plan(desired, observed);
+        if !planned.is_empty() && !desired.paused && !desired.stops(observed) {
+            // An invalid spec may be an attempt to withdraw the rollout or the restore, so it stops both.
+            let members = Members::of(desired, observed);
+            let is_changing = observed.awaits_restore
+                || members.all.iter().any(|member| member.outdated(desired));
+            let preflight = match inputs.mistake.filter(|_| is_changing) {
+                Some(mistake) => Preflight::Failed(mistake.to_owned()),
+                None => {
+                    let states = (&*desired, observed);
+                    self.preflight(inputs.context, inputs.files, states, kubernetes, cache)
+                        .await
+                }
+            };
+            desired.preflight = preflight;
+            planned = plan(desired, observed);
+        }
+
+        if inputs.mistake.is_some() {
+            // A restore cannot be withdrawn after this step.
+            let steps = &mut planned.steps;
+            steps.retain(|step| !matches!(step, Step::CompleteRestore { .. }));
+        }
+        planned
+    }
+
+    /// Writes the `ImShard` objects and the status of the ImCluster.
+    async fn publish_status(
+        &self,
+        inputs: &Inputs<'_, C::Admin>,
+        goal: &Goal,
+        mut planned: Plan,
+        outcome: Outcome,
+        cache: &ApplyCache,
+    ) -> Result<(), ReconcileError> {
+        let (context, observation, objects) = (inputs.context, inputs.observation, inputs.objects);
+        let (cluster, desired) = (context.cluster, &goal.desired);
+        let (observed, kubernetes) = (&observation.observed, &observation.kubernetes);
+        let report = observation.report.as_ref();
+
+        // The planner knows neither of these two waits, but the status shows them as blockers.
+        if let Some(reason) = &goal.damping.wait {
+            planned.add_scale_in_wait(reason);
+        }
+        let mut certificates = cache.certificates.clone();
+        if let Some(rotation) = cache.rotation.as_ref().filter(|_| !desired.paused) {
+            planned.add_ca_rotation(&rotation.blocker);
+            if let Some(certificates) = &mut certificates {
+                certificates.rotation = Some(rotation.blocker.clone());
+            }
+        }
+
+        let invalid = inputs.mistake.map(|mistake| Failure {
+            reason: "InvalidSpec",
+            message: mistake.to_owned(),
+        });
+        let facts = Facts {
+            generation: cluster.meta().generation,
+            now: Time(Timestamp::now()),
+            name: context.name,
+            namespace: context.namespace,
+            desired,
+            observed,
+            plan: &planned,
+            target: inputs.target,
+            cluster: report,
+            kubernetes,
+            update_pending: goal.update_pending,
+            scaling: goal.damping.status.clone(),
+            backups: observed
+                .existing_cluster_id
+                .as_ref()
+                .and_then(|id| backups::summary(id, &objects.backups, cache.archived_since)),
+            certificates,
+            deletion_policy: outcome.deletion_policy,
+            diagnosis: observation.diagnosis.as_ref(),
+            console_url: console::url(context),
+            valid_spec: json!(cluster.spec).to_string(),
+            good_spec: specs::next_good(context, desired, observed, kubernetes),
+            failure: invalid.or(outcome.failure),
+        };
+
+        // The shards come first, so that those of a small cluster are current when it is Ready.
+        self.update_shards(context, report, objects).await?;
+        self.write_status(cluster, &facts).await
+    }
+
     /// Applies the objects and runs the steps, as far as no foreign object is in their way. A new
     /// cluster with a name conflict gets no object at all.
-    async fn change(
+    async fn apply_plan(
         &self,
-        context: &Context<'_>,
-        files: &NodeFiles,
-        observation: &Observation<C::Admin>,
+        inputs: &Inputs<'_, C::Admin>,
         desired: &DesiredState,
         planned: &Plan,
         cache: &mut ApplyCache,
     ) -> Result<(), ReconcileError> {
+        let (context, files, observation) = (inputs.context, inputs.files, inputs.observation);
+
+        // Steps are removed from a copy, because the status reports the whole plan.
         let mut planned = planned.clone();
         let set = &observation.kubernetes.selection.active;
         let conflict = self
@@ -452,33 +562,36 @@ impl<C: Connect> Reconciler<C> {
         let mut members = observation.kubernetes.members();
         let is_new = members.is_empty();
         members.extend(planned.created_pods());
-        // These members get their certificates all the same: the preflight Pod needs one.
+        // Members that are skipped here stay in `members` and get certificates: the preflight Pod needs one.
         steps::skip_unchecked_members(context.cluster, (desired, observation), &mut planned);
         let members: Vec<MemberName> = members.into_iter().collect();
+
         let ca = cache
             .credentials
             .as_ref()
             .map(|credentials| credentials.ca.clone());
-        let inputs = ObjectInputs {
+        let object_inputs = ObjectInputs {
             members: &members,
             files,
             files_in_use: &observation.kubernetes.files,
             missing_kinds: &self.discovery.missing_kinds().await,
             ca: ca.as_deref(),
         };
-        let mut all = objects::all(context, &inputs);
+        let mut all = objects::all(context, &object_inputs);
         if desired.stops(&observation.observed) {
             // A budget without Pods counts as violated, and common alerts report that.
             all.retain(|object| object.kind != DISRUPTION_BUDGET);
         }
+
         if is_new {
             let shared = self.cluster_conflict(context, &all).await?;
             if let Some(conflict) = conflict.clone().or(shared) {
                 return Err(conflict.into());
             }
         }
+
         let applied = self
-            .apply_cluster_objects(context, &inputs, &all, observation, cache)
+            .apply_cluster_objects(context, &object_inputs, &all, observation, cache)
             .await;
         let result = applied.and(conflict.map_or(Ok(()), |conflict| Err(conflict.into())));
         match &result {
@@ -493,15 +606,19 @@ impl<C: Connect> Reconciler<C> {
             Ok(()) | Err(ReconcileError::Apply(_) | ReconcileError::MissingApi(_)) => {}
             Err(_) => return result,
         }
+
         self.label_leaving_pods(context, desired, observation)
             .await?;
         let executed = self.execute(context.cluster, desired, &planned, observation, cache);
         let executed = executed.await;
+
+        // The preflight Pods are updated even after a failed step.
         let (states, kubernetes) = ((desired, &observation.observed), &observation.kubernetes);
         let preflight = self.update_preflight_pods(context, files, states, kubernetes, cache);
         executed.and(result).and(preflight.await)
     }
 
+    /// The release to roll out. While the cluster does not answer, its version comes from the status.
     fn target(&self, cluster: &ImCluster, observation: &Observation<C::Admin>) -> Target {
         let known = cluster
             .status
@@ -534,6 +651,7 @@ impl<C: Connect> Reconciler<C> {
             cluster: &name,
             namespace: &namespace,
         };
+
         let (mut admin, mut diagnosis) = (None, None);
         let mut report = Err("the certificates are not issued yet".to_owned());
         if let Some(credentials) = &cache.credentials {
@@ -548,7 +666,7 @@ impl<C: Connect> Reconciler<C> {
                     // The diagnosis needs no quorum, so it may succeed alone.
                     let answer = connected.observe(&addresses, &members);
                     let (answer, diagnosed) = join(answer, connected.diagnose()).await;
-                    // Without it, nothing shows that the spec fits the data.
+                    // The report needs the diagnosis: nothing else shows that the spec fits the data.
                     report = match (answer, &diagnosed) {
                         (Ok(mut answer), Ok(diagnosed)) => {
                             answer.cluster.mismatches = diagnosed.mismatches.clone();
@@ -563,13 +681,16 @@ impl<C: Connect> Reconciler<C> {
                 Err(error) => report = Err(error.to_string()),
             }
         }
+
         let answer = report.as_ref().map(|report| report.cluster.clone());
         let observed = kubernetes.observed(now_s(), answer.map_err(Clone::clone));
         let mut report = report.ok();
         if observed.other_cluster.is_some() {
-            // Nothing of that cluster may reach the status, the claims or the join token.
+            // The members belong to a wrong cluster. Nothing of it may reach the status, the claims or
+            // the join token.
             (report, admin, diagnosis) = (None, None, None);
         }
+
         Observation {
             kubernetes,
             observed,
@@ -587,6 +708,7 @@ impl<C: Connect> Reconciler<C> {
         }
     }
 
+    /// Writes the status, and warns once about a placement that the cluster rejects.
     async fn write_status(
         &self,
         cluster: &ImCluster,
@@ -604,6 +726,7 @@ impl<C: Connect> Reconciler<C> {
         Ok(())
     }
 
+    /// Writes the status if it differs from `before`.
     async fn patch_status(
         &self,
         cluster: &impl ResourceExt,
@@ -630,6 +753,29 @@ impl<C: Connect> Reconciler<C> {
     }
 }
 
+/// Returns the time until the next reconciliation. `is_rejected` says that the cluster has rejected the
+/// settings of the spec.
+fn next_interval<A>(
+    desired: &DesiredState,
+    observation: &Observation<A>,
+    planned: &Plan,
+    is_rejected: bool,
+) -> Duration {
+    // No watch reports the end of an election or of a rebalancing, so the operator polls for them.
+    let diagnosis = observation.diagnosis.as_ref();
+    let is_available = diagnosis.is_some_and(|diagnosis| diagnosis.is_available);
+    let report = observation.report.as_ref();
+    let rebalances = report.is_some_and(|report| report.remaining_work.is_some());
+
+    if planned.is_empty() && (is_available || desired.hibernated) && !rebalances {
+        IDLE
+    } else if is_rejected && planned.steps.len() == 1 && planned.blockers.is_empty() {
+        REJECTED
+    } else {
+        BUSY
+    }
+}
+
 fn context<'a>(
     cluster: &'a ImCluster,
     name: &'a str,
@@ -645,6 +791,7 @@ fn context<'a>(
     }
 }
 
+/// Wraps objects from the API server as a cache would.
 fn shared<K>(items: Vec<K>) -> Vec<Arc<K>> {
     items.into_iter().map(Arc::new).collect()
 }

@@ -31,6 +31,8 @@ pub fn target(
     cluster_version: Option<u32>,
 ) -> Target {
     let version = cluster.spec.version.clone();
+
+    // Without any Pod, the release in the status counts as the running one.
     let last = cluster.status.as_ref().and_then(|status| {
         let last = status.current_version.clone();
         last.zip(status.current_image.clone())
@@ -39,6 +41,7 @@ pub fn target(
         [] => last.as_slice(),
         running => running,
     };
+
     // The nodes may report another release than their Pods' spec says.
     let releases: Vec<&str> = running
         .iter()
@@ -46,6 +49,7 @@ pub fn target(
         .map(|(version, _)| version.as_str())
         .collect();
     let unsupported_upgrade = versions::unsupported_reason(&version, &releases, cluster_version);
+
     // A rollback may have replaced a Pod just before the upgrade was finalized. That Pod cannot start.
     let oldest = running
         .iter()
@@ -160,6 +164,8 @@ fn placement(context: &Context<'_>) -> Placement {
     }
 }
 
+/// Returns the desired state as the spec gives it. `tolerated`, `places` and `preflight` do not come from
+/// the spec. They get neutral values here, and the reconciler sets them.
 pub fn desired(
     context: &Context<'_>,
     files: &NodeFiles,
@@ -181,6 +187,7 @@ pub fn desired(
     let rolled_out = status
         .into_iter()
         .flat_map(|status| &status.rolled_out_revisions);
+
     DesiredState {
         cluster: context.name.to_owned(),
         nodes: spec.nodes,

@@ -119,7 +119,7 @@ pub fn decide(
 ) -> RotationStep {
     let Some(next) = &state.next else {
         if !state.old.is_empty() {
-            return asked(TrustCheck::ShowsIssuing, answers, RotationStep::Finish);
+            return after_check(TrustCheck::ShowsIssuing, answers, RotationStep::Finish);
         }
         return if state.issuing.revision != wanted.revision || wanted.renew {
             RotationStep::Begin
@@ -134,7 +134,8 @@ pub fn decide(
             RotationStep::Begin
         };
     }
-    // Limit the time, in case the clock was set back.
+
+    // Clients get time to learn the next CA. Limit that time, in case the clock was set back.
     let until_s = state.next_since_s.saturating_add(wanted.overlap_s);
     let left_s = until_s.saturating_sub(now_s).min(wanted.overlap_s);
     if left_s > 0 {
@@ -143,6 +144,7 @@ pub fn decide(
             for_s: left_s,
         };
     }
+
     let until_s = state.dropped_at_s.saturating_add(SETTLES_S);
     let left_s = until_s.saturating_sub(now_s).min(SETTLES_S);
     if left_s > 0 {
@@ -151,10 +153,11 @@ pub fn decide(
             for_s: left_s,
         };
     }
-    asked(TrustCheck::TrustsNext, answers, RotationStep::Switch)
+    after_check(TrustCheck::TrustsNext, answers, RotationStep::Switch)
 }
 
-fn asked(check: TrustCheck, answers: Option<&Answers>, then: RotationStep) -> RotationStep {
+/// Returns `then` if all members pass the check. Without `answers`, returns the check itself.
+fn after_check(check: TrustCheck, answers: Option<&Answers>, then: RotationStep) -> RotationStep {
     let Some(answers) = answers else {
         return RotationStep::Check(check);
     };

@@ -50,7 +50,7 @@ pub struct Certificates {
     pub operator: Credentials,
     pub ca_expires_s: i64,
     /// Earliest expiry of the certificates except the CA's.
-    pub first_ends_s: i64,
+    pub earliest_expiry_s: i64,
     /// Names of Secrets with a newly issued certificate.
     pub renewed: Vec<String>,
     /// Members for which no certificate can be issued yet.
@@ -97,11 +97,14 @@ impl<'a> Secrets<'a> {
     /// Returns the CAs, and creates the first one. Whatever has happened to the Secret, the CAs
     /// that members trust now stay trusted.
     pub async fn ca_state(&self) -> Result<CaSecret, SecretsError> {
-        let given = self.given().await?;
+        let given = self.read_provided_ca().await?;
         let name = names::ca(self.context.name);
+
+        // The operator's own certificate is stored with the bundle that the members last got.
         let witness = self.read(&names::admin_tls(self.context.name)).await?;
         let witness = witness.filter(|found| found.ours && found.leaf.is_some());
         let trusted = witness.map(|found| found.bundle);
+
         let secret = self.api.get_opt(&name).await?;
         if let Some(secret) = &secret {
             check_ownership(self.context.cluster, SECRET, &secret.metadata)?;
@@ -110,14 +113,15 @@ impl<'a> Secrets<'a> {
             let kept = CaState::read(secret);
             kept.ok_or_else(|| SecretsError::NoCa(name.clone()))
         });
-        let wanted = || given.clone().map_or_else(|| self.make(), Ok);
+        let wanted = || given.clone().map_or_else(|| self.create_ca(), Ok);
         let now_s = self.now_s.unsigned_abs();
         let (ca_state, changed) =
             CaState::resumed(kept.transpose()?, trusted.as_deref(), wanted, now_s)?;
+
         let missing = secret.is_none();
         let secret = match secret {
             Some(secret) => secret,
-            None => self.empty(&name)?,
+            None => self.empty_ca_secret(&name)?,
         };
         let mut ca_secret = self.ca_secret(secret, ca_state, given)?;
         if missing {
@@ -135,7 +139,7 @@ impl<'a> Secrets<'a> {
         Ok(ca_secret)
     }
 
-    fn empty(&self, name: &str) -> Result<Secret, SecretsError> {
+    fn empty_ca_secret(&self, name: &str) -> Result<Secret, SecretsError> {
         let is_owned = ownership::owns_ca(self.context.cluster);
         let metadata = self.context.retainable_metadata(name, is_owned);
         let rest = json!({"type": "kubernetes.io/tls"});
@@ -169,7 +173,7 @@ impl<'a> Secrets<'a> {
     }
 
     /// Creates an own CA of the desired revision.
-    fn make(&self) -> Result<CertificateAuthority, SecretsError> {
+    fn create_ca(&self) -> Result<CertificateAuthority, SecretsError> {
         let rotation = &self.context.cluster.spec.tls.rotation;
         let cluster = names::cluster(self.context.namespace, self.context.name);
         Ok(CertificateAuthority {
@@ -178,7 +182,8 @@ impl<'a> Secrets<'a> {
         })
     }
 
-    async fn given(&self) -> Result<Option<CertificateAuthority>, SecretsError> {
+    /// Reads the CA of `spec.tls.secret`, if the spec names one.
+    async fn read_provided_ca(&self) -> Result<Option<CertificateAuthority>, SecretsError> {
         let Some(secret) = &self.context.cluster.spec.tls.secret else {
             return Ok(None);
         };
@@ -210,7 +215,7 @@ impl<'a> Secrets<'a> {
             RotationStep::Begin => {
                 let coming = match &ca_secret.given {
                     Some(given) => given.clone(),
-                    None => self.make()?,
+                    None => self.create_ca()?,
                 };
                 ca_secret.ca_state.begin(coming, now_s);
             }
@@ -235,7 +240,7 @@ impl<'a> Secrets<'a> {
 
     /// Issues missing and due leaf certificates, and writes the current trust bundle beside all of
     /// them.
-    pub async fn leaves(
+    pub async fn issue_leaf_certificates(
         &self,
         ca_secret: &CaSecret,
         members: &[MemberName],
@@ -249,27 +254,34 @@ impl<'a> Secrets<'a> {
             hosts: Vec::new(),
         };
         let name = names::admin_tls(self.context.name);
-        let operator = self.leaf(ca_secret, name, &admin, &mut renewed).await?;
+        let operator = self
+            .update_leaf(ca_secret, name, &admin, &mut renewed)
+            .await?;
         let operator = operator.ok_or(SecretsError::CannotIssue)?;
-        let mut first_ends_s = tls::validity(&operator.certificate)?.until_s;
+        let mut earliest_expiry_s = tls::validity(&operator.certificate)?.until_s;
+
         for member in members {
             let subject = Subject {
                 uri: tls::node_uri(&cluster, member.as_str()),
                 hosts: hosts(self.context, member, cluster_domain),
             };
             let name = names::member_tls(member);
-            match self.leaf(ca_secret, name, &subject, &mut renewed).await? {
+            match self
+                .update_leaf(ca_secret, name, &subject, &mut renewed)
+                .await?
+            {
                 Some(leaf) => {
                     let ends_s = tls::validity(&leaf.certificate)?.until_s;
-                    first_ends_s = first_ends_s.min(ends_s);
+                    earliest_expiry_s = earliest_expiry_s.min(ends_s);
                 }
                 None => lacking.push(member.clone()),
             }
         }
+
         let issuing = &ca_secret.ca_state.issuing.issued;
         Ok(Certificates {
             ca_expires_s: tls::validity(&issuing.certificate)?.until_s,
-            first_ends_s,
+            earliest_expiry_s,
             renewed,
             lacking,
             operator: Credentials {
@@ -280,7 +292,8 @@ impl<'a> Secrets<'a> {
         })
     }
 
-    async fn leaf(
+    /// Brings one certificate and its trust bundle up to date. Returns `None` if none can be issued yet.
+    async fn update_leaf(
         &self,
         ca_secret: &CaSecret,
         name: String,
@@ -304,6 +317,7 @@ impl<'a> Secrets<'a> {
                 bundled: false,
             },
         };
+
         let known = found.and_then(|found| found.leaf);
         let made = match rotation::leaf(leaf, issuing.can_issue()) {
             LeafStep::Keep => return Ok(known),

@@ -68,6 +68,8 @@ pub fn changes(
 ) -> Vec<Change> {
     let is_owned =
         |shard: &ImShard| ownership::of(context.cluster, &shard.metadata) == Ownership::Owned;
+
+    // Without an answer, only set the state of each object to Unknown.
     let Some(reported) = reported else {
         let owned = stored.iter().copied().filter(|shard| is_owned(shard));
         let marked = owned.filter_map(|shard| {
@@ -78,6 +80,7 @@ pub fn changes(
         });
         return marked.take(CHANGES_MAX).collect();
     };
+
     let stored = stored.iter().map(|shard| (shard.name_any(), *shard));
     let mut stored: BTreeMap<String, &ImShard> = stored.collect();
     let (mut created, mut updated) = (Vec::new(), Vec::new());
@@ -100,6 +103,8 @@ pub fn changes(
             list.push(write(context, &spec, &status));
         }
     }
+
+    // The remaining objects are of shards that no longer exist, such as after a merge.
     let merged = stored.into_iter().filter(|(_, shard)| {
         !matches!(
             ownership::of(context.cluster, &shard.metadata),

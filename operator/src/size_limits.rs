@@ -103,6 +103,7 @@ impl Field {
         output
     }
 
+    /// Whether the field ends before this byte. An envelope ends at its key, so its fields count alone.
     fn ends_at(&self, byte: u8) -> bool {
         match byte {
             _ if self.is_in_string || self.depth > 0 => false,
@@ -112,6 +113,7 @@ impl Field {
         }
     }
 
+    /// Adds a byte to the field. After a limit is exceeded, only tracks the nesting, to find the field's end.
     fn push(&mut self, byte: u8) {
         match byte {
             _ if self.is_escaped => self.is_escaped = false,

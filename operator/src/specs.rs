@@ -127,7 +127,7 @@ pub fn unchecked_stores(cluster: &ImCluster, kubernetes: &Kubernetes) -> Option<
 /// Returns the last good spec as JSON. A cluster that is being restored has none: the Pods of an
 /// earlier spec could create an empty cluster.
 fn last_good_text<'a>(cluster: &'a ImCluster, observed: &ObservedState) -> Option<&'a str> {
-    let exists = observed.cluster_made.is_some() && observed.replacing.is_none();
+    let exists = observed.existing_cluster_id.is_some() && observed.replacing.is_none();
     let text = cluster.status.as_ref()?.last_good_spec.as_deref();
     text.filter(|_| exists)
 }
@@ -174,7 +174,7 @@ pub fn next_good(
         let matches = pod.revision == desired.revision || desired.tolerated.contains(&pod.revision);
         matches && pod.ready_since_s.is_some()
     });
-    if !runs || observed.is_replaced || desired.preflight != Preflight::Passed {
+    if !runs || observed.awaits_restore || desired.preflight != Preflight::Passed {
         return last_good_text(context.cluster, observed).map(str::to_owned);
     }
     let spec = ImClusterSpec {

@@ -53,6 +53,7 @@ const STALLING: &[&str] = &[
     "VolumeLeftOut",
 ];
 
+/// Everything that one reconciliation knows for the status.
 pub struct Facts<'a> {
     pub generation: Option<i64>,
     pub now: Time,
@@ -86,15 +87,19 @@ pub struct Failure {
     pub message: String,
 }
 
+/// Returns the new status. Most facts that only the members know keep their value from `before` while the
+/// cluster does not answer.
 pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
     let members = Members::of(facts.desired, facts.observed);
-    let serving = |member: &&Member<'_>| member.whole();
+    let serving = |member: &&Member<'_>| member.is_serving();
     let (claims, warm) = (facts.observed.claims.values(), facts.observed.warm.values());
     let volume_bytes = claims.filter_map(|claim| claim.capacity_bytes).min();
     let warm_volume_bytes = warm.filter_map(|claim| claim.capacity_bytes).min();
     let (version, image) = release::oldest(facts, &members).unzip();
     let (problems, problems_time) = problems::for_status(facts.diagnosis, before, &facts.now);
     let (role, standby) = roles::for_status(facts.cluster, before, &facts.now);
+    let client_host = names::host(&names::client_service(facts.name), facts.namespace);
+
     ImClusterStatus {
         observed_generation: facts.generation,
         // Only members: a preflight Pod has the first label, too.
@@ -113,7 +118,7 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
             .observed
             .replacing
             .clone()
-            .or_else(|| facts.observed.cluster_made.clone()),
+            .or_else(|| facts.observed.existing_cluster_id.clone()),
         current_version: version.or_else(|| before.current_version.clone()),
         current_image: image.or_else(|| before.current_image.clone()),
         target_version: Some(facts.target.version.clone()),
@@ -125,10 +130,7 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
             Some(report) => Some(upgrade::of(report, before)),
             None => before.upgrade.clone(),
         },
-        client_address: Some(format!(
-            "{}:{CLIENT_PORT}",
-            names::host(&names::client_service(facts.name), facts.namespace)
-        )),
+        client_address: Some(format!("{client_host}:{CLIENT_PORT}")),
         console_url: facts.console_url.clone(),
         shards: facts.cluster.map(|report| report.shards.clone()),
         replication_factor: facts
@@ -141,15 +143,7 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
         rule_members: placement::rule_members(facts, &members, before),
         operation: operation(facts.plan),
         scaling: Some(facts.scaling.clone()),
-        members: members
-            .all
-            .iter()
-            .map(|member| member_status(facts, member))
-            .map(|member| match facts.cluster {
-                Some(_) => member,
-                None => with_last_known_node(member, &before.members),
-            })
-            .collect(),
+        members: member_statuses(facts, &members, &before.members),
         volume_size: volume_bytes.map(quantity::text),
         warm_volume_size: warm_volume_bytes.map(quantity::text),
         backups: facts.backups.clone(),
@@ -197,6 +191,7 @@ fn operation(plan: &Plan) -> Option<OperationStatus> {
         .iter()
         .find(of_member)
         .map(|blocker| blocker.reason.clone());
+
     let kind = twin!(operation.kind, OperationKind => OperationType {
         Hibernating, Creating, Restoring, ChangingRole, Moving, Replacing, ScalingIn, ScalingOut,
         RollingUpdate, Recovering, Placing, Resizing, RotatingCA,
@@ -210,6 +205,7 @@ fn operation(plan: &Plan) -> Option<OperationStatus> {
     if let Some(percent) = operation.percent {
         summary = format!("{summary} ({percent} %)");
     }
+
     Some(OperationStatus {
         r#type: kind,
         member,
@@ -218,6 +214,22 @@ fn operation(plan: &Plan) -> Option<OperationStatus> {
         blocked_reason: blocked,
         summary,
     })
+}
+
+fn member_statuses(
+    facts: &Facts<'_>,
+    members: &Members<'_>,
+    before: &[MemberStatus],
+) -> Vec<MemberStatus> {
+    let all = members
+        .all
+        .iter()
+        .map(|member| member_status(facts, member));
+    all.map(|member| match facts.cluster {
+        Some(_) => member,
+        None => with_last_known_node(member, before),
+    })
+    .collect()
 }
 
 fn member_status(facts: &Facts<'_>, member: &Member<'_>) -> MemberStatus {
@@ -240,7 +252,7 @@ fn member_status(facts: &Facts<'_>, member: &Member<'_>) -> MemberStatus {
                 _,
             ) => MemberState::Decommissioning,
             (MemberDisposition::Stays, Some(NodeState::Draining)) => MemberState::Draining,
-            (MemberDisposition::Stays, _) if member.whole() => MemberState::Ready,
+            (MemberDisposition::Stays, _) if member.is_serving() => MemberState::Ready,
             (MemberDisposition::Stays, _) => MemberState::Starting,
         },
         node_id: member.node.map(|node| node.id.0),
@@ -362,6 +374,7 @@ fn ready(facts: &Facts<'_>) -> ConditionState {
     if facts.plan.is_empty() {
         return condition_state("Ready", true, "AsExpected", "everything matches the spec");
     }
+
     let important = facts
         .plan
         .blockers
@@ -473,16 +486,18 @@ fn degraded(
         others.filter(|kind| problem.is_some_and(|problem| problem.kind != *kind)),
     );
     let others = others.into_iter().map(|kind| format!("also {kind}"));
+
     let failed = facts.failure.iter().map(|failure| failure.message.clone());
     let missing = members
         .staying()
-        .filter(|member| !member.whole())
+        .filter(|member| !member.is_serving())
         .map(|member| format!("{} is not serving", member.name));
     let lost = members
         .leaving()
         .filter(|member| member.disposition == MemberDisposition::Lost)
         .map(|member| format!("{} is lost", member.name));
     let down: Vec<String> = missing.chain(lost).collect();
+
     let reason = match (problem, &facts.failure) {
         (Some(problem), _) => problem.kind.as_str(),
         (None, Some(failure)) if down.is_empty() => failure.reason,
@@ -511,6 +526,7 @@ fn shards_healthy(facts: &Facts<'_>, problems: &[ProblemStatus]) -> ConditionSta
         let message = problems::describe(problem);
         return condition_state("ShardsHealthy", false, &problem.kind, message);
     }
+
     let factor = facts.desired.replication_factor;
     let replicas = facts
         .cluster
@@ -519,6 +535,7 @@ fn shards_healthy(facts: &Facts<'_>, problems: &[ProblemStatus]) -> ConditionSta
         let message = format!("a shard has {replicas} of the spec's {factor} replicas");
         return condition_state("ShardsHealthy", false, "ShardsDegraded", message);
     }
+
     match facts.cluster.map(|report| &report.shards) {
         None => condition_state(
             "ShardsHealthy",

@@ -53,6 +53,7 @@ metrics! {
 }
 
 impl Metrics {
+    /// Rebuilds the metrics of resources from the caches, so that deleted resources disappear from them.
     fn read_resources(&self, caches: &Caches) {
         self.not_ready.clear();
         self.hibernated.clear();
@@ -61,6 +62,7 @@ impl Metrics {
         self.schedule_not_ready.clear();
         self.clusters
             .set(i64::try_from(caches.clusters.len()).unwrap_or(i64::MAX));
+
         for found in caches.clusters.state() {
             let (namespace, cluster) = key(&*found);
             let name = || [namespace.clone(), cluster.clone()];
@@ -88,6 +90,7 @@ impl Metrics {
                 self.not_ready.with([namespace, cluster, reason]).set(1);
             }
         }
+
         for found in caches.schedules.state() {
             let status = found
                 .0
@@ -131,8 +134,8 @@ impl Telemetry {
         })
     }
 
-    pub fn reconciled(&self, well: bool, took: Duration) {
-        let outcome = if well { "ok" } else { "error" };
+    pub fn reconciled(&self, is_success: bool, took: Duration) {
+        let outcome = if is_success { "ok" } else { "error" };
         self.metrics.reconciles.with([outcome]).inc();
         self.metrics.reconcile_duration.observe(took.as_secs_f64());
     }
@@ -147,6 +150,7 @@ impl Telemetry {
         change(watches.entry(kind).or_default());
     }
 
+    /// Registers a watch. The operator is not ready until that has filled its cache.
     pub fn watch_begins(&self, kind: &'static str) {
         self.watch(kind, |_| ());
     }
@@ -159,12 +163,13 @@ impl Telemetry {
     }
 
     /// Counts a failure of an optional watch.
-    pub fn watch_failure(&self, kind: &'static str) {
+    pub fn count_watch_failure(&self, kind: &'static str) {
         self.metrics.watch_failures.with([kind]).inc();
     }
 
+    /// Records a failure of a watch that fills a cache. If it lasts, the operator becomes unhealthy.
     pub fn watch_fails(&self, kind: &'static str) {
-        self.watch_failure(kind);
+        self.count_watch_failure(kind);
         self.watch(kind, |state| {
             state.failing_since.get_or_insert_with(Instant::now);
         });

@@ -138,7 +138,7 @@ fn to_time(seconds: i64) -> OffsetDateTime {
     OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }
 
-fn first(certificate: &str) -> Result<Pem, TlsError> {
+fn first_pem(certificate: &str) -> Result<Pem, TlsError> {
     let (_, pem) = x509_parser::pem::parse_x509_pem(certificate.as_bytes())
         .map_err(|error| TlsError::Read(error.to_string()))?;
     Ok(pem)
@@ -163,11 +163,11 @@ pub fn blocks(text: &str) -> Vec<String> {
 
 /// Returns the ID of the first certificate of a PEM text.
 pub fn id(certificate: &str) -> Result<CaId, TlsError> {
-    Ok(CaId(crate::build::hash(&first(certificate)?.contents)))
+    Ok(CaId(crate::build::hash(&first_pem(certificate)?.contents)))
 }
 
 pub fn validity(certificate: &str) -> Result<Validity, TlsError> {
-    let pem = first(certificate)?;
+    let pem = first_pem(certificate)?;
     let parsed = pem
         .parse_x509()
         .map_err(|error| TlsError::Read(error.to_string()))?;
@@ -179,13 +179,14 @@ pub fn validity(certificate: &str) -> Result<Validity, TlsError> {
 
 /// Whether a certificate must be replaced. This includes an unreadable one.
 pub fn is_due(certificate: &str, ca: &str, subject: &Subject, now_s: i64) -> bool {
-    check(certificate, ca, subject, now_s) != Some(true)
+    is_current(certificate, ca, subject, now_s) != Some(true)
 }
 
-fn check(certificate: &str, ca: &str, subject: &Subject, now_s: i64) -> Option<bool> {
-    let pem = first(certificate).ok()?;
+/// Whether a certificate can stay. Returns `None` if it or the CA is unreadable.
+fn is_current(certificate: &str, ca: &str, subject: &Subject, now_s: i64) -> Option<bool> {
+    let pem = first_pem(certificate).ok()?;
     let leaf = pem.parse_x509().ok()?;
-    let ca = first(ca).ok()?;
+    let ca = first_pem(ca).ok()?;
     let ca = ca.parse_x509().ok()?;
     let from_s = leaf.validity().not_before.timestamp();
     let until_s = leaf.validity().not_after.timestamp();

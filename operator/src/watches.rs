@@ -182,6 +182,7 @@ impl Watches {
                         continue;
                     }
                 };
+
                 let is_listed = matches!(event, Event::InitDone);
                 let before = if is_listed { cache.state() } else { Vec::new() };
                 writer.apply_watcher_event(&event);
@@ -233,7 +234,7 @@ impl Watches {
                     }
                     Err(error) => {
                         tracing::warn!(kind = kind.kind, %error, "watch failed; will retry");
-                        telemetry.watch_failure(kind.kind);
+                        telemetry.count_watch_failure(kind.kind);
                         BTreeSet::new()
                     }
                 };

@@ -19,32 +19,41 @@ use crate::caches::{self, Caches};
 use crate::queue::Key;
 use crate::work_queue::Reconciliation;
 
-/// Timeout of the request. After this time the cache has its result, too.
+/// Timeout of the request. Also the time until the Pod is checked again: by then the cache has the change.
 const PATCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether a Pod is scheduled, and does not know its zone yet.
-pub fn waits(pod: &Pod) -> bool {
+pub fn needs_zone_annotation(pod: &Pod) -> bool {
     let has = |key| pod.annotations().contains_key(key);
     let is_scheduled = pod.spec.iter().any(|spec| spec.node_name.is_some());
     is_scheduled && has(ZONE_KEY_ANNOTATION) && !has(PLACEMENT_ANNOTATION)
 }
 
-/// Annotates a Pod that waits. Returns `None` if there is nothing to do, or its Kubernetes node is
-/// not known yet.
+/// Returns the task that annotates a Pod with its zone. Returns `None` if the Pod needs no annotation, or
+/// if its Kubernetes node is not in the cache yet.
 pub fn begin(client: &Client, caches: &Caches, key: &Key) -> Option<Reconciliation> {
-    let pod = caches::get(&caches.pods, key).filter(|pod| waits(pod))?;
+    let pod = caches::get(&caches.pods, key).filter(|pod| needs_zone_annotation(pod))?;
     let host_name = pod.spec.as_ref()?.node_name.as_ref()?;
     let host = caches.hosts.get(&ObjectRef::new(host_name))?;
+
     // Without the label, the node is in no zone.
     let zone = host
         .labels()
         .get(pod.annotations().get(ZONE_KEY_ANNOTATION)?);
     let placement = format!("{host_name} {}", zone.map_or("", String::as_str));
     let change = json!({"metadata": {"annotations": {PLACEMENT_ANNOTATION: placement}}});
+
     let (client, (namespace, name), uid) = (client.clone(), key.clone(), Uid(pod.uid()?));
     Some(Box::pin(async move {
         let patch = apply::merge(&client, &namespace, POD, &name, &uid, change);
-        let result = tokio::time::timeout(PATCH_TIMEOUT, patch).await.ok()?;
+        let Ok(result) = tokio::time::timeout(PATCH_TIMEOUT, patch).await else {
+            tracing::warn!(
+                namespace,
+                pod = name,
+                "zone annotation timed out; will retry"
+            );
+            return None;
+        };
         let log = |error: &_| tracing::warn!(namespace, %error, "cannot tell a Pod its zone");
         result.inspect_err(log).ok().map(|()| PATCH_TIMEOUT)
     }))

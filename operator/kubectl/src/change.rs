@@ -120,6 +120,7 @@ pub(super) async fn restore(
         let advice = "delete it, and create it again with spec.restore";
         advised(format!("{name} has not been created yet"), advice)
     })?;
+
     let found = connection.all::<ImBackup>().get_opt(backup).await;
     let found = found.map_err(|error| connection.resource_error("get", "imbackups", error))?;
     let complete = found.filter(|found| !found.spec.purge).and_then(|found| {
@@ -137,11 +138,14 @@ pub(super) async fn restore(
         let advice = "choose one from: kubectl get imbackups";
         advised(format!("there is no complete ImBackup {backup}"), advice)
     })?;
+
     let warning = format!(
         "This replaces all data of {name} by that of {} as of {}: {state}.",
         source.cluster, time.0
     );
     confirm::require(name, arguments.confirm.as_deref(), &warning)?;
+
+    // In a merge patch, null removes a field that an earlier restore may have set.
     let restore = json!({
         "store": source.store,
         "backup": stored_name,
@@ -304,7 +308,7 @@ pub(super) async fn pause(
     } else {
         format!("resumed rollouts of {name}")
     };
-    told(&changed, &what, output)
+    print_result(&changed, &what, output)
 }
 
 async fn patch(connection: &Connection, name: &str, spec: Value) -> anyhow::Result<ImCluster> {
@@ -331,13 +335,15 @@ async fn change(
             let advice = format!("run `kubectl carillon wake {name} --wait`");
             return Err(advised(what, advice));
         }
-        told(&changed, &what, output)?;
+        print_result(&changed, &what, output)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     if !wait.is_wanted() {
-        told(&changed, what, output)?;
+        print_result(&changed, what, output)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     if output == Output::Table {
         output::line(what)?;
     }
@@ -366,7 +372,7 @@ fn changed_field(patch: &Value, before: &Value, after: &Value) -> Option<String>
     })
 }
 
-fn told(changed: &ImCluster, what: &str, output: Output) -> anyhow::Result<()> {
+fn print_result(changed: &ImCluster, what: &str, output: Output) -> anyhow::Result<()> {
     match output {
         Output::Table => output::line(what)?,
         Output::Json => output::json(&as_json(changed)?)?,

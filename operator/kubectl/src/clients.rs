@@ -64,6 +64,8 @@ pub(super) async fn port_forward(
         local_port,
         ca_file,
     } = arguments;
+
+    // Fails if the ImCluster does not exist.
     connection.cluster(name).await?;
     if let Some(file) = ca_file {
         let pem = ca_certificate(connection, name).await?;
@@ -72,6 +74,7 @@ pub(super) async fn port_forward(
             because(error, what, "choose another --ca-file")
         })?;
     }
+
     let forward = Forward::open(connection, name, CLIENT_PORT, *local_port).await?;
     let endpoint = forward.endpoint();
     match output {
@@ -85,34 +88,36 @@ pub(super) async fn port_forward(
             "ca_file": ca_file,
         }))?,
     }
+
+    // Report each change of the target Pod, and each new failure, until Ctrl-C.
     let mut changes = forward.state();
-    let told = async {
-        let mut said = State::default();
+    let reporting = async {
+        let mut reported = State::default();
         loop {
             let now = changes.borrow_and_update().clone();
-            if let Some(news) = news(&said, &now) {
+            if let Some(line) = describe_change(&reported, &now) {
                 match output {
-                    Output::Table => output::line(&news)?,
+                    Output::Table => output::line(&line)?,
                     Output::Json => output::json_line(&json!({
                         "through": now.through,
                         "trouble": now.trouble,
                     }))?,
                 }
             }
-            said = now;
+            reported = now;
             if changes.changed().await.is_err() {
                 return anyhow::Ok(());
             }
         }
     };
     tokio::select! {
-        told = told => told,
+        reporting = reporting => reporting,
         interrupted = ctrl_c() => Ok(interrupted?),
     }
 }
 
 /// Returns a line if the target of connections has changed, or if a new problem has occurred.
-fn news(before: &State, now: &State) -> Option<String> {
+fn describe_change(before: &State, now: &State) -> Option<String> {
     if let Some(trouble) = &now.trouble {
         let new = now.trouble != before.trouble;
         return new.then(|| format!("cannot forward a connection: {trouble}"));
@@ -205,17 +210,20 @@ mod tests {
     #[test]
     fn port_forward_reports_only_changes() {
         let first = state(Some("chat-0"), None);
-        assert_eq!(news(&first, &first), None);
+        assert_eq!(describe_change(&first, &first), None);
         let lost = state(Some("chat-0"), Some("no ready member"));
         let told = "cannot forward a connection: no ready member";
-        assert_eq!(news(&first, &lost).as_deref(), Some(told));
-        assert_eq!(news(&lost, &lost), None);
+        assert_eq!(describe_change(&first, &lost).as_deref(), Some(told));
+        assert_eq!(describe_change(&lost, &lost), None);
         let other = state(Some("chat-1"), None);
         let told = "forwarding connections to chat-1";
-        assert_eq!(news(&lost, &other).as_deref(), Some(told));
-        assert_eq!(news(&state(None, None), &other).as_deref(), Some(told));
+        assert_eq!(describe_change(&lost, &other).as_deref(), Some(told));
+        assert_eq!(
+            describe_change(&state(None, None), &other).as_deref(),
+            Some(told)
+        );
         let again = "forwarding connections to chat-0";
-        assert_eq!(news(&lost, &first).as_deref(), Some(again));
+        assert_eq!(describe_change(&lost, &first).as_deref(), Some(again));
     }
 
     #[test]

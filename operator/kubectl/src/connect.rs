@@ -42,9 +42,11 @@ impl Connection {
                     context: Some(context),
                     ..KubeConfigOptions::default()
                 };
-                Config::from_kubeconfig(&options).await.map_err(without)?
+                Config::from_kubeconfig(&options)
+                    .await
+                    .map_err(not_configured)?
             }
-            None => Config::infer().await.map_err(without)?,
+            None => Config::infer().await.map_err(not_configured)?,
         };
         // kube reads HTTPS_PROXY, but ignores NO_PROXY.
         let proxies = Matcher::from_env();
@@ -110,7 +112,7 @@ impl Connection {
                 None => break,
             }
         }
-        events.sort_by_key(when);
+        events.sort_by_key(last_occurred_us);
         Ok(events)
     }
 
@@ -192,14 +194,14 @@ fn unreachable(error: kube::Error) -> anyhow::Error {
     )
 }
 
-fn without(error: impl Into<anyhow::Error>) -> anyhow::Error {
+fn not_configured(error: impl Into<anyhow::Error>) -> anyhow::Error {
     let what = "no Kubernetes cluster is configured";
     let advice = "set KUBECONFIG, or select a context with --context";
     because(error, what, advice)
 }
 
 /// Time of the last occurrence of an event, in microseconds since 1970.
-pub(super) fn when(event: &Event) -> i64 {
+pub(super) fn last_occurred_us(event: &Event) -> i64 {
     let series = event
         .series
         .as_ref()

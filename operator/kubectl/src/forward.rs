@@ -76,6 +76,7 @@ impl Forward {
             choice: Mutex::default(),
             state: sender,
         });
+
         // Report an unusable cluster at once, with the cause.
         let mut pods = connection.member_pods(cluster).await?;
         pods.retain(|pod| member.is_none_or(|member| name(pod) == member));
@@ -94,6 +95,7 @@ impl Forward {
                 ),
             });
         }
+
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, local_port)).await;
         let listener = listener.map_err(|error| {
             let what = format!("cannot listen on 127.0.0.1:{local_port}");
@@ -150,14 +152,14 @@ async fn serve(listener: TcpListener, route: Arc<PodRoute>) {
         let accepted = match listener.accept().await {
             Ok((accepted, _)) => accepted,
             Err(error) => {
-                route.troubled(format!("cannot accept connections: {error}"));
+                route.report_trouble(format!("cannot accept connections: {error}"));
                 sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
         let route = route.clone();
         running.spawn(async move {
-            route.lead(accepted).await;
+            route.forward(accepted).await;
             drop(seat);
         });
     }
@@ -201,12 +203,12 @@ impl PodRoute {
             Ok(Err(error)) => format!("cannot list the Pods: {error}"),
             Err(_) => "no answer from the API server".to_owned(),
         };
-        self.troubled(trouble);
+        self.report_trouble(trouble);
         None
     }
 
     /// Forwards one connection until one of its ends closes it.
-    async fn lead(&self, mut local: TcpStream) {
+    async fn forward(&self, mut local: TcpStream) {
         // Send small frames without delay, if the socket supports it.
         let _ = local.set_nodelay(true);
         let Some((pod, mut forwarder)) = self.connect().await else {
@@ -231,7 +233,7 @@ impl PodRoute {
             _ = copy_bidirectional(&mut local, &mut remote) => {}
             text = remote_error => {
                 self.choice().failed(&pod);
-                self.troubled(format!("{pod}: {}", text.trim()));
+                self.report_trouble(format!("{pod}: {}", text.trim()));
             }
         }
         forwarder.abort();
@@ -256,7 +258,7 @@ impl PodRoute {
                 Err(_) => PortForwardError::Timeout(pod.clone()),
             };
             self.choice().failed(&pod);
-            self.troubled(error.text(&pod));
+            self.report_trouble(error.text(&pod));
             last = Some(error);
         }
         Err(last.unwrap_or_else(|| PortForwardError::Timeout("a member".to_owned())))
@@ -267,7 +269,7 @@ impl PodRoute {
         self.choice.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn troubled(&self, trouble: String) {
+    fn report_trouble(&self, trouble: String) {
         self.state
             .send_modify(|state| state.trouble = Some(trouble));
     }

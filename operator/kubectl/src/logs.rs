@@ -103,6 +103,7 @@ pub(super) async fn run(
         };
         return Err(advised(what, advice));
     }
+
     let screen = Screen::new(&members, output);
     if arguments.follow {
         follow(connection, arguments, &screen).await
@@ -153,6 +154,7 @@ async fn show(
     let from = arguments.since.map_or(Begin::Start, Begin::Ago);
     let mut parameters = parameters(from);
     parameters.previous = arguments.previous;
+
     let mut tasks = JoinSet::new();
     let mut logs = Vec::new();
     for member in members {
@@ -172,6 +174,8 @@ async fn show(
             (member, read)
         });
     }
+
+    // Merge the logs: hold the next line of each, and always show the earliest.
     let mut next: Vec<Option<Line>> = Vec::new();
     for log in &mut logs {
         next.push(log.recv().await.map(|(_, line)| line));
@@ -182,6 +186,7 @@ async fn show(
         }
         next[index] = logs[index].recv().await.map(|(_, line)| line);
     }
+
     // Show the other logs if one of them cannot be read.
     let (mut failed, mut shown) = (None, 0);
     while let Some(ended) = tasks.join_next().await {
@@ -193,7 +198,9 @@ async fn show(
             (member, Err(error)) => failed = Some((member, error)),
         }
     }
+
     match failed {
+        // A container that has never restarted has no previous log.
         Some((member, kube::Error::Api(status))) if arguments.previous && shown > 0 => {
             tracing::debug!(%member, error = status.message, "cannot read the log of the previous container");
             Ok(())
@@ -219,7 +226,7 @@ fn run_of(pod: &Pod) -> Option<Run> {
     begun.then_some((uid, container.restart_count))
 }
 
-fn runs(pod: &Pod) -> bool {
+fn is_running(pod: &Pod) -> bool {
     let state = container(pod).and_then(|container| container.state.as_ref());
     state.is_some_and(|state| state.running.is_some())
 }
@@ -266,7 +273,7 @@ async fn follow(
                         (member, read)
                     });
                 }
-                Some(Err(error)) => not_allowed(connection, error)?,
+                Some(Err(error)) => fail_if_forbidden(connection, error)?,
                 None => anyhow::bail!("the API server closed the watch of the Pods"),
             },
         }
@@ -275,7 +282,7 @@ async fn follow(
 
 /// Returns an error if the permission is missing. After any other error, the watch continues
 /// automatically.
-fn not_allowed(connection: &Connection, error: watcher::Error) -> anyhow::Result<()> {
+fn fail_if_forbidden(connection: &Connection, error: watcher::Error) -> anyhow::Result<()> {
     match error {
         watcher::Error::InitialListFailed(error) | watcher::Error::WatchStartFailed(error)
             if is_forbidden(&error) =>
@@ -315,7 +322,7 @@ async fn follow_run(
         sleep(AGAIN_AFTER).await;
         match api.get_opt(member).await {
             // The connection was interrupted, and the container still runs.
-            Ok(Some(pod)) if run_of(&pod).as_ref() == Some(run) && runs(&pod) => {}
+            Ok(Some(pod)) if run_of(&pod).as_ref() == Some(run) && is_running(&pod) => {}
             // The API server is unreachable.
             Err(_) => {}
             Ok(_) => return Ok(()),
@@ -388,7 +395,7 @@ mod tests {
     fn log_is_followed_after_its_container_has_started() {
         let running = json!({"running": {}});
         let first = pod("a", 0, running.clone());
-        assert!(runs(&first));
+        assert!(is_running(&first));
         assert_eq!(run_of(&first), Some(("a".to_owned(), 0)));
         assert_ne!(run_of(&first), run_of(&pod("a", 1, running.clone())));
         assert_ne!(run_of(&first), run_of(&pod("b", 0, running)));
@@ -396,7 +403,7 @@ mod tests {
         assert_eq!(run_of(&waiting), None);
         let ended = pod("a", 1, json!({"terminated": {"exitCode": 1}}));
         assert_eq!(run_of(&ended), Some(("a".to_owned(), 1)));
-        assert!(!runs(&ended));
+        assert!(!is_running(&ended));
     }
 
     #[test]

@@ -156,6 +156,7 @@ struct NameArguments {
 }
 
 /// Runs `carillon kubernetes …`.
+#[expect(clippy::too_many_lines, reason = "one row for each command")]
 async fn run(
     arguments: KubernetesArguments,
     given: &Cluster,
@@ -168,6 +169,7 @@ async fn run(
     } = arguments;
     let has_namespace = namespace.is_some();
     let connection = Connection::open(context, namespace).await?;
+
     match command {
         KubernetesCommand::Status(arguments) => {
             screen::show(&connection, &arguments.name, output).await?;

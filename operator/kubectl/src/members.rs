@@ -94,7 +94,7 @@ pub(super) async fn drain(
     let reached = AdminConnection::open(connection, &member.name, given).await?;
     let selector = selector(&reached.seen, &member.member)?;
     if options.begins() {
-        holds_still(&reached.seen, &member.member)?;
+        require_paused(&reached.seen, &member.member)?;
     }
     let client = member.actor.client(&reached.cluster)?;
     let done = membership::drain(&client, &selector, NodeState::Draining, options, output).await;
@@ -151,7 +151,7 @@ fn selector(cluster: &ImCluster, member: &str) -> anyhow::Result<NodeSelector> {
 }
 
 /// Fails unless the operator is paused, because otherwise it would end the drain.
-fn holds_still(cluster: &ImCluster, member: &str) -> anyhow::Result<()> {
+fn require_paused(cluster: &ImCluster, member: &str) -> anyhow::Result<()> {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     let status = cluster.status.as_ref();
     let observed = status.and_then(|status| status.observed_generation);
@@ -194,11 +194,11 @@ mod tests {
     #[test]
     fn drain_requires_a_paused_operator() {
         let error = |paused, observed| {
-            let result = holds_still(&cluster(paused, observed), "chat-1");
+            let result = require_paused(&cluster(paused, observed), "chat-1");
             result.expect_err("the operator is not paused").to_string()
         };
         assert!(error(false, 2).contains("would end the drain of chat-1"));
         assert!(error(true, 1).contains("has not observed"));
-        assert!(holds_still(&cluster(true, 2), "chat-1").is_ok());
+        assert!(require_paused(&cluster(true, 2), "chat-1").is_ok());
     }
 }

@@ -71,10 +71,13 @@ pub(super) async fn run(
         Some(own) => own.clone_into(&mut connection.namespace),
         None => {}
     }
+
     let (stored, exists) = manifest::dry_run(&connection, &name, object).await?;
     let objects = objects(&connection, &name).await?;
     let cluster = stored.valid();
     let cluster = cluster.map_err(|reason| impossible(&name, &reason))?;
+
+    // Only a running cluster can predict its changes. The other cases get a short answer.
     let hibernated = cluster.spec.hibernated;
     if hibernated || (cluster.is_hibernating() && objects.pods.is_empty()) {
         let text = if hibernated {
@@ -96,6 +99,7 @@ pub(super) async fn run(
         let value = json!({"created": true, "nodes": nodes, "retained_volumes": retained});
         return output::result(output, &text, &value);
     }
+
     let reached = AdminConnection::open(&connection, &name, given).await?;
     let client = arguments.actor.client(&reached.cluster)?;
     let planned = ChangePlan::new(&client, &cluster, &objects).await;
@@ -150,6 +154,7 @@ impl ChangePlan {
             drains: BTreeMap::new(),
         };
         let report: ClusterReport = report::parse(&addresses, &answers);
+
         let members = Preview::of(cluster, objects, &report, seconds(&Time(Timestamp::now())));
         let members = members.map_err(|reason| impossible(&name, &reason))?;
         let nodes = report.cluster.nodes.iter();
@@ -163,6 +168,8 @@ impl ChangePlan {
         if planned.members.restores {
             return Ok(planned);
         }
+
+        // Ask the cluster for a dry run of its placement, with the new members and settings.
         let members = &planned.members;
         let mut request = PlanPlacementRequest {
             added_nodes: members.joining.len() as u32,
@@ -174,6 +181,7 @@ impl ChangePlan {
         if request.added_nodes > 0 {
             joining_ids = client.call(request.clone()).await?.added_node_ids;
         }
+
         let next = members.settings(&report.cluster, joining_ids.iter().copied().map(NodeId));
         let next = next.map_err(|reason| impossible(&name, &reason))?;
         request.settings = Some(settings::request(&addresses, &answers.settings, &next));
@@ -182,6 +190,7 @@ impl ChangePlan {
         if !planned.shards.rejection.is_empty() {
             return Err(impossible(&name, &planned.shards.rejection));
         }
+
         let joining = joining_ids.into_iter().zip(members.joining.iter().cloned());
         planned.names.extend(joining);
         Ok(planned)

@@ -75,14 +75,14 @@ pub(super) fn container(pod: &Pod) -> Option<&ContainerStatus> {
     all.find(|container| container.name == CONTAINER)
 }
 
-/// Returns why each other Pod is not ready.
-pub(super) fn waits(pods: &[Pod]) -> Vec<String> {
+/// Returns a line for each Pod that is not ready, with the reason.
+pub(super) fn unready_reasons(pods: &[Pod]) -> Vec<String> {
     let away = pods.iter().filter(|pod| !is_serving(pod));
-    away.map(|pod| format!("{}: {}", name(pod), wait(pod)))
+    away.map(|pod| format!("{}: {}", name(pod), unready_reason(pod)))
         .collect()
 }
 
-fn wait(pod: &Pod) -> String {
+fn unready_reason(pod: &Pod) -> String {
     if pod.metadata.deletion_timestamp.is_some() {
         return "its Pod is terminating".to_owned();
     }
@@ -115,7 +115,7 @@ fn unscheduled(status: &PodStatus) -> Option<&str> {
 
 /// Returns the error for a cluster without a ready member.
 pub(super) fn no_ready_member(cluster: &str, pods: &[Pod]) -> anyhow::Error {
-    let waits = waits(pods).join("; ");
+    let waits = unready_reasons(pods).join("; ");
     if waits.is_empty() {
         return advised(
             format!("no member of {cluster} is ready: the cluster has no Pods"),
@@ -252,7 +252,7 @@ mod tests {
             pod("chat-2", nowhere),
         ];
         assert_eq!(
-            waits(&pods),
+            unready_reasons(&pods),
             [
                 "chat-1: its container is not running: CrashLoopBackOff, back-off 40s",
                 "chat-2: its Pod cannot be scheduled: 0/3 nodes are available",

@@ -13,7 +13,7 @@ use carillon_crds::cluster::{
 use k8s_openapi::api::events::v1::Event;
 use serde_json::json;
 
-use super::connect::{Connection, json as as_json, when};
+use super::connect::{Connection, json as as_json, last_occurred_us};
 use super::wait::is_ready;
 use carillon_cli::arguments::Output;
 use carillon_cli::format::{duration, printable};
@@ -74,7 +74,7 @@ pub(super) async fn show(
 
 fn event_json(event: &Event) -> serde_json::Value {
     json!({
-        "at_ms": when(event) / 1_000,
+        "at_ms": last_occurred_us(event) / 1_000,
         "type": event.type_,
         "reason": event.reason,
         "note": event.note,
@@ -89,11 +89,33 @@ fn head(cluster: &ImCluster, namespace: &str, now_s: i64, paint: Paint) -> Vec<S
         let health = paint.warn("the operator has not observed it yet");
         return vec![format!("{} in {namespace}: {health}", paint.bold(name))];
     };
+
     let mut lines = vec![format!(
         "{} in {namespace}: {}",
         paint.bold(name),
         health(cluster, status, paint)
     )];
+    let facts = facts(cluster, status, now_s, paint);
+    lines.push(format!("  {}", facts.join("   ")));
+
+    if let Some(upgrade) = status.upgrade.as_ref().filter(|one| !one.finalized) {
+        lines.push(format!("  upgrade: {}", printable(&upgrade.message)));
+    }
+    if let Some(operation) = &status.operation {
+        let mut now = format!("  now: {}", operation.summary);
+        if let Some(percent) = operation.percent {
+            now.push_str(&format!(" ({percent} %)"));
+        }
+        lines.push(paint.bold(&now));
+        if let Some(why) = &operation.blocked_reason {
+            lines.push(format!("  {}", paint.warn(&format!("blocked: {why}"))));
+        }
+    }
+    lines
+}
+
+/// Returns the short facts below the first line, such as `nodes 3/3`.
+fn facts(cluster: &ImCluster, status: &ImClusterStatus, now_s: i64, paint: Paint) -> Vec<String> {
     let release = status.current_version.as_deref().unwrap_or("none yet");
     let mut facts = vec![
         format!("release {release}"),
@@ -109,6 +131,7 @@ fn head(cluster: &ImCluster, namespace: &str, now_s: i64, paint: Paint) -> Vec<S
             format!("changing to {target}")
         });
     }
+
     if let Some(shards) = &status.shards {
         facts.push(format!("shards {} with a leader", shards.summary));
         for (count, what) in [
@@ -120,6 +143,7 @@ fn head(cluster: &ImCluster, namespace: &str, now_s: i64, paint: Paint) -> Vec<S
             }
         }
     }
+
     if let Some(role) = status.role.filter(|role| *role != RoleStatus::Primary) {
         facts.push(format!("{role:?}").to_lowercase());
     }
@@ -136,12 +160,14 @@ fn head(cluster: &ImCluster, namespace: &str, now_s: i64, paint: Paint) -> Vec<S
             work.splits, work.merges, work.moves, work.size, work.minutes
         ));
     }
+
     if let Some(address) = &status.client_address {
         facts.push(format!("clients {address}"));
     }
     if let Some(url) = &status.console_url {
         facts.push(format!("console {url}"));
     }
+
     let backups = status.backups.as_ref();
     if let Some(last) = backups.and_then(|backups| backups.last_success_time.as_ref()) {
         let age_s = u64::try_from(now_s - last.0.as_second()).unwrap_or_default();
@@ -159,23 +185,10 @@ fn head(cluster: &ImCluster, namespace: &str, now_s: i64, paint: Paint) -> Vec<S
             ends
         });
     }
-    lines.push(format!("  {}", facts.join("   ")));
-    if let Some(upgrade) = status.upgrade.as_ref().filter(|one| !one.finalized) {
-        lines.push(format!("  upgrade: {}", printable(&upgrade.message)));
-    }
-    if let Some(operation) = &status.operation {
-        let mut now = format!("  now: {}", operation.summary);
-        if let Some(percent) = operation.percent {
-            now.push_str(&format!(" ({percent} %)"));
-        }
-        lines.push(paint.bold(&now));
-        if let Some(why) = &operation.blocked_reason {
-            lines.push(format!("  {}", paint.warn(&format!("blocked: {why}"))));
-        }
-    }
-    lines
+    facts
 }
 
+/// Returns the verdict of the first line, such as `matches its spec`.
 fn health(cluster: &ImCluster, status: &ImClusterStatus, paint: Paint) -> String {
     let of = |kind: &str| {
         status
@@ -207,6 +220,7 @@ fn health(cluster: &ImCluster, status: &ImClusterStatus, paint: Paint) -> String
             (None, None) => paint.good("matches its spec"),
         };
     }
+
     if status.observed_generation != cluster.metadata.generation {
         return paint.warn("the operator has not observed the last change yet");
     }
@@ -308,12 +322,13 @@ fn foot(cluster: &ImCluster, events: &[Event], now_s: i64, paint: Paint) -> Vec<
             printable(&one.message)
         ));
     }
+
     let last = events.len().saturating_sub(EVENTS_SHOWN);
     for (number, event) in events[last..].iter().enumerate() {
         if number == 0 {
             lines.push(String::new());
         }
-        let ago = u64::try_from(now_s - when(event) / 1_000_000).unwrap_or(0);
+        let ago = u64::try_from(now_s - last_occurred_us(event) / 1_000_000).unwrap_or(0);
         let about = event
             .related
             .as_ref()

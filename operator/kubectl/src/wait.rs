@@ -83,7 +83,7 @@ pub(super) async fn until_ready(
     check: impl Fn(&ImCluster) -> anyhow::Result<()>,
 ) -> anyhow::Result<ExitCode> {
     let mut seen = std::pin::pin!(watcher::watch_object(connection.clusters(), name));
-    let mut said = String::new();
+    let mut reported = String::new();
     let ready = async {
         // Since when the cluster is Stalled, and why.
         let mut stall: Option<(Instant, String)> = None;
@@ -96,6 +96,7 @@ pub(super) async fn until_ready(
                     next.map_err(|_| advised(what, "correct this, and wait again"))??
                 }
             };
+            // The outer `None` is the end of the watch, and the inner one a deletion.
             let Some(cluster) = next else { break };
             let Some(cluster) = cluster else {
                 anyhow::bail!("imcluster {name} was deleted");
@@ -104,21 +105,24 @@ pub(super) async fn until_ready(
             if is_ready(&cluster) {
                 return Ok(cluster);
             }
+
             let since = stall.map_or_else(Instant::now, |(since, _)| since);
             stall = cluster
                 .true_condition("Stalled")
                 .map(|condition| (since, condition.message.clone()));
-            let now = what(&cluster);
-            if now != said && output == Output::Table {
+
+            let now = describe_progress(&cluster);
+            if now != reported && output == Output::Table {
                 output::line(&now)?;
             }
-            if now != said && output == Output::Json {
+            if now != reported && output == Output::Json {
                 output::json_line(&json!({ "waiting_for": now }))?;
             }
-            said = now;
+            reported = now;
         }
         anyhow::bail!("the API server closed the watch of imcluster {name}")
     };
+
     let Ok(ready) = tokio::time::timeout(limit, ready).await else {
         if output == Output::Table {
             output::line(&format!(
@@ -128,6 +132,7 @@ pub(super) async fn until_ready(
         }
         return Ok(ExitCode::from(NOT_DONE));
     };
+
     let ready = ready?;
     match output {
         Output::Table if ready.spec.hibernated => output::line(&format!("{name} is hibernated"))?,
@@ -143,7 +148,7 @@ pub(super) fn is_ready(cluster: &ImCluster) -> bool {
 }
 
 /// Returns the current operation, or why there is none.
-fn what(cluster: &ImCluster) -> String {
+fn describe_progress(cluster: &ImCluster) -> String {
     let Some(status) = &cluster.status else {
         return "waiting for the operator".to_owned();
     };

@@ -1,5 +1,8 @@
 //! Creates missing Pods and volumes: of bootstrap members, of members that lost theirs, and of new
-//! members. These steps disrupt nothing.
+//! members. These steps disrupt nothing. Also deletes Pods that can never run again.
+//!
+//! The *bootstrap members* are the first ones, one for each replica. They create the cluster together, and
+//! all later members join it.
 
 use crate::desired::DesiredState;
 use crate::members::{Member, MemberDisposition, Members};
@@ -32,7 +35,7 @@ pub fn clear_ended(observed: &ObservedState, plan: &mut Plan) {
 /// Tells the Pods of the bootstrap members that the cluster exists. They keep their configuration,
 /// and would otherwise create a second cluster on emptied volumes.
 pub fn seal(observed: &ObservedState, plan: &mut Plan) {
-    let Some(cluster) = &observed.cluster_made else {
+    let Some(cluster) = &observed.existing_cluster_id else {
         return;
     };
     for (member, pod) in &observed.pods {
@@ -59,7 +62,7 @@ pub fn create_cluster(
         (claim.node.is_some() || name.index() >= desired.replication_factor) && !claim.terminating
     };
     if let Some((name, _)) = observed.claims.iter().find(is_old) {
-        restore(desired, observed, members, plan);
+        recreate_missing(desired, observed, members, plan);
         let reason = format!(
             "the volume of {name} is from an existing cluster, which does not answer yet. To create \
              a new cluster, delete the old claims"
@@ -67,10 +70,12 @@ pub fn create_cluster(
         plan.blocker(BlockerKind::ClusterUnreachable, None, reason);
         return;
     }
+
     if let Some(reason) = roles::creation_blocker(desired) {
         plan.blocker(BlockerKind::WrongRole, None, reason);
         return;
     }
+
     let (kind, step) = if desired.restores {
         (
             OperationKind::Restoring,
@@ -109,7 +114,7 @@ pub fn bootstrap_members(
                 create_volumes(desired, &name, plan);
                 create_pod(&name, start, plan);
             }
-            Some(member) => complete(desired, member, start, plan),
+            Some(member) => create_missing_parts(desired, member, start, plan),
         }
     }
 }
@@ -117,14 +122,14 @@ pub fn bootstrap_members(
 /// Recreates missing Pods and volumes of members that stay, and of those whose data has not moved
 /// away yet. While the cluster is unreachable, the operator does not know which ones have data, and
 /// the cluster may need exactly these. Then it starts all members that have a volume.
-pub fn restore(
+pub fn recreate_missing(
     desired: &DesiredState,
     observed: &ObservedState,
     members: &Members<'_>,
     plan: &mut Plan,
 ) {
     for member in &members.all {
-        let holds = member.node.is_some_and(|node| {
+        let has_replicas = member.node.is_some_and(|node| {
             node.state != NodeState::Lost && !node.drain.as_ref().is_some_and(|d| d.done)
         });
         // A lost node may return between the release of its claim and the end of its Pod, and get
@@ -133,7 +138,7 @@ pub fn restore(
             member.disposition,
             MemberDisposition::Surplus | MemberDisposition::Released
         );
-        let moves_away = has_volume && (holds || observed.cluster.is_err());
+        let moves_away = has_volume && (has_replicas || observed.cluster.is_err());
         if member.stays() || moves_away {
             if member.pod.is_none() {
                 plan.operation(
@@ -143,12 +148,19 @@ pub fn restore(
                     None,
                 );
             }
-            complete(desired, member, Start::Join, plan);
+            create_missing_parts(desired, member, Start::Join, plan);
         }
     }
 }
 
-fn complete(desired: &DesiredState, member: &Member<'_>, start: Start, plan: &mut Plan) {
+/// Creates the volumes and the Pod that a member lacks. It gets no Pod while one of its claims is
+/// being deleted.
+fn create_missing_parts(
+    desired: &DesiredState,
+    member: &Member<'_>,
+    start: Start,
+    plan: &mut Plan,
+) {
     match (member.claim, member.warm) {
         (None, Some(_)) => return wait_for_warm(&member.name, plan),
         (None, None) => create_volumes(desired, &member.name, plan),
@@ -163,13 +175,15 @@ fn complete(desired: &DesiredState, member: &Member<'_>, start: Start, plan: &mu
 }
 
 /// Adds new members, with the lowest free numbers.
-pub fn add(
+pub fn add_members(
     desired: &DesiredState,
     observed: &ObservedState,
     members: &Members<'_>,
     plan: &mut Plan,
 ) {
     let missing = (desired.nodes as usize).saturating_sub(members.staying().count());
+
+    // Only a limited number of lost members is replaced at a time.
     let lost = members
         .leaving()
         .filter(|member| member.disposition == MemberDisposition::Lost)
@@ -185,6 +199,7 @@ pub fn add(
             ),
         );
     }
+
     let room = members.room(desired, observed);
     if room < missing.saturating_sub(waiting) {
         plan.blocker(
@@ -197,15 +212,18 @@ pub fn add(
             ),
         );
     }
+
     let moves = members.leaving().any(|member| member.move_reason.is_some());
     let kind = match lost {
         0 if moves => OperationKind::Moving,
         0 => OperationKind::ScalingOut,
         _ => OperationKind::Replacing,
     };
+
     let free = (0..).map(|index| MemberName::new(&desired.cluster, index));
     let free = free.filter(|name| members.get(name).is_none() && !observed.warm.contains_key(name));
-    // A successor with the name of a candidate would be the one that leaves.
+    // `spec.scaleIn.candidates` leave first. A successor with such a name would leave instead of the member
+    // that it replaces.
     let free = free.filter(|name| !moves || !desired.candidates.contains(name));
     for name in free.take(missing.saturating_sub(waiting).min(room)) {
         plan.operation(kind, Some(&name), "starting a new member", None);

@@ -1,5 +1,8 @@
-//! Sends the spec's clients to the first changed member while it soaks. If it fails, it becomes a
-//! canary without clients: the nodes would otherwise give it an equal share of all clients.
+//! Chooses the clients of the *canary*: the first member that runs a new spec.
+//!
+//! The canary *soaks*: it must run without a failure for a while before the rollout continues. Meanwhile
+//! only the clients of `spec.updateStrategy.canary` connect to it. If it fails, it becomes a canary without
+//! clients. Otherwise the nodes would give it an equal share of all clients.
 //!
 //! Invariants:
 //! * A canary with clients expires at the end of its soak, so it does not depend on the operator.
@@ -37,7 +40,8 @@ pub fn rolled_out(desired: &DesiredState, observed: &ObservedState) -> Vec<Revis
     all.split_off(all.len().saturating_sub(ROLLED_OUT_MAX))
 }
 
-/// Runs before the member returns to service, so that no other client reaches it first.
+/// Sets or clears the canary. This runs before the member returns to service, so that no other client
+/// reaches it first.
 pub fn plan(
     desired: &DesiredState,
     observed: &ObservedState,
@@ -52,7 +56,7 @@ pub fn plan(
         canary.clients.is_empty()
             && outdated.any(|member| member.node.is_some_and(|node| node.id == canary.node))
     };
-    match (step(desired, observed, members), managed) {
+    match (canary_step(desired, observed, members), managed) {
         (Some(Step::SetCanary { node, clients, .. }), Some(canary))
             if canary.node == node && canary.clients == clients => {}
         (Some(step), _) => plan.step(step),
@@ -66,7 +70,11 @@ fn has_failed(member: &Member<'_>) -> bool {
 }
 
 /// The step that sets the canary, if one soaks or has failed.
-fn step(desired: &DesiredState, observed: &ObservedState, members: &Members<'_>) -> Option<Step> {
+fn canary_step(
+    desired: &DesiredState,
+    observed: &ObservedState,
+    members: &Members<'_>,
+) -> Option<Step> {
     let clients = desired.update_strategy.canary_clients.as_ref()?;
     let soak_s = desired.soak_s()?;
     let running = members.staying().filter(|member| member.pod.is_some());
@@ -75,6 +83,7 @@ fn step(desired: &DesiredState, observed: &ObservedState, members: &Members<'_>)
     // Once most members have the spec, none of them is a canary.
     let is_first = changed.len() <= outdated.len();
     let (blocker, _) = soaking(desired, observed, members).filter(|_| is_first)?;
+
     // A failed Pod counts as soaking again whenever it was not ready.
     if (blocker == BlockerKind::CanaryFailed || changed.len() == 1)
         && let Some(member) = changed.iter().find(|member| has_failed(member))
@@ -86,6 +95,7 @@ fn step(desired: &DesiredState, observed: &ObservedState, members: &Members<'_>)
             duration_s: FAILED_DURATION_S,
         });
     }
+
     let ready = changed
         .into_iter()
         .filter_map(|member| Some((member.pod?.ready_since_s?, member)));

@@ -8,7 +8,7 @@ use crate::steps::{BlockerKind, Plan};
 
 const RESTORE: &str = "restore a backup with 'kubectl carillon restore'";
 
-fn recover(desired: &DesiredState) -> String {
+fn recovery_advice(desired: &DesiredState) -> String {
     let name = &desired.cluster;
     format!(
         "recover the cluster from the others with 'kubectl carillon admin {name} recover-cluster'"
@@ -17,7 +17,7 @@ fn recover(desired: &DesiredState) -> String {
 
 /// Advice for any cluster without a quorum. Kubernetes does not show all damage of a volume.
 pub fn advice(desired: &DesiredState) -> String {
-    let recover = recover(desired);
+    let recover = recovery_advice(desired);
     format!("If most members have lost their data, {recover}; if all have, {RESTORE}")
 }
 
@@ -28,14 +28,16 @@ pub fn report(
     members: &Members<'_>,
     plan: &mut Plan,
 ) {
-    // The claims of a new cluster get their marks a moment after it has its ID.
+    // A claim's mark names the node whose data it has. The claims of a new cluster get their marks shortly
+    // after it has its ID, so a bootstrap member counts without one.
     let may_have_data = |member: &&Member<'_>| {
         (member.has_data() || member.pod.is_some_and(|pod| pod.bootstraps))
             && !member.pod.is_some_and(|pod| pod.lacks_data)
     };
     let survivors = members.all.iter().filter(may_have_data).count();
-    // The spec's factor may not be in effect.
+    // Use the replicas that the cluster last reported: the spec's factor may not be in effect yet.
     let replicas = desired.placement.last_replicas.unwrap_or(1);
+
     if let Some(other) = &observed.other_cluster {
         let reason = format!(
             "the members have the data of another cluster, {other}. Give them their own volumes \
@@ -51,7 +53,7 @@ pub fn report(
     } else if 2 * survivors <= replicas as usize {
         let reason = format!(
             "most members have lost their volumes. If you cannot get them back, {}, or {RESTORE}",
-            recover(desired)
+            recovery_advice(desired)
         );
         plan.blocker(BlockerKind::QuorumLost, None, reason);
     }

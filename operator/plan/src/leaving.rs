@@ -9,65 +9,78 @@
 use crate::desired::DesiredState;
 use crate::members::{Member, MemberDisposition, Members};
 use crate::moves;
-use crate::nodes::{gone, progress};
+use crate::nodes::{is_removable, progress};
 use crate::observed::{MemberName, NodeObservation, NodeState, ObservedState, Pod, Volume};
 use crate::steps::{BlockerKind, OperationKind, Plan, Step};
 
+/// Plans the next step of each member that is being removed.
 pub fn plan(
     desired: &DesiredState,
     observed: &ObservedState,
     members: &Members<'_>,
     plan: &mut Plan,
 ) {
-    let useful = members
+    let in_service = members
         .staying()
-        .filter(|member| member.up() && usable(member.node_state()))
+        .filter(|member| member.up() && is_in_service(member.node_state()))
         .count();
-    let makes_room = makes_room(desired, observed, members, useful);
+    let makes_room = makes_room(desired, observed, members, in_service);
     // The cluster moves replicas only to active nodes, and rejects a drain without enough of them.
     let active = members
         .staying()
         .filter(|member| member.up() && member.node_state() == Some(NodeState::Active))
         .count();
     let needed = desired.replicas_needed(observed) as usize;
+
     for member in members.leaving() {
         // If it makes room, other leaving members take its replicas.
         let may_drain = active >= needed || makes_room == Some(&member.name);
         match member.node {
-            None => remove(member, observed, plan),
-            Some(node) if gone(node) && !node.up => withdraw(member, node, observed, plan),
+            None => delete_objects(member, observed, plan),
+            Some(node) if is_removable(node) && !node.up => {
+                remove_node(member, node, observed, plan)
+            }
             Some(node)
                 if member.move_reason.is_some()
-                    && usable(Some(node.state))
+                    && is_in_service(Some(node.state))
                     && let Some((blocker, reason)) = moves::blocker(desired, observed, members) =>
             {
                 let name = Some(&member.name);
-                plan.operation(kind(member), name, "waiting for its successor", None);
+                plan.operation(
+                    operation_kind(member),
+                    name,
+                    "waiting for its successor",
+                    None,
+                );
                 plan.blocker(blocker, name, reason);
             }
-            Some(node) => empty(member, node, (!may_drain).then_some((active, needed)), plan),
+            Some(node) => {
+                move_data_away(member, node, (!may_drain).then_some((active, needed)), plan)
+            }
         }
     }
 }
 
-/// Returns a member to remove although too few members stay, because no more may be added.
+/// Breaks a deadlock: too few members stay to take the replicas, and the limit allows no new member. Returns
+/// the leaving member with the fewest replicas. Its removal frees a place for a new member.
 fn makes_room<'a>(
     desired: &DesiredState,
     observed: &ObservedState,
     members: &'a Members<'_>,
-    useful: usize,
+    in_service: usize,
 ) -> Option<&'a MemberName> {
     let factor = desired.replicas_needed(observed) as usize;
-    let is_stuck = useful < factor
+    let is_stuck = in_service < factor
         && members.staying().count() < factor
         && members.room(desired, observed) == 0
         && members
             .leaving()
             .all(|member| member.node_state() != Some(NodeState::Decommissioning));
-    let is_usable = |member: &&Member<'_>| member.up() && usable(member.node_state());
+
+    let is_usable = |member: &&Member<'_>| member.up() && is_in_service(member.node_state());
     // A new member whose claim was deleted before its Pod started never comes up.
     let is_empty = |member: &&Member<'_>| {
-        usable(member.node_state()) && member.node.is_some_and(|node| node.replicas == 0)
+        is_in_service(member.node_state()) && member.node.is_some_and(|node| node.replicas == 0)
     };
     let candidates = members
         .leaving()
@@ -76,6 +89,7 @@ fn makes_room<'a>(
         let replicas = member.node.map(|node| node.replicas);
         (replicas, member.name.index())
     })?;
+
     let others = members
         .all
         .iter()
@@ -84,14 +98,14 @@ fn makes_room<'a>(
     (is_stuck && has_enough).then_some(&emptiest.name)
 }
 
-fn usable(state: Option<NodeState>) -> bool {
+fn is_in_service(state: Option<NodeState>) -> bool {
     matches!(
         state,
         Some(NodeState::Active | NodeState::Cordoned | NodeState::Draining)
     )
 }
 
-fn kind(member: &Member<'_>) -> OperationKind {
+fn operation_kind(member: &Member<'_>) -> OperationKind {
     match member.disposition {
         _ if member.move_reason.is_some() || member.is_superseded() => OperationKind::Moving,
         MemberDisposition::Surplus | MemberDisposition::Released | MemberDisposition::Stays => {
@@ -101,9 +115,10 @@ fn kind(member: &Member<'_>) -> OperationKind {
     }
 }
 
-/// The node still has replicas, or its process still runs. `too_few` is the number of members that
-/// could take its replicas, and the number that they need, if those are not enough.
-fn empty(
+/// Decommissions a node that still has replicas, or whose process still runs.
+///
+/// `too_few` is set if too few members could take its replicas. It has their number, and the number needed.
+fn move_data_away(
     member: &Member<'_>,
     node: &NodeObservation,
     too_few: Option<(usize, usize)>,
@@ -115,16 +130,17 @@ fn empty(
         (NodeState::Decommissioning, drain) => {
             let percent = drain.as_ref().map(|drain| drain.percent);
             plan.operation(
-                kind(member),
+                operation_kind(member),
                 name,
                 "moving its replicas to other members",
                 percent,
             );
             plan.blocker(BlockerKind::Draining, name, progress(drain.as_ref()));
         }
+
         (NodeState::Lost, _) => {
             plan.operation(
-                kind(member),
+                operation_kind(member),
                 name,
                 "rebuilding its replicas on other members",
                 None,
@@ -135,10 +151,11 @@ fn empty(
                 format!("{} replicas remain to be rebuilt", node.replicas),
             );
         }
+
         // Without its second volume the node cannot start. The other members have all its data.
         _ if !node.up && member.lacks_warm() => {
             plan.operation(
-                kind(member),
+                operation_kind(member),
                 name,
                 "rebuilding its replicas on other members",
                 None,
@@ -150,16 +167,23 @@ fn empty(
                 force: true,
             });
         }
+
         _ if let Some((active, needed)) = too_few => {
-            plan.operation(kind(member), name, "waiting for other members", None);
+            plan.operation(
+                operation_kind(member),
+                name,
+                "waiting for other members",
+                None,
+            );
             plan.blocker(
                 BlockerKind::DisruptionNotAllowed,
                 name,
                 format!("its replicas need {needed} other active members, and there are {active}"),
             );
         }
+
         _ => {
-            plan.operation(kind(member), name, "starting the drain", Some(0));
+            plan.operation(operation_kind(member), name, "starting the drain", Some(0));
             plan.step(Step::SetNodeState {
                 node: node.id,
                 member: name.cloned(),
@@ -170,15 +194,20 @@ fn empty(
     }
 }
 
-/// The node is lost or decommissioned, has no replicas, and its process does not run. After this
-/// step, the removal cannot be cancelled.
-fn withdraw(
+/// Releases the claim of a node that has no replicas and does not run, and then removes the node from the
+/// cluster. After the release, the removal cannot be cancelled.
+fn remove_node(
     member: &Member<'_>,
     node: &NodeObservation,
     observed: &ObservedState,
     plan: &mut Plan,
 ) {
-    plan.operation(kind(member), Some(&member.name), "removing the node", None);
+    plan.operation(
+        operation_kind(member),
+        Some(&member.name),
+        "removing the node",
+        None,
+    );
     match (member.claim, member.pod) {
         // The process has stopped, but the kubelet could start it again.
         (_, Some(pod)) if node.state == NodeState::Decommissioning && !pod.terminating => {
@@ -208,9 +237,9 @@ fn withdraw(
 
 /// The cluster does not know the node any longer. Delete the Pod, then the second volume, and the
 /// data volume last.
-fn remove(member: &Member<'_>, observed: &ObservedState, plan: &mut Plan) {
+fn delete_objects(member: &Member<'_>, observed: &ObservedState, plan: &mut Plan) {
     plan.operation(
-        kind(member),
+        operation_kind(member),
         Some(&member.name),
         "deleting the volume",
         None,

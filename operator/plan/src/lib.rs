@@ -5,6 +5,9 @@
 //! annotations of volume claims, and revisions of Pods. So an operator may stop at any time, and
 //! another one continues.
 //!
+//! A *member* is a Pod with its volumes. Its *node* is the Carillon process in that Pod. A *step* is one
+//! change, and a *blocker* says why another change must wait.
+//!
 //! Invariants:
 //! * A plan makes at most one member unavailable, and none while another member with replicas is
 //!   unavailable (module `rolling_update`). Only a hibernation stops all (module `hibernation`).
@@ -70,31 +73,22 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
         hibernation::stop(observed, &mut plan);
         return plan;
     }
+
     if desired.hibernated {
         hibernation::report_delay(observed, &mut plan);
     }
     if let Some(reason) = &desired.unsupported_upgrade {
         plan.blocker(BlockerKind::UnsupportedUpgrade, None, reason.clone());
     }
-    match &desired.preflight {
-        Preflight::Passed => {}
-        Preflight::Running if observed.is_replaced => {
-            let reason = "a Pod reads and verifies all files of the backup";
-            plan.operation(OperationKind::Restoring, None, reason, None);
-            plan.blocker(BlockerKind::PreflightRunning, None, reason);
-        }
-        Preflight::Running => {
-            let reason = "a Pod checks the new spec";
-            plan.operation(OperationKind::RollingUpdate, None, reason, None);
-            plan.blocker(BlockerKind::PreflightRunning, None, reason);
-        }
-        Preflight::Failed(reason) => plan.blocker(BlockerKind::PreflightFailed, None, reason),
-    }
+    report_preflight(desired, observed, &mut plan);
+
     let members = Members::of(desired, observed);
     bootstrap::seal(observed, &mut plan);
     bootstrap::clear_ended(observed, &mut plan);
     volumes::clear_stale(observed, &mut plan);
-    if observed.is_replaced && desired.preflight == Preflight::Passed {
+
+    // A restore in place replaces all members, so no other change runs beside it.
+    if observed.awaits_restore && desired.preflight == Preflight::Passed {
         restore::begin(desired, &mut plan);
         return plan;
     }
@@ -107,57 +101,92 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
         volumes::grow(desired, &members, &mut plan);
         return plan;
     }
+
     volumes::grow(desired, &members, &mut plan);
     moves::report(desired, &members, &mut plan);
-    if observed.cluster_made.is_none() {
+    if observed.existing_cluster_id.is_none() {
         volumes::clear_unused(observed, &mut plan);
-        nodes::troubles(&members, &mut plan);
+        nodes::report_stuck_pods(&members, &mut plan);
         bootstrap::create_cluster(desired, observed, &members, &mut plan);
         rolling_update::replace_broken(desired, &members, observed, &mut plan);
         return plan;
     }
-    if let Some(reason) = mismatches::contradiction(desired, observed, &members) {
+
+    plan_existing_cluster(desired, observed, &members, &mut plan);
+    plan
+}
+
+/// Reports a preflight that runs or has failed. The preflight checks that Pods of a new spec can start.
+fn report_preflight(desired: &DesiredState, observed: &ObservedState, plan: &mut Plan) {
+    match &desired.preflight {
+        Preflight::Passed => {}
+        Preflight::Running if observed.awaits_restore => {
+            let reason = "a Pod reads and verifies all files of the backup";
+            plan.operation(OperationKind::Restoring, None, reason, None);
+            plan.blocker(BlockerKind::PreflightRunning, None, reason);
+        }
+        Preflight::Running => {
+            let reason = "a Pod checks the new spec";
+            plan.operation(OperationKind::RollingUpdate, None, reason, None);
+            plan.blocker(BlockerKind::PreflightRunning, None, reason);
+        }
+        Preflight::Failed(reason) => plan.blocker(BlockerKind::PreflightFailed, None, reason),
+    }
+}
+
+/// Plans for a cluster that has its ID. While it is unreachable, the plan only provides Pods and volumes.
+fn plan_existing_cluster(
+    desired: &DesiredState,
+    observed: &ObservedState,
+    members: &Members<'_>,
+    plan: &mut Plan,
+) {
+    if let Some(reason) = mismatches::contradiction(desired, observed, members) {
         plan.blocker(BlockerKind::DataMismatch, None, reason);
     }
-    let mismatch = mismatches::of_spec(desired, observed, &members);
+    let mismatch = mismatches::of_spec(desired, observed, members);
+
     // A failover must not depend on a new member, which a quota may reject. With a restore in
     // place, the role of the spec is that of the restored cluster.
     if let Ok(cluster) = &observed.cluster
-        && !observed.is_replaced
+        && !observed.awaits_restore
         && !matches!(mismatch, Some(Mismatch::Origin(_)))
     {
-        roles::plan(desired, &cluster.role, &mut plan);
+        roles::plan(desired, &cluster.role, plan);
     }
-    bootstrap::restore(desired, observed, &members, &mut plan);
-    bootstrap::add(desired, observed, &members, &mut plan);
+
+    bootstrap::recreate_missing(desired, observed, members, plan);
+    bootstrap::add_members(desired, observed, members, plan);
+
     match &observed.cluster {
         Err(reason) => {
-            rolling_update::replace_broken(desired, &members, observed, &mut plan);
-            data_loss::report(desired, observed, &members, &mut plan);
-            nodes::troubles(&members, &mut plan);
+            rolling_update::replace_broken(desired, members, observed, plan);
+            data_loss::report(desired, observed, members, plan);
+            nodes::report_stuck_pods(members, plan);
             let reason = format!("{reason}. {}", data_loss::advice(desired));
             plan.blocker(BlockerKind::ClusterUnreachable, None, reason);
         }
         Ok(cluster) => {
             if cluster.meta_leader.is_none() {
-                data_loss::report(desired, observed, &members, &mut plan);
+                data_loss::report(desired, observed, members, plan);
             }
-            volumes::mark(desired, &members, cluster, &mut plan);
-            settings::plan(desired, observed, cluster, &members, &mut plan);
-            canary::plan(desired, observed, cluster, &members, &mut plan);
-            nodes::stale_nodes(&members, cluster, &mut plan);
-            moves::clear_unplaced(&members, &mut plan);
-            leaving::plan(desired, observed, &members, &mut plan);
-            rolling_update::replace_broken(desired, &members, observed, &mut plan);
-            rolling_update::plan(desired, observed, cluster, &members, &mut plan);
+            volumes::mark(desired, members, cluster, plan);
+            settings::plan(desired, observed, cluster, members, plan);
+            canary::plan(desired, observed, cluster, members, plan);
+            nodes::remove_stale_nodes(members, cluster, plan);
+            moves::clear_unplaced(members, plan);
+            leaving::plan(desired, observed, members, plan);
+            rolling_update::replace_broken(desired, members, observed, plan);
+            rolling_update::plan(desired, observed, cluster, members, plan);
         }
     }
-    nodes::unready(desired, observed, &members, &mut plan);
-    // Such a mismatch is usual during a rollout, and ends with it.
+
+    nodes::report_unready(desired, observed, members, plan);
+
+    // A node that does not use its new store yet is usual during a rollout, so report that only afterwards.
     if let Some(Mismatch::Pending(reason)) = mismatch
         && plan.is_empty()
     {
         plan.blocker(BlockerKind::Starting, None, reason.clone());
     }
-    plan
 }

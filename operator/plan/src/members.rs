@@ -1,5 +1,13 @@
 //! The members, their nodes, and which of them must be removed.
 //!
+//! A member is a name with a volume claim or a Pod. Its node is the newest one at its address: a node with
+//! damaged data joins again under a new ID, on the same volume.
+//!
+//! Once a node is reachable, the operator *marks* the claim with its ID. For a claim without a mark, the node
+//! is only a guess. That guess prevents the deletion of data that may belong to the member, but never marks
+//! a node as lost. If the cluster has marked that node as lost and the Pod cannot start, the member is
+//! replaced like any lost one.
+//!
 //! A member is a name with a volume claim or a Pod. Its node is the newest one at its address: a
 //! node with damaged data joins again under a new ID, on the same volume. For a claim without a
 //! mark, that is a guess until the node is reachable. It prevents the deletion of data that may
@@ -68,7 +76,7 @@ impl Member<'_> {
     }
 
     /// The member is ready, and its node has caught up.
-    pub fn whole(&self) -> bool {
+    pub fn is_serving(&self) -> bool {
         let caught_up = self.node.is_some_and(|node| node.up && node.caught_up);
         self.ready() && caught_up
     }
@@ -217,6 +225,7 @@ fn node_of<'a>(cluster: &'a ClusterObservation, name: &MemberName) -> Option<&'a
     here.max_by_key(|node| (node.up, node.id))
 }
 
+/// Decides whether a member can stay, from its volumes and its node. [`choose_surplus`] may still remove it.
 fn disposition(member: &Member<'_>, observed: &ObservedState) -> MemberDisposition {
     let Some(claim) = member.claim else {
         // A running Pod without its claim loses its data at the next start.
@@ -227,6 +236,7 @@ fn disposition(member: &Member<'_>, observed: &ObservedState) -> MemberDispositi
             MemberDisposition::Stays
         };
     };
+
     let is_lost = member.node.is_some_and(|node| {
         // A claim without a mark may be a new one, whose node is about to join.
         let is_stuck = || cannot_start(member, claim, observed);
@@ -234,6 +244,7 @@ fn disposition(member: &Member<'_>, observed: &ObservedState) -> MemberDispositi
             && !node.up
             && claim.node.map_or_else(is_stuck, |id| id <= node.id)
     });
+
     if claim.released {
         MemberDisposition::Released
     } else if claim.terminating || member.loses_warm() || out_of_reach(member, claim, observed) {
@@ -270,7 +281,7 @@ fn out_of_reach(member: &Member<'_>, claim: &Claim, observed: &ObservedState) ->
 fn find_moves(desired: &DesiredState, observed: &ObservedState, all: &mut [Member<'_>]) {
     let (mut is_changing, mut hosts, mut zones) = (false, Vec::new(), Vec::new());
     for member in all.iter_mut().filter(|member| member.stays()) {
-        let is_superseded = member.is_superseded() && observed.cluster_made.is_some();
+        let is_superseded = member.is_superseded() && observed.existing_cluster_id.is_some();
         member.move_reason = is_superseded.then_some(MoveReason::Superseded);
         is_changing |= is_superseded || member.outdated(desired);
         // A new member counts once it has data, so that the reason lasts until then.
@@ -282,6 +293,7 @@ fn find_moves(desired: &DesiredState, observed: &ObservedState, all: &mut [Membe
     if is_changing {
         return;
     }
+
     let factor = desired.replication_factor as usize;
     let lacks_zones = distinct(&zones) < desired.places.zones.min(factor);
     let lacks_hosts = distinct(&hosts) < desired.places.hosts.min(factor);
@@ -310,7 +322,7 @@ fn starts_move(desired: &DesiredState, all: &[Member<'_>]) -> bool {
     let is_in_service = |member: &Member<'_>| {
         let state = member.node_state();
         let is_active = matches!(state, Some(NodeState::Active | NodeState::Cordoned));
-        member.stays() && member.whole() && is_active
+        member.stays() && member.is_serving() && is_active
     };
     all.iter().any(|member| member.move_reason.is_some())
         && all.len() == desired.nodes as usize
@@ -325,8 +337,11 @@ fn starts_move(desired: &DesiredState, all: &[Member<'_>]) -> bool {
 fn choose_surplus(desired: &DesiredState, observed: &ObservedState, all: &mut [Member<'_>]) {
     let staying = all.iter().filter(|member| member.stays()).count();
     let has_moves = all.iter().any(|member| member.move_reason.is_some());
+
+    // A move starts with one more surplus member. The plan then adds its successor.
     for _ in desired.nodes as usize..staying + usize::from(starts_move(desired, all)) {
         let staying = || all.iter().filter(|member| member.stays());
+        // The smallest key leaves first, and `false` is less than `true`. Earlier fields count more.
         let order = |member: &Member<'_>| {
             let (zone, host) = (member.zone(observed), member.host());
             let on_host = staying().filter(|other| other.host() == host).count();
@@ -344,9 +359,10 @@ fn choose_surplus(desired: &DesiredState, observed: &ObservedState, all: &mut [M
                         .filter(|other| other.zone(observed) == zone)
                         .count(),
                 ),
-                // After the spread, whose repair would otherwise remove its own new members.
+                // Members that a placement rule names leave last. This counts less than the spread, whose
+                // repair would otherwise remove its own new members.
                 (desired.placement.needs(&member.name), Reverse(on_host)),
-                member.whole(),
+                member.is_serving(),
                 Reverse(member.name.index()),
             )
         };

@@ -3,7 +3,7 @@
 //!
 //! Invariants:
 //! * No further member restarts for such a spec. Repairs continue, and so does a corrected spec.
-//! * The role of the spec is not meant for a cluster of another origin.
+//! * If the data does not come from the spec's `restore`, the cluster does not get the spec's role.
 
 use crate::desired::DesiredState;
 use crate::members::{Member, Members};
@@ -18,7 +18,7 @@ pub fn of_spec<'a>(
     let cluster = observed.cluster.as_ref().ok()?;
     // With a restore in place, the spec is that of the restored cluster.
     let runs_spec = |member: &&Member<'_>| {
-        member.pod.is_some() && !member.outdated(desired) && !observed.is_replaced
+        member.pod.is_some() && !member.outdated(desired) && !observed.awaits_restore
     };
     let members = members.all.iter().filter(runs_spec);
     let nodes = members.filter_map(|member| member.node);

@@ -19,7 +19,10 @@ pub fn blocker(
     observed: &ObservedState,
     members: &Members<'_>,
 ) -> Option<(BlockerKind, String)> {
-    let serving = members.staying().filter(|member| member.whole()).count();
+    let serving = members
+        .staying()
+        .filter(|member| member.is_serving())
+        .count();
     if serving < desired.nodes as usize {
         let reason = "it keeps its replicas until its successor and all other members serve";
         return Some((BlockerKind::DisruptionNotAllowed, reason.to_owned()));

@@ -7,7 +7,7 @@ use crate::steps::{Blocker, BlockerKind, OperationKind, Plan, Step};
 
 /// Handles nodes whose member no longer exists, or has a new volume and so a new node. They are
 /// marked as lost when their volume is gone, and removed when they have no replicas.
-pub fn stale_nodes(members: &Members<'_>, cluster: &ClusterObservation, plan: &mut Plan) {
+pub fn remove_stale_nodes(members: &Members<'_>, cluster: &ClusterObservation, plan: &mut Plan) {
     for node in &cluster.nodes {
         let Some(name) = &node.member else { continue };
         if members.has_node(node.id) || node.up {
@@ -17,7 +17,7 @@ pub fn stale_nodes(members: &Members<'_>, cluster: &ClusterObservation, plan: &m
         // A claim without a mark may have the data of this node.
         let volume_gone =
             claim.is_none_or(|claim| claim.node.is_some_and(|marked| marked != node.id));
-        if gone(node) {
+        if is_removable(node) {
             plan.step(Step::RemoveNode { node: node.id });
         } else if volume_gone && node.state != NodeState::Lost {
             plan.step(Step::SetNodeState {
@@ -46,7 +46,7 @@ pub fn stale_nodes(members: &Members<'_>, cluster: &ClusterObservation, plan: &m
 }
 
 /// The node is lost or decommissioned, and has no replicas.
-pub fn gone(node: &NodeObservation) -> bool {
+pub fn is_removable(node: &NodeObservation) -> bool {
     node.replicas == 0 && matches!(node.state, NodeState::Lost | NodeState::Decommissioning)
 }
 
@@ -74,7 +74,7 @@ fn remaining(streams: u32) -> String {
 }
 
 /// Reports Pods that Kubernetes cannot start. They explain an unreachable cluster.
-pub fn troubles(members: &Members<'_>, plan: &mut Plan) {
+pub fn report_stuck_pods(members: &Members<'_>, plan: &mut Plan) {
     for member in members.staying() {
         if let Some(trouble) = member.pod.and_then(|pod| pod.trouble.as_ref()) {
             let reason = format!("its Pod cannot start: {trouble}");
@@ -84,20 +84,24 @@ pub fn troubles(members: &Members<'_>, plan: &mut Plan) {
 }
 
 /// Reports members that stay and are not ready yet.
-pub fn unready(
+pub fn report_unready(
     desired: &DesiredState,
     observed: &ObservedState,
     members: &Members<'_>,
     plan: &mut Plan,
 ) {
     for member in members.staying() {
-        if let Some(host) = member.unready_host(observed).filter(|_| !member.whole()) {
+        if let Some(host) = member
+            .unready_host(observed)
+            .filter(|_| !member.is_serving())
+        {
             let reason = format!("its Kubernetes node {} is not ready", host.0);
             let name = Some(&member.name);
             plan.operation(OperationKind::Recovering, name, reason.clone(), None);
             plan.blocker(BlockerKind::KubernetesNodeNotReady, name, reason);
             continue;
         }
+
         if let Some(node) = member.node.filter(|node| node.is_left_out && node.up) {
             let reason = format!(
                 "a recovery has left its node out, so it may have messages that the cluster lacks; \
@@ -107,6 +111,7 @@ pub fn unready(
             plan.blocker(BlockerKind::VolumeLeftOut, Some(&member.name), reason);
             continue;
         }
+
         let reason = match (member.pod, member.node) {
             (None, _) => "its Pod is being created".to_owned(),
             (Some(pod), node) if pod.terminating => {
@@ -125,16 +130,19 @@ pub fn unready(
             }
             _ => continue,
         };
+
         let kind = if member.outdated(desired) {
             OperationKind::RollingUpdate
         } else {
             OperationKind::Recovering
         };
         plan.operation(kind, Some(&member.name), reason.clone(), None);
-        let said = |blocker: &Blocker| {
+
+        // `report_stuck_pods` may have reported the same reason already.
+        let is_same = |blocker: &Blocker| {
             blocker.member.as_ref() == Some(&member.name) && blocker.reason == reason
         };
-        if plan.blockers.iter().any(said) {
+        if plan.blockers.iter().any(is_same) {
             continue;
         }
         let trouble = member.pod.and_then(|pod| pod.trouble.as_ref());

@@ -61,9 +61,9 @@ pub struct ObservedState {
     /// Current time in seconds since 1970.
     pub now_s: u64,
     /// ID of the cluster once it exists: from the status, a volume, or the cluster itself.
-    pub cluster_made: Option<String>,
+    pub existing_cluster_id: Option<String>,
     /// The spec confirms that a restore replaces these members and their data. It has not begun.
-    pub is_replaced: bool,
+    pub awaits_restore: bool,
     /// The cluster that these members replace by a restore, until they serve.
     pub replacing: Option<String>,
     /// The ID that the members report, if it is a wrong one. `cluster` is an error then.

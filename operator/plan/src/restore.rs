@@ -1,4 +1,5 @@
-//! A restore in place (decision 0068):
+//! A restore in place replaces all data of a running cluster with a backup (decision 0068). The restored
+//! cluster gets a new set of volumes. All other sets are *inactive*. The steps are:
 //!
 //! backup verified → new volumes created → old Pods deleted → new Pods restore the backup → the new
 //! cluster serves reads, and its claims are marked → it is promoted → it is healthy → old volumes deleted
@@ -71,10 +72,11 @@ pub fn run(
     volumes::clear_unused(observed, plan);
     let way_back = format!("To start cluster {old} on its volumes again, set spec.restore back");
     let earlier = plan.blockers.len();
-    nodes::troubles(members, plan);
+    nodes::report_stuck_pods(members, plan);
     for trouble in &mut plan.blockers[earlier..] {
         trouble.reason = format!("{}. {way_back}", trouble.reason);
     }
+
     // The Pods of any other spec could create an empty cluster.
     if desired.preflight == Preflight::Passed {
         bootstrap::bootstrap_members(desired, observed, members, plan);
@@ -87,7 +89,9 @@ pub fn run(
             }
         }
     }
-    let mut whole = members.all.iter().filter(|member| member.whole());
+
+    // The restore is complete when all shards have a leader, and one member serves.
+    let mut whole = members.all.iter().filter(|member| member.is_serving());
     let serving = whole.find_map(|member| Some((&member.name, member.claim?)));
     let waits_for = match (&observed.cluster, serving) {
         (Err(reason), _) => reason.clone(),
@@ -115,10 +119,13 @@ pub fn clear_inactive(
     members: &Members<'_>,
     plan: &mut Plan,
 ) {
-    let whole = members.staying().filter(|member| member.whole()).count();
+    let whole = members
+        .staying()
+        .filter(|member| member.is_serving())
+        .count();
     let is_healthy = observed.cluster.as_ref().is_ok_and(|cluster| {
         let mut nodes = cluster.nodes.iter();
-        observed.cluster_made.is_some()
+        observed.existing_cluster_id.is_some()
             && !matches!(
                 cluster.role,
                 ClusterRole::Standby { .. } | ClusterRole::Promoting

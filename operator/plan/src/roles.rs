@@ -21,6 +21,7 @@ pub fn was_standby(desired: &DesiredState, observed: &ObservedState) -> bool {
     }
 }
 
+/// Whether the cluster should be a standby already. A primary then is an error, and is not demoted.
 fn expects_standby(desired: &DesiredState) -> bool {
     desired.was_standby.unwrap_or(desired.role == Role::Standby)
 }
@@ -40,13 +41,16 @@ pub fn creation_blocker(desired: &DesiredState) -> Option<&'static str> {
     }
 }
 
+/// Requests the change that gives the cluster the spec's role, and reports a change in progress.
 pub fn plan(desired: &DesiredState, role: &ClusterRole, plan: &mut Plan) {
-    // `None` if the cluster should accept no writes.
+    // `None` if the cluster should accept no writes. The order is `None` < switchover < failover, so a
+    // standby is asked only for a stronger promotion than it has.
     let wanted = match desired.role {
         Role::Standby => None,
         Role::Primary => Some(Promotion::Switchover),
         Role::PrimaryByFailover => Some(Promotion::Failover),
     };
+
     let change = match (role, wanted) {
         (ClusterRole::Standby { promotion, .. }, _) if *promotion < wanted => {
             wanted.map(RoleChange::Promote)
@@ -61,6 +65,8 @@ pub fn plan(desired: &DesiredState, role: &ClusterRole, plan: &mut Plan) {
     if let Some(change) = change {
         plan.step(Step::ChangeRole(change));
     }
+
+    // Report the progress, or why the cluster cannot get the role.
     let step = match role {
         ClusterRole::Standby {
             loaded_percent: Some(percent),

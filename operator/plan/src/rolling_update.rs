@@ -61,12 +61,13 @@ pub fn replace_broken(
         // A bootstrap member that lost its volume after the cluster was created must join instead.
         // Its process exits after each start. Without any restart, the mark on its claim may just
         // be late. An emptied volume keeps its mark, and the other bootstrap members may be gone.
-        let stray = observed.cluster_made.is_some()
+        let stray = observed.existing_cluster_id.is_some()
             && pod.bootstraps
             && pod.restarts > 0
             && (!member.has_data() || pod.lacks_data && observed.cluster.is_ok());
         let replaced = member.outdated(desired) || stray;
-        if replaced && broken(member, pod, observed) && !pod.ended && !plan.deletes(&member.name) {
+        if replaced && is_broken(member, pod, observed) && !pod.ended && !plan.deletes(&member.name)
+        {
             plan.operation(
                 OperationKind::RollingUpdate,
                 Some(&member.name),
@@ -104,9 +105,10 @@ fn replace_stopped(desired: &DesiredState, members: &Members<'_>, plan: &mut Pla
     }
 }
 
-fn broken(member: &Member<'_>, pod: &Pod, observed: &ObservedState) -> bool {
-    let silent = observed.cluster.is_ok() && !member.up();
-    !pod.terminating && pod.ready_since_s.is_none() && (!pod.started || silent)
+/// Whether a Pod is not ready, and its container does not run or its node is unreachable.
+fn is_broken(member: &Member<'_>, pod: &Pod, observed: &ObservedState) -> bool {
+    let is_unreachable = observed.cluster.is_ok() && !member.up();
+    !pod.terminating && pod.ready_since_s.is_none() && (!pod.started || is_unreachable)
 }
 
 fn is_low_on_memory(member: &Member<'_>, observed: &ObservedState) -> bool {
@@ -120,6 +122,7 @@ fn is_low_on_memory(member: &Member<'_>, observed: &ObservedState) -> bool {
         && ready_since_s.is_some_and(|since| observed.now_s >= since + MEMORY_READY_S_MIN)
 }
 
+/// Selects the member whose turn it is to restart, and plans its next step.
 pub fn plan(
     desired: &DesiredState,
     observed: &ObservedState,
@@ -136,25 +139,27 @@ pub fn plan(
                 && !member.is_superseded()
                 // A drain would tell its node that an operator accepts the loss of its data.
                 && !member.node.is_some_and(|node| node.is_left_out)
-                && pod.is_some_and(|pod| !broken(member, pod, observed))
+                && pod.is_some_and(|pod| !is_broken(member, pod, observed))
         })
         .collect();
     if desired.preflight != Preflight::Passed {
-        return release(members, None, plan);
+        return end_drains(members, None, plan);
     }
+
     // A drained member gets no replicas, so a rising replication factor comes first.
     let awaits_replicas = desired.replicas_needed(observed) > 1
         && cluster.placement.replicas_min < RESTART_REPLICAS_MIN;
-    let waits = desired.update_strategy.paused || awaits_replicas;
-    let turn = if waits || members.leaving().next().is_some() {
+    let is_held_back = desired.update_strategy.paused || awaits_replicas;
+    let turn = if is_held_back || members.leaving().next().is_some() {
         None
     } else {
         next_restart(&due, cluster)
     };
-    release(members, turn, plan);
+    end_drains(members, turn, plan);
     if due.is_empty() {
         return;
     }
+
     let outdated = due.iter().filter(|member| member.outdated(desired)).count();
     let step = match members.staying().count() - outdated {
         _ if outdated == 0 => format!(
@@ -169,6 +174,7 @@ pub fn plan(
         step,
         None,
     );
+
     match turn {
         Some(member) => advance(desired, observed, cluster, members, member, plan),
         None if desired.update_strategy.paused => plan.blocker(
@@ -201,7 +207,7 @@ fn next_restart<'a, 'b>(
     due.iter().copied().min_by_key(|member| {
         (
             member.node_state() != Some(NodeState::Draining),
-            member.whole(),
+            member.is_serving(),
             member.node.map(|node| node.id) == cluster.meta_leader,
             member.name.index(),
         )
@@ -210,17 +216,17 @@ fn next_restart<'a, 'b>(
 
 /// Makes drained members active again when they have no reason to be drained: after their restart,
 /// when it is no longer their turn, or when their removal was cancelled.
-fn release(members: &Members<'_>, turn: Option<&Member<'_>>, plan: &mut Plan) {
+fn end_drains(members: &Members<'_>, turn: Option<&Member<'_>>, plan: &mut Plan) {
     for member in members.staying() {
         let Some(node) = member.node else { continue };
         let its_turn = turn.is_some_and(|turn| turn.name == member.name);
-        let again = match node.state {
+        let returns_to_service = match node.state {
             NodeState::Decommissioning => true,
             // Nothing returns to the node until it serves clients again.
-            NodeState::Draining => !its_turn && member.whole(),
+            NodeState::Draining => !its_turn && member.is_serving(),
             NodeState::Active | NodeState::Cordoned | NodeState::Lost => false,
         };
-        if again {
+        if returns_to_service {
             plan.step(Step::SetNodeState {
                 node: node.id,
                 member: Some(member.name.clone()),
@@ -248,9 +254,10 @@ fn advance(
 ) {
     let name = Some(&member.name);
     let (Some(pod), Some(node)) = (member.pod, member.node) else {
-        // The process runs and has not joined the cluster. `nodes::unready` reports it.
+        // The process runs and has not joined the cluster. `nodes::report_unready` reports it.
         return;
     };
+
     if member.awaits_warm(desired) {
         plan.blocker(BlockerKind::DisruptionNotAllowed, name, NO_WARM);
         return;
@@ -259,6 +266,8 @@ fn advance(
         plan.blocker(BlockerKind::DisruptionNotAllowed, name, reason);
         return;
     }
+
+    // The drain has begun: delete the Pod when it is complete.
     if node.state == NodeState::Draining {
         let drain = node.drain.as_ref();
         if drain.is_some_and(|drain| may_stop(desired, observed, drain)) {
@@ -278,6 +287,8 @@ fn advance(
         }
         return;
     }
+
+    // The remaining checks only keep a drain from beginning.
     if member.outdated(desired)
         && let Some((kind, reason)) = soaking(desired, observed, members)
     {
@@ -285,8 +296,8 @@ fn advance(
         return;
     }
     // With one replica per shard, a restart always interrupts the service.
-    let sole = desired.replicas_needed(observed) == 1;
-    if !node.restart_violations.is_empty() && !sole {
+    let has_one_replica = desired.replicas_needed(observed) == 1;
+    if !node.restart_violations.is_empty() && !has_one_replica {
         plan.blocker(
             BlockerKind::DisruptionNotAllowed,
             name,
@@ -298,7 +309,7 @@ fn advance(
         node: node.id,
         member: name.cloned(),
         state: NodeState::Draining,
-        force: sole,
+        force: has_one_replica,
     });
 }
 
@@ -312,7 +323,7 @@ fn restart_blocker(
         return Some(format!("{} shards have no leader", cluster.leaderless));
     }
     for other in members.all.iter().filter(|other| other.name != member.name) {
-        if !other.whole() {
+        if !other.is_serving() {
             let trouble = other.pod.and_then(|pod| pod.trouble.as_ref());
             return Some(match trouble {
                 Some(trouble) => format!("{}: its Pod cannot start: {trouble}", other.name),
@@ -323,6 +334,7 @@ fn restart_blocker(
             return Some(format!("{} is being drained for a restart", other.name));
         }
     }
+
     let strays = cluster
         .nodes
         .iter()
@@ -338,12 +350,14 @@ fn restart_blocker(
     None
 }
 
+/// Whether a drained node may stop. With one replica per shard, it waits only for its clients to leave.
 fn may_stop(desired: &DesiredState, observed: &ObservedState, drain: &Drain) -> bool {
     let long_enough = observed.now_s >= drain.since_s.saturating_add(SOLE_DRAIN_S);
-    let sole = desired.replicas_needed(observed) == 1;
-    drain.done || (sole && (drain.sessions_remaining == 0 || long_enough))
+    let has_one_replica = desired.replicas_needed(observed) == 1;
+    drain.done || (has_one_replica && (drain.sessions_remaining == 0 || long_enough))
 }
 
+/// Whether so large a share of the node's client requests has failed that it counts as a failed canary.
 pub fn fails_its_clients(node: &NodeObservation) -> bool {
     node.requests_failed >= CANARY_FAILED_MIN
         && node.requests_failed * 100 > node.requests * CANARY_FAILED_PERCENT
@@ -358,6 +372,8 @@ pub fn soaking(
     if let Some(reason) = contradiction(desired, observed, members) {
         return Some((BlockerKind::DataMismatch, reason));
     }
+
+    // Find the best of the changed members: one without restarts, and then the one that is ready longest.
     let mut soaked = None;
     for member in members.staying() {
         let Some(pod) = member.pod.filter(|_| !member.outdated(desired)) else {
@@ -383,6 +399,7 @@ pub fn soaking(
         }
         soaked = soaked.max(Some((pod.restarts == 0, ready_s)));
     }
+
     let soak_s = desired.soak_s()?;
     match soaked? {
         (false, _) => Some((

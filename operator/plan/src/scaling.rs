@@ -63,6 +63,8 @@ impl Scaling {
             state,
             since_s,
         };
+
+        // `enter` starts a new window, and `keep` continues the current one.
         match (self.state, requested.cmp(&self.target)) {
             (Waiting { peak }, Ordering::Less) => {
                 let peak = peak.max(requested);

@@ -94,6 +94,8 @@ impl Capacity {
             finalize_upgrade_after_s: desired.update_strategy.finalize_after_s,
             ..current.clone()
         };
+
+        // With an unknown member or zone, only the three settings above change.
         let rule_members = self.rule_members(desired);
         if let Some(reason) = self.missing(desired, current, &rule_members) {
             let obstacle = if self.is_complete {
@@ -104,6 +106,8 @@ impl Capacity {
             };
             return (next, Some(obstacle));
         }
+
+        // Translate the members of each rule into nodes. A rule keeps its current form until all have one.
         let mut waits_for = None;
         next.shards = desired.placement.shards.clone();
         next.rules.clear();
@@ -123,16 +127,19 @@ impl Capacity {
                 next.rules.insert(name.clone(), rule);
             }
         }
+
         if matches!(
             cluster.role,
             ClusterRole::Standby { .. } | ClusterRole::Promoting
         ) {
-            // These split and merge shards.
+            // A standby must not split or merge shards, and these settings would.
             next.rules.clear();
             let shards = &mut next.shards;
             (shards.shards_min, shards.shards_max) = (None, None);
             (shards.split_size_gib, shards.split_load_commands_per_s) = (None, None);
         }
+
+        // The factor rises only when enough members can take the new replicas.
         let factor = desired.replication_factor;
         if factor <= self.usable.max(current.replication_factor) {
             next.replication_factor = factor;
@@ -178,6 +185,7 @@ impl Capacity {
     }
 }
 
+/// Sends the settings if they have changed. Otherwise reports the work that the cluster still has with them.
 pub fn plan(
     desired: &DesiredState,
     observed: &ObservedState,
@@ -190,10 +198,12 @@ pub fn plan(
     if let Some((kind, reason)) = obstacle {
         plan.blocker(kind, None, reason);
     }
+
     let placement = &cluster.placement;
     if next != cluster.settings || !placement.is_managed {
         return plan.step(Step::UpdateClusterSettings(Box::new(next)));
     }
+
     let (factor, replicas) = (next.replication_factor, placement.replicas_min);
     let lacks_replicas = (replicas != factor)
         .then(|| format!("the replicas of a shard change from {replicas} to {factor}"));

@@ -267,13 +267,13 @@ impl Plan {
     }
 
     /// Adds a CA rotation to the plan. It runs in parallel to the other steps.
-    pub fn rotates(&mut self, reason: &str) {
+    pub fn add_ca_rotation(&mut self, reason: &str) {
         self.operation(OperationKind::RotatingCA, None, "replacing the CA", None);
         self.blocker(BlockerKind::RotatingCA, None, reason);
     }
 
     /// Adds a scale-in that waits to the plan. All other changes continue.
-    pub fn stabilizes(&mut self, reason: &str) {
+    pub fn add_scale_in_wait(&mut self, reason: &str) {
         if self.operation.is_none() {
             let step = "waiting for spec.nodes to stabilize";
             self.operation(OperationKind::ScalingIn, None, step, None);

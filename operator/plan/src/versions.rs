@@ -59,6 +59,8 @@ pub fn unsupported_reason(
             ));
         }
     }
+
+    // An upgrade must not skip a release. The first release of the next major version is always allowed.
     let oldest = running
         .iter()
         .filter_map(|version| Release::parse(version))

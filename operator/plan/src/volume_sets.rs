@@ -3,6 +3,9 @@
 //! A restore in place creates a second set of volumes beside that of the old cluster. The marks on
 //! the claims decide between the sets, so the choice survives the loss of the status.
 //!
+//! For example, set 1 is marked with cluster A. A restore creates set 2, marked "replaces A". Once the
+//! restored cluster B serves, set 2 is also marked with B. From then on, set 1 is no longer current.
+//!
 //! Invariant: the cluster's ID changes only to that of a set that is marked as its replacement.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +34,7 @@ pub struct Selection {
     /// ID of the cluster on the active set, if it is known.
     pub cluster: Option<String>,
     /// The spec confirms that a restore replaces that cluster, and the restore has not begun.
-    pub is_replaced: bool,
+    pub awaits_restore: bool,
     /// The cluster that the active set replaces, until the restored one serves.
     pub replacing: Option<String>,
     /// Inactive sets of restores that have never served, such as a withdrawn one.
@@ -46,12 +49,16 @@ pub fn select(
     restore: Option<(&str, &VolumeSet)>,
 ) -> Selection {
     let is_known = |id: &Option<String>| known.is_some() && id.as_deref() == known;
+
+    // A set is current if it has served, fits the ID in the status, and no set that has served replaces it.
     let is_current = |marks: &SetMarks| {
         let mut served = sets.values().filter(|other| other.cluster.is_some());
         marks.cluster.is_some()
             && (known.is_none() || is_known(&marks.cluster) || is_known(&marks.replaces))
             && !served.any(|other| other.replaces == marks.cluster)
     };
+
+    // An attempt is the set of a restore that has not served yet. Only the spec can select it.
     let is_attempt = |marks: &SetMarks| marks.cluster.is_none() && is_known(&marks.replaces);
     let candidates = sets.iter().filter(|(_, marks)| !is_attempt(marks));
     // Claims without marks are new, or have lost their annotations.
@@ -63,14 +70,17 @@ pub fn select(
         cluster: marked.or(known).map(str::to_owned),
         ..Selection::default()
     };
+
+    // The spec's restore applies only to the cluster that it names. It has begun once its set has a claim.
     if let Some((_, set)) = restore.filter(|(id, _)| Some(*id) == marked.or(known)) {
         if sets.get(set).is_some_and(|marks| marks.has_claim) {
             selection.active = set.clone();
             selection.replacing = selection.cluster.take();
         } else {
-            selection.is_replaced = true;
+            selection.awaits_restore = true;
         }
     }
+
     if marked.is_some() {
         // A set without any mark may have lost its annotations, and have data.
         let attempts = sets
@@ -85,7 +95,7 @@ pub fn select(
 impl Selection {
     /// Returns the ID of the members' cluster once it exists. `answered` is the ID that a member
     /// reports.
-    pub fn cluster_made(&self, answered: Option<&str>) -> Option<String> {
+    pub fn existing_cluster_id(&self, answered: Option<&str>) -> Option<String> {
         let id = self.cluster.as_deref().or(answered);
         id.filter(|_| self.replacing.is_none()).map(str::to_owned)
     }

@@ -117,6 +117,7 @@ impl VolumeGrowth<'_> {
         let Some(capacity_bytes) = self.capacity_bytes else {
             return;
         };
+
         // The most that this spec can have requested.
         let grown = self
             .wanted
@@ -129,6 +130,7 @@ impl VolumeGrowth<'_> {
         if is_set_back && bytes_max <= capacity_bytes {
             return;
         }
+
         let target_bytes = if is_set_back {
             bytes_max
         } else {
@@ -148,6 +150,7 @@ impl VolumeGrowth<'_> {
         }
     }
 
+    /// The size to request: that of the spec, or one automatic expansion more if the disk is almost full.
     fn target_bytes(&self, capacity_bytes: u64) -> u64 {
         let requested = self.requested_bytes;
         let at_least = self.wanted.bytes.max(requested);

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_crds::backup::{BackupPhase, ImBackupScheduleStatus, ImBackupSpec};
 use carillon_crds::cluster::status::HIBERNATED;
-use carillon_crds::schedule::Schedule;
+use carillon_crds::schedule::{Schedule, ScheduleError};
 use carillon_crds::{ImBackup, ImBackupSchedule};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -63,6 +63,7 @@ pub fn plan<'a>(
         .last_schedule_time
         .clone()
         .or(resource.creation_timestamp());
+    // Only the latest missed time gets a backup, and only after all earlier backups have ended.
     let due = active
         .and_then(|schedule| schedule.last(now))
         .filter(|due| {
@@ -70,13 +71,53 @@ pub fn plan<'a>(
                 && backups.iter().all(|backup| has_ended(backup))
         });
 
+    let (is_ready, reason, message) = readiness(resource, &schedule, cluster, &backups);
+    let states = [
+        condition_state("Ready", is_ready, reason, &message),
+        condition_state(
+            "Stalled",
+            !is_ready && reason != "ClusterNotFound",
+            reason,
+            &message,
+        ),
+    ];
+
+    let generation = resource.metadata.generation;
+    let last_success = backups
+        .iter()
+        .filter_map(|backup| point_in_time(backup))
+        .max();
+    SchedulePlan {
+        create: due.map(|due| backup(resource, due)),
+        purge: active
+            .map(|_| expired(resource, &backups, now))
+            .unwrap_or_default(),
+        status: ImBackupScheduleStatus {
+            observed_generation: generation,
+            last_schedule_time: due.map(Time).or(before.last_schedule_time),
+            next_schedule_time: active.and_then(|schedule| schedule.next(now)).map(Time),
+            last_success_time: last_success.map(Time),
+            conditions: conditions::with_times(states, generation, &Time(now), &before.conditions),
+        },
+    }
+}
+
+/// Returns whether a schedule is Ready, with the reason and the message. `backups` begins with the newest.
+fn readiness(
+    resource: &ImBackupSchedule,
+    schedule: &Result<Schedule, ScheduleError>,
+    cluster: ClusterState,
+    backups: &[&ImBackup],
+) -> (bool, &'static str, String) {
+    let spec = &resource.spec;
     // A backup that is being retried counts, too: it fails only after an hour.
     let mut results = backups
         .iter()
         .filter_map(|backup| Some((*backup, ready(backup)?)));
     let last = results.find(|(one, ready)| has_ended(one) || ready.reason == RETRYING);
     let failed = last.filter(|(one, _)| phase(one) != BackupPhase::Succeeded);
-    let (is_ready, reason, message) = match (&schedule, failed) {
+
+    match (schedule, failed) {
         (Err(error), _) => (false, "InvalidSpec", format!("spec.{error}")),
         (Ok(_), _) if spec.suspend => (true, "Suspended", "spec.suspend is true".to_owned()),
         (Ok(_), _) if cluster == ClusterState::Hibernated => {
@@ -95,33 +136,6 @@ pub fn plan<'a>(
             (false, "BackupFailed", message)
         }
         (Ok(_), None) => (true, "Scheduled", "the next backup is scheduled".to_owned()),
-    };
-    let states = [
-        condition_state("Ready", is_ready, reason, &message),
-        condition_state(
-            "Stalled",
-            !is_ready && reason != "ClusterNotFound",
-            reason,
-            &message,
-        ),
-    ];
-    let generation = resource.metadata.generation;
-    let last_success = backups
-        .iter()
-        .filter_map(|backup| point_in_time(backup))
-        .max();
-    SchedulePlan {
-        create: due.map(|due| backup(resource, due)),
-        purge: active
-            .map(|_| expired(resource, &backups, now))
-            .unwrap_or_default(),
-        status: ImBackupScheduleStatus {
-            observed_generation: generation,
-            last_schedule_time: due.map(Time).or(before.last_schedule_time),
-            next_schedule_time: active.and_then(|schedule| schedule.next(now)).map(Time),
-            last_success_time: last_success.map(Time),
-            conditions: conditions::with_times(states, generation, &Time(now), &before.conditions),
-        },
     }
 }
 
@@ -148,6 +162,7 @@ fn expired<'a>(
         age.zip(retention.keep_within)
             .is_some_and(|(age, within)| age < std::time::Duration::from(within))
     };
+
     // Restored resources have new creation times, in any order.
     let mut complete: Vec<&ImBackup> = in_phase(BackupPhase::Succeeded).collect();
     complete.sort_by_key(|backup| Reverse(point_in_time(backup)));
@@ -165,7 +180,8 @@ fn expired<'a>(
         let is_last_verified = is_verified && verified.insert(cluster_id);
         *count > retention.keep_last.max(1) && !is_last_verified
     });
-    // One that has lost files may get them back. It stays until newer ones have replaced it.
+
+    // A backup whose store has lost files may get them back. It stays until newer ones have replaced it.
     let mut newer = 0;
     let failed = backups.iter().copied().filter(move |backup| {
         newer += u32::from(phase(backup) == BackupPhase::Succeeded);

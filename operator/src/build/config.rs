@@ -4,8 +4,8 @@
 
 use carillon_crds::cluster::spec::Section;
 use carillon_crds::cluster::{
-    ColdTier, Encryption, ImClusterSpec, Media, NodeConfig, Review, Role, SearchAttribute,
-    SearchLanguage, Webhooks,
+    Auth, Backups, ColdTier, Encryption, ImClusterSpec, Media, NodeConfig, Restore, Review, Role,
+    SearchAttribute, SearchLanguage, Webhooks,
 };
 use carillon_crds::quantity;
 use carillon_operator_plan::MemberName;
@@ -61,6 +61,7 @@ impl NodeFiles {
 pub fn files(context: &Context<'_>) -> Result<NodeFiles, toml::ser::Error> {
     let mut common = common(context);
     let unsupported_field = remove_newer(&mut common, &context.version, NEW_SETTINGS);
+
     let mut bootstrap = common.clone();
     bootstrap.insert("initial_peers".to_owned(), initial_peers(context));
     // Only a new cluster reads these values. Later the operator changes the cluster settings.
@@ -70,12 +71,13 @@ pub fn files(context: &Context<'_>) -> Result<NodeFiles, toml::ser::Error> {
     if let Some(shards) = spec.shards {
         shape["shards"] = json!(shards);
     }
-    // Not in the other file: a change of the role must restart no member.
+    // The join file lacks the role, because each change of that file restarts the members.
     if spec.role == Role::Standby
         && let Some(restore) = bootstrap.get_mut("restore")
     {
         restore["standby"] = json!(true);
     }
+
     let mut join = common;
     let service = names::host(&names::admin_service(context.name), context.namespace);
     // The join token comes from the environment, once it exists. A node that has its ID on its
@@ -85,6 +87,7 @@ pub fn files(context: &Context<'_>) -> Result<NodeFiles, toml::ser::Error> {
         "join".to_owned(),
         json!({"peers": peers, "token": NO_TOKEN}),
     );
+
     Ok(NodeFiles {
         bootstrap: toml::to_string(&bootstrap)?,
         join: toml::to_string(&join)?,
@@ -107,12 +110,14 @@ fn initial_peers(context: &Context<'_>) -> Value {
         .collect()
 }
 
+/// The settings of both files. The operator's own ones replace those of `spec.config`.
 fn common(context: &Context<'_>) -> Map<String, Value> {
     let spec = &context.cluster.spec;
     let mut all = sections(&spec.config);
     let mut set = |name: &str, value: Value| {
         all.insert(name.to_owned(), value);
     };
+
     set(
         "cluster_name",
         json!(names::cluster(context.namespace, context.name)),
@@ -129,6 +134,7 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
     }
     let stop_s = stop_s(spec);
     set("shutdown_timeout", json!(format!("{stop_s}s")));
+
     // These addresses serve IPv4, too, also on a kernel without IPv6.
     let mut listen = json!({
         "client": format!("[::]:{CLIENT_PORT}"),
@@ -149,42 +155,14 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
         "placement",
         json!({"zones_file": format!("{ZONES_DIR}/zones")}),
     );
+
     set("tls", tls(spec.tls.serving_certificate.is_some()));
     if let Some(auth) = &spec.auth {
-        let mut table = Map::new();
-        if auth.jwks.is_some() {
-            table.insert("jwks".to_owned(), json!(format!("{AUTH_DIR}/jwks")));
-        }
-        if auth.api_keys.is_some() {
-            table.insert("api_keys".to_owned(), json!(format!("{AUTH_DIR}/api-keys")));
-        }
-        let texts = [
-            ("user_claim", auth.user_claim.clone()),
-            ("issuer", auth.issuer.clone()),
-            ("audience", auth.audience.clone()),
-            ("clock_skew", auth.clock_skew.map(|skew| skew.to_string())),
-        ];
-        for (name, text) in texts {
-            if let Some(text) = text {
-                table.insert(name.to_owned(), json!(text));
-            }
-        }
-        if !auth.issuers.is_empty() {
-            let entries = auth::issuers(auth, AUTH_DIR);
-            table.insert("issuers".to_owned(), clean(&entries));
-        }
-        set("auth", Value::Object(table));
+        set("auth", auth_section(auth));
     }
+
     if spec.search.enabled {
-        let mut search = merged(&spec.config.search, json!({"enabled": true}));
-        if !spec.search.attributes.is_empty() {
-            search["attributes"] = attributes(&spec.search.attributes);
-        }
-        if let Some(languages) = &spec.search.languages {
-            let name = |language: &SearchLanguage| format!("{language:?}").to_lowercase();
-            search["languages"] = json!(Vec::from_iter(languages.iter().map(name)));
-        }
-        set("search", search);
+        set("search", search(spec));
     }
     if let Some(webhooks) = &spec.webhooks {
         set("webhooks", self::webhooks(webhooks));
@@ -192,6 +170,7 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
     if let Some(section) = spec.push.as_ref().map(push::section) {
         set("push", clean(&section));
     }
+
     if let Some(media) = &spec.media {
         set("media", self::media(media));
     }
@@ -201,11 +180,59 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
     if !spec.config.abandoned_stores.is_empty() {
         set("abandoned_stores", json!(spec.config.abandoned_stores));
     }
-    let archive = spec.backups.as_ref();
-    if let Some(own) = archive.and_then(|backups| backups.encryption.as_ref()) {
+    if let Some(backups) = &spec.backups {
+        add_backup_sections(backups, &mut set);
+    }
+    if let Some(restore) = &spec.restore {
+        set("restore", self::restore(restore));
+    }
+    all
+}
+
+fn auth_section(auth: &Auth) -> Value {
+    let mut table = Map::new();
+    if auth.jwks.is_some() {
+        table.insert("jwks".to_owned(), json!(format!("{AUTH_DIR}/jwks")));
+    }
+    if auth.api_keys.is_some() {
+        table.insert("api_keys".to_owned(), json!(format!("{AUTH_DIR}/api-keys")));
+    }
+    let texts = [
+        ("user_claim", auth.user_claim.clone()),
+        ("issuer", auth.issuer.clone()),
+        ("audience", auth.audience.clone()),
+        ("clock_skew", auth.clock_skew.map(|skew| skew.to_string())),
+    ];
+    for (name, text) in texts {
+        if let Some(text) = text {
+            table.insert(name.to_owned(), json!(text));
+        }
+    }
+    if !auth.issuers.is_empty() {
+        let entries = auth::issuers(auth, AUTH_DIR);
+        table.insert("issuers".to_owned(), clean(&entries));
+    }
+    Value::Object(table)
+}
+
+fn search(spec: &ImClusterSpec) -> Value {
+    let mut search = merged(&spec.config.search, json!({"enabled": true}));
+    if !spec.search.attributes.is_empty() {
+        search["attributes"] = attributes(&spec.search.attributes);
+    }
+    if let Some(languages) = &spec.search.languages {
+        let name = |language: &SearchLanguage| format!("{language:?}").to_lowercase();
+        search["languages"] = json!(Vec::from_iter(languages.iter().map(name)));
+    }
+    search
+}
+
+/// Passes the sections that come from `spec.backups` to `set`.
+fn add_backup_sections(backups: &Backups, set: &mut impl FnMut(&str, Value)) {
+    if let Some(own) = &backups.encryption {
         set("backups", json!({"encryption": encryption(own)}));
     }
-    if let Some(archive) = archive.and_then(|backups| backups.log_archive.as_ref()) {
+    if let Some(archive) = &backups.log_archive {
         let table = json!({
             "store": archive.store,
             "interval": archive.interval.to_string(),
@@ -213,26 +240,26 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
         });
         set("log_archive", table);
     }
-    if let Some(ledger) = archive.and_then(|backups| backups.ledger.as_ref()) {
+    if let Some(ledger) = &backups.ledger {
         set("ledger", json!({"store": ledger.store}));
     }
-    if let Some(restore) = &spec.restore {
-        let mut table = json!({"store": restore.store});
-        if let Some(target_time) = &restore.target_time {
-            table["target_time"] = json!(target_time);
-        }
-        if let Some(backup) = &restore.backup {
-            table["backup"] = json!(backup);
-        }
-        if let Some(store) = &restore.ledger_store {
-            table["ledger_store"] = json!(store);
-        }
-        if restore.omit_ledger == Some(true) {
-            table["omit_ledger"] = json!(true);
-        }
-        set("restore", table);
+}
+
+fn restore(restore: &Restore) -> Value {
+    let mut table = json!({"store": restore.store});
+    if let Some(target_time) = &restore.target_time {
+        table["target_time"] = json!(target_time);
     }
-    all
+    if let Some(backup) = &restore.backup {
+        table["backup"] = json!(backup);
+    }
+    if let Some(store) = &restore.ledger_store {
+        table["ledger_store"] = json!(store);
+    }
+    if restore.omit_ledger == Some(true) {
+        table["omit_ledger"] = json!(true);
+    }
+    table
 }
 
 /// A section of `spec.config`, overridden by the operator's own settings.
@@ -348,13 +375,13 @@ fn encryption(encryption: &Encryption) -> Value {
     clean(&json!({"mode": mode, "kms_key_id": encryption.kms_key_id}))
 }
 
-fn tls(of_clients: bool) -> Value {
+fn tls(has_serving_certificate: bool) -> Value {
     let mut tls = json!({
         "ca": format!("{TLS_DIR}/ca.crt"),
         "certificate": format!("{TLS_DIR}/tls.crt"),
         "key": format!("{TLS_DIR}/tls.key"),
     });
-    if of_clients {
+    if has_serving_certificate {
         tls["clients"] = json!({
             "certificate": format!("{CLIENT_TLS_DIR}/tls.crt"),
             "key": format!("{CLIENT_TLS_DIR}/tls.key"),
@@ -402,6 +429,7 @@ fn without_nulls<'a>(
         .collect()
 }
 
+/// Removes all nulls, at any depth: TOML has none.
 fn clean(value: &Value) -> Value {
     match value {
         Value::Object(table) => Value::Object(without_nulls(table)),

@@ -1,4 +1,4 @@
-//! The Pod and the volume claims of a member.
+//! Builds the Pod and the volume claims of a member, and the preflight Pod that checks a new spec.
 
 use carillon_crds::cluster::{ImClusterSpec, Spread};
 use carillon_crds::{ImCluster, quantity};
@@ -41,7 +41,7 @@ const DEFAULT_REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "256Mi"
 /// member, and in how they start with an empty volume.
 pub fn revision(context: &Context<'_>, files: &NodeFiles) -> Revision {
     let placeholder = MemberName::new(context.name, 0);
-    // All that only the bootstrap file has is for the creation of the cluster.
+    // The bootstrap file does not count: its own settings matter only for the creation of the cluster.
     let files = NodeFiles {
         bootstrap: String::new(),
         join: files.join.clone(),
@@ -62,6 +62,7 @@ pub fn pod(context: &Context<'_>, files: &NodeFiles, member: &MemberName, start:
         metadata["labels"][key] = json!(value);
     }
     metadata["labels"][MEMBER_LABEL] = json!(member.as_str());
+
     // Raft and the operator use their own TLS, and must not wait for a proxy. The proxy must outlive
     // the node's drain.
     let own_ports = format!("{PEER_PORT},{ADMIN_PORT}");
@@ -73,6 +74,8 @@ pub fn pod(context: &Context<'_>, files: &NodeFiles, member: &MemberName, start:
     for (key, value) in &template.annotations {
         metadata["annotations"][key] = json!(value);
     }
+
+    // These come after the template's annotations, so that the template cannot replace them.
     metadata["annotations"][DEFAULT_CONTAINER_ANNOTATION] = json!(NODE_CONTAINER);
     metadata["annotations"][REVISION_ANNOTATION] = json!(revision(context, files).0);
     metadata["annotations"][VERSION_ANNOTATION] = json!(context.version);
@@ -83,6 +86,7 @@ pub fn pod(context: &Context<'_>, files: &NodeFiles, member: &MemberName, start:
         Start::Bootstrap { .. } => "bootstrap",
         Start::Join => "join",
     });
+
     let rest = json!({"spec": spec(context, files, member, start)});
     Object::new(POD, member.to_string(), metadata, rest)
 }
@@ -172,6 +176,8 @@ pub fn preflight(
     // The check does not depend on the zone, and does not wait for one.
     metadata["annotations"] = json!({PLACEMENT_ANNOTATION: format!("{name} ")});
     metadata["annotations"]["linkerd.io/inject"] = json!("disabled");
+
+    // Start from the Pod of a member, and remove what the check does not need.
     let mut pod = spec(context, files, member, &Start::Join);
     let mut node = pod["containers"][0].take();
     merge_by(
@@ -179,21 +185,26 @@ pub fn preflight(
         &mut node["env"],
         &[json!({"name": HOST_VARIABLE, "value": name})],
     );
+
     let (mut volumes, mut mounts) = (volumes(context, files, member), mounts(context));
     if checks_backup || new_stores.is_some() {
-        // The way to the store may need them, for a CA, a token or a NetworkPolicy.
+        // Access to a store may need the template's volumes and labels: for a CA, a token or a NetworkPolicy.
         (volumes, mounts) = (pod["volumes"].take(), node["volumeMounts"].take());
         for (key, value) in &context.cluster.spec.pod_template.labels {
             metadata["labels"][key] = json!(value);
         }
     }
+
+    // Keep only the volumes with configuration or Secrets, and so no claim of a member.
     let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
     let (mut volumes, mut mounts) = (items(&volumes), items(&mounts));
     let sources = ["secret", "configMap", "projected", "downwardAPI"];
     volumes.retain(|volume| sources.iter().any(|source| volume.get(source).is_some()));
     mounts.retain(|mount| volumes.iter().any(|volume| volume["name"] == mount["name"]));
     pod["volumes"] = json!(volumes);
-    // The check of a backup needs the whole configuration.
+
+    // To try only the new stores, the Pod reads a reduced configuration from its own annotation. The check
+    // of a backup needs the whole configuration instead.
     if let Some(files) = new_stores.filter(|_| !checks_backup) {
         metadata["annotations"][CONFIG_ANNOTATION] = json!(files.join);
         let config = json!({"name": "config", "downwardAPI": {"items": [{
@@ -202,17 +213,8 @@ pub fn preflight(
         }]}});
         merge_by("name", &mut pod["volumes"], &[config]);
     }
-    let config = format!("{CONFIG_DIR}/{JOIN_FILE}");
-    let mut command = if checks_backup {
-        let bytes = quantity::bytes(&context.cluster.spec.storage.size).unwrap_or(u64::MAX);
-        let disk = format!("--disk-bytes={bytes}");
-        json!([PROGRAM, "--check-restore", disk, "--config", config])
-    } else {
-        json!([PROGRAM, "--check", "--config", config])
-    };
-    if let Value::Array(words) = &mut command {
-        words.extend(new_stores.map(|_| json!("--check-stores")));
-    }
+
+    let command = check_command(context, checks_backup, new_stores);
     pod["containers"] = json!([{
         "name": NODE_CONTAINER,
         "image": node["image"],
@@ -233,17 +235,39 @@ pub fn preflight(
         &mut pod["containers"],
         &image_checks(context, &node),
     );
-    // The next attempt reads a corrected Secret.
+
+    // A failed check restarts, so it passes once a user has corrected a Secret.
     pod["restartPolicy"] = json!("OnFailure");
     pod["terminationGracePeriodSeconds"] = json!(0);
     pod["affinity"] = json!({"nodeAffinity": pod["affinity"]["nodeAffinity"]});
     pod["topologySpreadConstraints"] = json!([]);
     pod["initContainers"] = json!([]);
+
     let mut pod = Object::new(POD, name, metadata, json!({"spec": pod}));
     if let Some((old, _)) = super::restore_in_place(context.cluster).filter(|_| checks_backup) {
         set_replaced_cluster(old, &mut pod);
     }
     pod
+}
+
+/// The command of a [`preflight`] Pod.
+fn check_command(
+    context: &Context<'_>,
+    checks_backup: bool,
+    new_stores: Option<&NodeFiles>,
+) -> Value {
+    let config = format!("{CONFIG_DIR}/{JOIN_FILE}");
+    let mut command = if checks_backup {
+        let bytes = quantity::bytes(&context.cluster.spec.storage.size).unwrap_or(u64::MAX);
+        let disk = format!("--disk-bytes={bytes}");
+        json!([PROGRAM, "--check-restore", disk, "--config", config])
+    } else {
+        json!([PROGRAM, "--check", "--config", config])
+    };
+    if let Value::Array(words) = &mut command {
+        words.extend(new_stores.map(|_| json!("--check-stores")));
+    }
+    command
 }
 
 /// For each init container and sidecar, a container that only pulls its image. Its command does not
@@ -333,6 +357,7 @@ fn spec(context: &Context<'_>, files: &NodeFiles, member: &MemberName, start: &S
             }));
         }
     }
+
     let mut pod = json!({
         "serviceAccountName": template.service_account_name.as_deref().unwrap_or(context.name),
         "automountServiceAccountToken": false,
@@ -352,6 +377,7 @@ fn spec(context: &Context<'_>, files: &NodeFiles, member: &MemberName, start: &S
         "containers": [container(context, member, start)],
         "volumes": volumes(context, files, member),
     });
+
     if !template.node_selector.is_empty() {
         pod["nodeSelector"] = json!(template.node_selector);
     }
@@ -412,13 +438,16 @@ fn container(context: &Context<'_>, member: &MemberName, start: &Start) -> Value
         Start::Join => JOIN_FILE,
     };
     let config = format!("{CONFIG_DIR}/{file}");
-    // This is without the time for streams. The hook adds that as they leave, and a node that fails
-    // its probes hangs and moves none.
+
+    // This grace period lacks the time to move client streams away. The preStop hook adds that time as
+    // the streams leave. A node that fails its probes hangs, and moves no stream.
     let grace_s = spec.pod_template.termination_grace_period_seconds;
     let drain_s = grace_s - stop_s(spec);
+
     let get = |path: &str| json!({"path": path, "port": "http"});
     // Not over HTTP: other Pods can reach that port, and a failed probe restarts the node.
     let is_live = json!({"command": [PROGRAM, "probe", "live", "--config", config]});
+
     let port = |name: &str, number: u16| json!({"name": name, "containerPort": number});
     let mut ports = vec![
         port("client", CLIENT_PORT),
@@ -428,6 +457,7 @@ fn container(context: &Context<'_>, member: &MemberName, start: &Start) -> Value
     ];
     ports.extend(spec.web.as_ref().map(|_| port("web", WEB_PORT)));
     ports.extend(spec.console.as_ref().map(|_| port("console", CONSOLE_PORT)));
+
     json!({
         "name": NODE_CONTAINER,
         "image": context.image,
@@ -486,6 +516,7 @@ fn environment(context: &Context<'_>, member: &MemberName, start: &Start) -> Val
             "value": format!("{host}:{PEER_PORT}"),
         }),
     ];
+
     if let Some(host) = context.public_host(member) {
         let public = |name: &str, port: u16| {
             let name = format!("CARILLON_NODE__ADVERTISE__PUBLIC_{name}");
@@ -496,6 +527,7 @@ fn environment(context: &Context<'_>, member: &MemberName, start: &Start) -> Val
         all.extend(web.map(|_| public("WEB", WEB_PORT)));
     }
     all.extend(stores::environment(&context.cluster.spec));
+
     match start {
         Start::Bootstrap { node } => {
             // The kubelet reads the annotation again for each start of the container.

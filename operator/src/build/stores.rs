@@ -42,6 +42,7 @@ macro_rules! access {
     };
 }
 
+/// The ServiceAccount that provides the credentials of a store without a Secret.
 fn identity<'a>(spec: &'a ImClusterSpec, secret: Option<&SecretRef>) -> Option<&'a str> {
     let account = spec.pod_template.service_account_name.as_deref();
     account.filter(|_| secret.is_none())

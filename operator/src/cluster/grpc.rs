@@ -204,6 +204,8 @@ impl Admin for GrpcAdmin {
         let shards = self.call(proto::ListShardsRequest { shard_id: None }).await;
         let moves = self.call(proto::ListMovesRequest {}).await;
         let nodes = nodes?.nodes;
+
+        // For a node that is not being drained, the same call says what a drain would break.
         let mut drains = BTreeMap::new();
         for node in &nodes {
             let due = report::member(addresses, node).is_some_and(|name| restarts.contains(&name));
@@ -219,6 +221,7 @@ impl Admin for GrpcAdmin {
             let drain = self.call(asked).await?;
             drains.insert(node.node_id, drain);
         }
+
         let answers = Answers {
             cluster,
             nodes,

@@ -21,6 +21,7 @@ use crate::build::names;
 /// always in flight.
 const BEHIND_ENTRIES_MAX: u64 = 256;
 
+/// The responses of the admin API that make up one observation.
 pub struct Answers {
     pub cluster: proto::GetClusterResponse,
     pub nodes: Vec<proto::NodeStatus>,
@@ -38,13 +39,24 @@ pub fn member(addresses: &MemberAddresses<'_>, node: &proto::NodeStatus) -> Opti
     (host == names::host(service, addresses.namespace)).then_some(name)
 }
 
-pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterReport {
+/// The health of all shards.
+struct ShardHealth {
+    /// The counts for the status, without the meta group.
+    shards: ShardsStatus,
+    /// Number of shards without a leader, including the meta group.
+    leaderless: u32,
+    /// IDs of the nodes with a replica that is unreachable or lags.
+    behind: BTreeSet<u64>,
+}
+
+fn shard_health(answers: &Answers) -> ShardHealth {
     let mut leaderless = 0;
     let mut shards = ShardsStatus {
         moving: answers.moves as u32,
         ..ShardsStatus::default()
     };
     let mut behind = BTreeSet::new();
+
     for shard in &answers.shards {
         let lacking = lacking(shard);
         let short = !lacking.is_empty()
@@ -52,7 +64,7 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
         behind.extend(lacking);
         let led = shard.available;
         leaderless += u32::from(!led);
-        // The status does not count the meta group.
+        // The status does not count the meta group, which has the ID 0.
         if shard.shard_id != 0 {
             shards.total += 1;
             shards.leaderless += u32::from(!led);
@@ -60,13 +72,29 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
             shards.healthy += u32::from(led && !short);
         }
     }
+
     shards.summary = format!("{}/{}", shards.total - shards.leaderless, shards.total);
+    ShardHealth {
+        shards,
+        leaderless,
+        behind,
+    }
+}
+
+pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterReport {
+    let ShardHealth {
+        shards,
+        leaderless,
+        behind,
+    } = shard_health(answers);
+
     let names = answers.nodes.iter();
     let names = names.filter_map(|node| Some((node.node_id, member(addresses, node)?)));
     let names: BTreeMap<u64, MemberName> = names.collect();
     let listed = answers.shards.iter().filter(|shard| shard.shard_id != 0);
     let work = answers.cluster.placement.as_ref();
     let nodes = answers.nodes.iter();
+
     ClusterReport {
         cluster: ClusterObservation {
             id: answers.cluster.cluster_id.clone(),
@@ -90,7 +118,7 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
                 some => Some(NodeId(some)),
             },
             role: cluster_role(&answers.cluster),
-            // The diagnosis has them.
+            // They come from another call, `ListProblems`. The reconciler fills them in.
             mismatches: BTreeMap::new(),
         },
         source: answers.cluster.standby.as_ref().map(|standby| {
@@ -184,6 +212,7 @@ fn shard_report(shard: &proto::ShardStatus, names: &BTreeMap<u64, MemberName>) -
         "" => replica.member.clone(),
         zone => format!("{}({zone})", replica.member),
     });
+
     let status = ImShardStatus {
         state: twin!(shard.state(), proto::ShardState => ShardState {
             Healthy, Moving, Splitting, Merging, OverReplicated, UnderReplicated, Recovering,

@@ -133,7 +133,8 @@ pub fn placement(
     }
 }
 
-/// `replicas` has the number of replicas of each shard.
+/// Describes the work that remains until the shards meet the settings. `replicas` has the number
+/// of replicas of each shard.
 fn required_work(
     managed: &ClusterSettings,
     rebalances: bool,
@@ -147,18 +148,22 @@ fn required_work(
             "{done} of {total} shards have the replication factor {factor}"
         ));
     }
-    // The cluster does not tell the moves for these from those for balance, so all moves count.
+
+    // With rules or leader zones, all moves count: the cluster does not say which ones only improve the
+    // balance.
     let has_preferences =
         !managed.rules.is_empty() || !managed.shards.preferred_leader_zones.is_empty();
     let shards_min = managed.shards.shards_min;
     if !has_preferences && shards_min.is_none_or(|min| min as usize == total) {
         return None;
     }
-    // The work of an older map may not know the settings.
+
+    // Work that was planned for an older cluster map may not include the new settings.
     let work = cluster.placement.as_ref();
     let Some(work) = work.filter(|work| work.map_epoch >= cluster.map_epoch) else {
         return Some("the cluster plans its next steps".to_owned());
     };
+
     let (splits, merges) = (work.splits, work.merges);
     let (moves, leaders) = (work.moves, work.leader_changes);
     if splits + merges > 0 {

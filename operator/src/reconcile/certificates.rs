@@ -37,10 +37,11 @@ impl<C: Connect> Reconciler<C> {
         let now = i64::try_from(now_s()).unwrap_or(i64::MAX);
         let secrets = Secrets::new(&self.applier, context, now);
         for _ in 0..STEPS_MAX {
+            // A rotation step changes the trust bundle or the issuer, so update the certificates again.
             self.must_lead()?;
             let mut ca_secret = secrets.ca_state().await?;
             let made = secrets
-                .leaves(&ca_secret, members, &self.cluster_domain)
+                .issue_leaf_certificates(&ca_secret, members, &self.cluster_domain)
                 .await?;
             for name in &made.renewed {
                 let note = format!("issued certificate {name}");
@@ -48,6 +49,8 @@ impl<C: Connect> Reconciler<C> {
                     .normal(context.cluster, "CertificateIssued", &note)
                     .await;
             }
+
+            // The next step may depend on what the members trust. Then ask them, and decide again.
             let kept = ca_secret
                 .ca_state
                 .rotation_state()
@@ -55,7 +58,7 @@ impl<C: Connect> Reconciler<C> {
             let mut next = rotation::decide(&kept, &ca_secret.wanted, now_s(), None);
             if let RotationStep::Check(check) = next {
                 let mut answers = self
-                    .ask(context, &secrets, &ca_secret, &made.operator, check)
+                    .check_members(context, &secrets, &ca_secret, &made.operator, check)
                     .await?;
                 // A member in `lacking` gets its next certificate only after the switch, so it
                 // cannot learn the new CA before. Do not wait for it: otherwise the rotation would
@@ -63,13 +66,15 @@ impl<C: Connect> Reconciler<C> {
                 answers.retain(|name, _| !made.lacking.contains(name));
                 next = rotation::decide(&kept, &ca_secret.wanted, now_s(), Some(&answers));
             }
+
             cache.certificates = Some(CertificateStatus {
                 ca_not_after: to_time(made.ca_expires_s),
-                next_not_after: to_time(made.first_ends_s),
+                next_not_after: to_time(made.earliest_expiry_s),
                 rotation: None,
             });
             cache.credentials = Some(made.operator);
             cache.rotation = None;
+
             match &next {
                 RotationStep::Idle | RotationStep::Check(_) => return Ok(()),
                 RotationStep::Wait { reason, for_s } => {
@@ -90,7 +95,7 @@ impl<C: Connect> Reconciler<C> {
                     self.must_lead()?;
                     secrets.advance(&mut ca_secret, &next).await?;
                     tracing::info!(step = ?next, "CA rotation step done");
-                    if let Some((reason, note)) = told(&next) {
+                    if let Some((reason, note)) = rotation_event(&next) {
                         self.events.normal(context.cluster, reason, note).await;
                     }
                     // If this reconciliation ends here, the next one continues at once.
@@ -106,7 +111,7 @@ impl<C: Connect> Reconciler<C> {
 
     /// Checks every member that has a Pod. The Pods are read from the API server, because the watch
     /// may not have the newest ones yet.
-    async fn ask(
+    async fn check_members(
         &self,
         context: &Context<'_>,
         secrets: &Secrets<'_>,
@@ -121,6 +126,7 @@ impl<C: Connect> Reconciler<C> {
             ..Objects::default()
         };
         let kubernetes = observe::parse(context.cluster, &objects);
+
         let running: BTreeSet<MemberName> = kubernetes
             .pods
             .iter()
@@ -132,6 +138,7 @@ impl<C: Connect> Reconciler<C> {
             .iter()
             .map(|endpoint| (endpoint.host.clone(), endpoint))
             .collect();
+
         let asked = running.into_iter().map(|name| {
             let host = crate::build::names::host(name.as_str(), context.namespace);
             let endpoint = endpoints.get(&host).copied();
@@ -149,7 +156,8 @@ impl<C: Connect> Reconciler<C> {
     }
 }
 
-fn told(next: &RotationStep) -> Option<(&'static str, &'static str)> {
+/// The reason and the note of the event for a completed step.
+fn rotation_event(next: &RotationStep) -> Option<(&'static str, &'static str)> {
     match next {
         RotationStep::Begin => Some((
             "CAPublished",

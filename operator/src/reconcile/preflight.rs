@@ -1,4 +1,8 @@
 //! Runs the preflight of a spec, and decides when a change of the operator is rolled out.
+//!
+//! The preflight checks that Pods of a new spec can start, before a member stops for it. First the
+//! operator checks the Secrets and makes a dry run of a Pod. Then a *preflight Pod* runs the node's own
+//! check of the configuration.
 
 use std::time::Instant;
 
@@ -17,10 +21,10 @@ use crate::observe::Kubernetes;
 use crate::queue::key;
 use crate::{apply, maintenance, preflight, specs};
 
-/// Returns a running member that must stop for the spec, unless another one shows that it works.
+/// Returns a running member that must stop for the spec, unless a ready member has that spec already.
 /// Before a restore in place, returns any member.
 fn needs_check<'a>(desired: &DesiredState, observed: &'a ObservedState) -> Option<&'a MemberName> {
-    if observed.is_replaced {
+    if observed.awaits_restore {
         return observed.claims.keys().chain(observed.pods.keys()).next();
     }
     let mut pods = observed.pods.values();
@@ -52,6 +56,7 @@ fn member_to_check(
     if pods.any(|pod| pod.revision == desired.revision) {
         return None;
     }
+
     let has_changed = specs::last_good(context.cluster, observed).is_some_and(|(spec, image)| {
         let cluster = with_spec(context, spec);
         let good = Context {
@@ -76,7 +81,7 @@ fn with_spec(context: &Context<'_>, spec: ImClusterSpec) -> ImCluster {
 
 /// Whether the change may go on if its preflight Pod cannot run. A restore in place cannot be undone.
 fn may_skip(observed: &ObservedState) -> bool {
-    !observed.is_replaced
+    !observed.awaits_restore
 }
 
 impl<C: Connect> Reconciler<C> {
@@ -123,19 +128,22 @@ impl<C: Connect> Reconciler<C> {
             let mut pods = observed.pods.iter();
             let outdated = pods.find(|(_, pod)| pod.revision != desired.revision);
             // A new cluster has no ServiceAccount yet, so the API server would reject its Pod.
-            let missing = member.as_ref().filter(|_| observed.cluster_made.is_some());
+            let missing = member
+                .as_ref()
+                .filter(|_| observed.existing_cluster_id.is_some());
             let outdated = outdated.map(|(member, _)| member).or(missing);
             if let Err(error) = preflight::check(&self.client, context, files, outdated).await {
                 return Preflight::Failed(error.to_string());
             }
             cache.preflight_passed = Some((desired.revision.clone(), Instant::now()));
         }
+
         let is_skipped = cache.preflight_pod_rejected.as_ref() == Some(&desired.revision);
         let may_skip = may_skip(observed);
         if (is_skipped && may_skip) || member.is_none() {
             return Preflight::Passed;
         }
-        let name = pod::preflight_name(context, &desired.revision, observed.is_replaced);
+        let name = pod::preflight_name(context, &desired.revision, observed.awaits_restore);
         let mut pods = kubernetes.preflight_pods.iter();
         let pod = pods.find(|pod| pod.name_any() == name && !preflight::has_expired(pod, observed));
         pod.map_or(Preflight::Running, |pod| preflight::result(pod, may_skip))
@@ -151,7 +159,9 @@ impl<C: Connect> Reconciler<C> {
         cache: &mut ApplyCache,
     ) -> Result<(), ReconcileError> {
         let member = member_to_check(context, (desired, observed), kubernetes);
-        let name = pod::preflight_name(context, &desired.revision, observed.is_replaced);
+        let name = pod::preflight_name(context, &desired.revision, observed.awaits_restore);
+
+        // Delete the Pods of other specs, and those whose result is missing or too old.
         for pod in &kubernetes.preflight_pods {
             let is_void = preflight::was_evicted(pod) || preflight::has_expired(pod, observed);
             if member.is_none() || pod.name_any() != name || is_void {
@@ -168,12 +178,14 @@ impl<C: Connect> Reconciler<C> {
                 .await?;
             }
         }
-        // Wait until the others are gone: they count for a quota.
+
+        // Create a Pod only when all earlier ones are gone: they count for a quota.
         let exists = !kubernetes.preflight_pods.is_empty();
         let Some(member) = member.filter(|_| desired.preflight == Preflight::Running && !exists)
         else {
             return Ok(());
         };
+
         self.must_lead()?;
         let new_stores = specs::unchecked_stores(context.cluster, kubernetes).map(|spec| {
             config::files(&Context {
@@ -186,12 +198,13 @@ impl<C: Connect> Reconciler<C> {
             context,
             files,
             &member,
-            observed.is_replaced,
+            observed.awaits_restore,
             new_stores.as_ref(),
         );
+
         match self.applier.create(context.cluster, &pod).await {
-            // A quota or a policy may allow the members, but not this Pod. No data is deleted
-            // without its check.
+            // A quota or a policy may allow the members, but not this Pod. Only a restore in
+            // place must not continue then, because it deletes data.
             Err(error) if error.is_forbidden() && may_skip(observed) => {
                 cache.preflight_pod_rejected = Some(desired.revision.clone());
                 let note = format!("the rollout continues without its preflight Pod: {error}");

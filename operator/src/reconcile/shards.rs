@@ -3,7 +3,7 @@
 use kube::api::{Patch, PatchParams};
 
 use super::{ReconcileError, Reconciler};
-use crate::apply::{self, told};
+use crate::apply::{self, api_message};
 use crate::build::kinds::SHARD;
 use crate::build::{Context, FIELD_MANAGER};
 use crate::cluster::{ClusterReport, Connect};
@@ -33,7 +33,9 @@ impl<C: Connect> Reconciler<C> {
                         Patch::Apply(&object.body),
                     );
                     let error = api.patch(&object.name, &params, &patch).await.err();
-                    error.map(|error| format!("apply ImShard {}: {}", object.name, told(&error)))
+                    error.map(|error| {
+                        format!("apply ImShard {}: {}", object.name, api_message(&error))
+                    })
                 }
                 Change::Delete { name, uid } => {
                     let deleted = apply::delete(client, namespace, SHARD, &name, &uid, None).await;

@@ -15,6 +15,17 @@ use crate::secrets::{self, SecretsError};
 /// Time for which a reconciliation waits for the object store of the log archive.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Hashes everything whose change requires that the objects are applied again.
+fn inputs_hash(context: &Context<'_>, all: &[Object], files_in_use: &[String]) -> String {
+    let bodies: Vec<&serde_json::Value> = all.iter().map(|object| &object.body).collect();
+    // The certificates and the VAPID key are not in `all`. They depend on these.
+    let spec = &context.cluster.spec;
+    let (tls, per_member) = (&spec.tls, &spec.service.per_member);
+    let vapid = push::generated_secret(context);
+    let inputs = json!([bodies, files_in_use, tls, per_member, vapid]);
+    crate::build::hash(inputs.to_string().as_bytes())
+}
+
 impl<C: Connect> Reconciler<C> {
     /// Applies the objects outside of the members, unless they are up to date.
     pub(super) async fn apply_cluster_objects(
@@ -25,56 +36,68 @@ impl<C: Connect> Reconciler<C> {
         observation: &Observation<C::Admin>,
         cache: &mut ApplyCache,
     ) -> Result<(), ReconcileError> {
-        let bodies: Vec<&serde_json::Value> = all.iter().map(|object| &object.body).collect();
-        // The certificates depend on these.
-        let spec = &context.cluster.spec;
-        let (tls, per_member) = (&spec.tls, &spec.service.per_member);
-        let vapid = push::generated_secret(context);
-        let hash = crate::build::hash(
-            json!([bodies, observation.kubernetes.files, tls, per_member, vapid])
-                .to_string()
-                .as_bytes(),
-        );
-        let current = cache.is_current(&hash);
+        let hash = inputs_hash(context, all, &observation.kubernetes.files);
+        let is_current = cache.is_current(&hash);
         let now = Instant::now();
-        let rotates = cache
-            .rotation
-            .as_ref()
-            .is_some_and(|rotation| rotation.retry_at <= now);
-        let given = context.cluster.spec.tls.secret.is_some();
-        let looks = !cache.checked_recently();
+        // No watch reports a change of a provided CA, the join token or the log archive.
+        let is_poll_due = !cache.checked_recently();
+
+        let rotation = cache.rotation.as_ref();
+        let is_rotation_due = rotation.is_some_and(|rotation| rotation.retry_at <= now);
+        let has_provided_ca = context.cluster.spec.tls.secret.is_some();
         let mut certificates = Ok(());
-        if !current || rotates || (given && looks) {
+        if !is_current || is_rotation_due || (has_provided_ca && is_poll_due) {
             self.must_lead()?;
             certificates = self
                 .reconcile_certificates(context, inputs.members, cache)
                 .await;
         }
-        if (!current || looks || cache.join_token.is_none())
+
+        if (!is_current || is_poll_due || cache.join_token.is_none())
             && let Some(admin) = &observation.admin
             && let Ok(token) = admin.join_token().await
-            && (!current || cache.join_token.as_ref() != Some(&token))
+            && (!is_current || cache.join_token.as_ref() != Some(&token))
         {
             self.must_lead()?;
             let secret = secrets::join_token(context, &token);
             self.applier.apply(context.cluster, &secret).await?;
             cache.join_token = Some(token);
         }
+
         // A new archive has no range until its first backup is complete.
-        if looks || cache.archived_since.is_none() {
+        if is_poll_due || cache.archived_since.is_none() {
             self.read_archive(context, observation, cache).await;
         }
-        if looks && certificates.is_ok() {
+        if is_poll_due && certificates.is_ok() {
             cache.checked_at = Some(now);
         }
-        if current {
+        if is_current {
             return certificates;
         }
+
+        // Apply the objects even if the certificates have failed: a recreated Pod needs its configuration.
         self.must_lead()?;
+        let applied = self.apply_each(context, inputs, all).await;
+        certificates?;
+        applied?;
+
+        self.prune_unused(context, inputs, all).await?;
+        cache.applied(hash);
+        Ok(())
+    }
+
+    /// Creates the generated keys, and applies all objects. Continues after an error, and returns the first.
+    async fn apply_each(
+        &self,
+        context: &Context<'_>,
+        inputs: &ObjectInputs<'_>,
+        all: &[Object],
+    ) -> Result<(), ReconcileError> {
         let mut first_error = self.create_vapid_key(context).await.err();
         if let Err(error) = self.create_session_key(context).await {
             first_error.get_or_insert(error);
         }
+
         for object in all {
             match self.applier.apply(context.cluster, object).await {
                 Err(error) if object.kind == POD_MONITOR && error.is_overtaken() => {
@@ -96,11 +119,16 @@ impl<C: Connect> Reconciler<C> {
                 Ok(()) => {}
             }
         }
-        // The objects above are applied first: a Pod that is created again needs its configuration.
-        certificates?;
-        if let Some(error) = first_error {
-            return Err(error);
-        }
+        first_error.map_or(Ok(()), Err)
+    }
+
+    /// Deletes the ImCluster's shared objects that are not in `all`, unless a Pod still uses them.
+    async fn prune_unused(
+        &self,
+        context: &Context<'_>,
+        inputs: &ObjectInputs<'_>,
+        all: &[Object],
+    ) -> Result<(), ReconcileError> {
         for kind in objects::PRUNED {
             if inputs.missing_kinds.contains(&kind) {
                 continue;
@@ -113,7 +141,6 @@ impl<C: Connect> Reconciler<C> {
             };
             self.applier.prune(context.cluster, kind, kept).await?;
         }
-        cache.applied(hash);
         Ok(())
     }
 

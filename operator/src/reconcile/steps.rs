@@ -1,4 +1,7 @@
-//! Runs the steps of a plan.
+//! Runs the steps of a plan: each one is a request to the API server, or to the cluster's admin API.
+//!
+//! The *preflight* checks that Pods of a new spec can start. Until it has passed, missing Pods and
+//! volumes are built from an earlier spec that is known to work.
 
 use carillon_crds::ImCluster;
 use carillon_operator_plan::volume_sets::VolumeSet;
@@ -28,8 +31,8 @@ use crate::scaling;
 use crate::specs::{self, StoredCluster};
 use crate::watches;
 
-/// The grace period of a member without streams; `None` if it has some. The Pod's own period includes
-/// the time for streams, and a node that hangs would use all of it.
+/// The grace period of a member without client streams; `None` if it has some. The Pod's own period
+/// includes time to move streams away, and a node that hangs would use all of it.
 fn short_grace_s(
     cluster: &ImCluster,
     observed: &ObservedState,
@@ -48,8 +51,8 @@ fn assign_claim(set: &VolumeSet, replaces: Option<&str>, claim: &mut Object) {
     }
 }
 
-/// Until the spec has passed the preflight, returns the last good one, or else that of a ready member.
-/// A Pod that dies meanwhile starts with that one.
+/// Returns the spec for a Pod that must be recreated before the new spec has passed its preflight. That
+/// is the last good spec, or else the spec of a ready member. `None` means: use the current spec.
 fn running_spec<A>(
     cluster: &ImCluster,
     (desired, observation): (&DesiredState, &Observation<A>),
@@ -57,6 +60,7 @@ fn running_spec<A>(
     if desired.preflight == Preflight::Passed {
         return None;
     }
+
     let (spec, image) = specs::last_good(cluster, &observation.observed).or_else(|| {
         let mut pods = observation.observed.pods.values();
         let ready =
@@ -64,6 +68,7 @@ fn running_spec<A>(
         let (spec, image) = observation.kubernetes.specs.get(&ready.revision)?;
         Some((serde_json::from_str(spec).ok()?, image.clone()))
     })?;
+
     let cluster = ImCluster {
         spec,
         ..cluster.clone()
@@ -92,6 +97,28 @@ pub(super) fn skip_unchecked_members<A>(
     }
 }
 
+/// Whether the later steps of a plan may run although this one has failed.
+fn may_continue_after(step: &Step, error: &ReconcileError) -> bool {
+    let is_independent = match step {
+        // No other step depends on these. For example, the storage class may not support expansion.
+        Step::GrowVolume { .. }
+        | Step::ChangeRole(_)
+        | Step::SetCanary { .. }
+        | Step::ClearCanary
+        | Step::UpdateClusterSettings(_)
+        | Step::CreateVolume {
+            volume: Volume::Warm,
+            ..
+        } => true,
+        // A later step may be what the cluster needs before it accepts the state.
+        Step::SetNodeState { .. } => {
+            matches!(error, ReconcileError::Admin(AdminError::Rejected(_)))
+        }
+        _ => false,
+    };
+    is_independent && !error.is_name_conflict()
+}
+
 impl<C: Connect> Reconciler<C> {
     /// Labels the Pods of members that are being removed, before their successors are scheduled.
     /// Otherwise the zone of such a Pod would count as taken.
@@ -102,13 +129,14 @@ impl<C: Connect> Reconciler<C> {
         observation: &Observation<C::Admin>,
     ) -> Result<(), ReconcileError> {
         for member in Members::of(desired, &observation.observed).all {
-            let leaves = member.disposition != MemberDisposition::Stays;
+            let is_leaving = member.disposition != MemberDisposition::Stays;
             let is_labelled = observation.kubernetes.leaving.contains(&member.name);
-            let Some(pod) = member.pod.filter(|_| leaves != is_labelled) else {
+            let Some(pod) = member.pod.filter(|_| is_leaving != is_labelled) else {
                 continue;
             };
             self.must_lead()?;
-            let change = json!({"metadata": {"labels": {LEAVING_LABEL: leaves.then_some("true")}}});
+            let change =
+                json!({"metadata": {"labels": {LEAVING_LABEL: is_leaving.then_some("true")}}});
             let name = member.name.as_str();
             let patch = apply::merge(&self.client, context.namespace, POD, name, &pod.uid, change);
             if let Err(error) = patch.await {
@@ -135,56 +163,38 @@ impl<C: Connect> Reconciler<C> {
                 let Some((cluster, fresh)) = self.observe_again(cluster, cache).await? else {
                     return Ok(());
                 };
-                let (mut fresh_desired, files, target) = self.desire(&cluster, &fresh)?;
+                let (mut fresh_desired, files, target) = self.resolve_spec(&cluster, &fresh)?;
+                // The spec alone does not give these three, so they keep the values of this reconciliation.
                 fresh_desired.tolerated = desired.tolerated.clone();
                 fresh_desired.places = desired.places;
                 fresh_desired.preflight = desired.preflight.clone();
+
                 if !plan(&fresh_desired, &fresh.observed).steps.contains(step) {
                     tracing::info!(?step, "step no longer needed");
                     continue;
                 }
-                self.take(&cluster, &target, &files, step, (&fresh_desired, &fresh))
+                self.run_step(&cluster, &target, &files, step, (&fresh_desired, &fresh))
                     .await
             } else {
-                let (_, files, target) = self.desire(cluster, observation)?;
-                self.take(cluster, &target, &files, step, (desired, observation))
+                let (_, files, target) = self.resolve_spec(cluster, observation)?;
+                self.run_step(cluster, &target, &files, step, (desired, observation))
                     .await
             };
+
             match done {
                 Ok(()) => self.events.step(cluster, step).await,
                 // The object has changed since it was read. The next reconciliation observes it.
                 Err(ReconcileError::Apply(error)) if error.is_overtaken() => {
                     tracing::info!(%error, "object changed; reconciling again");
                 }
-                Err(error) if error.namespace_ends() => return Err(error),
+                Err(error) if error.is_namespace_terminating() => return Err(error),
                 // The status reports it. The other steps do not depend on the settings.
                 Err(error @ ReconcileError::SettingsRejected(_)) => failure = Some(error),
                 Err(error) => {
                     self.events
                         .warning(cluster, "StepFailed", &error.to_string())
                         .await;
-                    // These steps do not affect others: for example, the storage class may not
-                    // support expansion. A later step may be what the cluster needs before it
-                    // accepts a state.
-                    let is_alone = matches!(
-                        step,
-                        Step::GrowVolume { .. }
-                            | Step::ChangeRole(_)
-                            | Step::SetCanary { .. }
-                            | Step::ClearCanary
-                            | Step::UpdateClusterSettings(_)
-                            | Step::CreateVolume {
-                                volume: Volume::Warm,
-                                ..
-                            }
-                    ) || matches!(
-                        (step, &error),
-                        (
-                            Step::SetNodeState { .. },
-                            ReconcileError::Admin(AdminError::Rejected(_))
-                        )
-                    );
-                    if !is_alone || error.is_name_conflict() {
+                    if !may_continue_after(step, &error) {
                         return Err(error);
                     }
                     failure = Some(error);
@@ -194,7 +204,8 @@ impl<C: Connect> Reconciler<C> {
         failure.map_or(Ok(()), Err)
     }
 
-    fn desire(
+    /// Derives the desired state, the nodes' configuration and the release from the spec.
+    fn resolve_spec(
         &self,
         cluster: &ImCluster,
         observation: &Observation<C::Admin>,
@@ -226,6 +237,7 @@ impl<C: Connect> Reconciler<C> {
         }
         // An invalid spec may have been replaced with the last valid one.
         let fresh = fresh.with_spec(cluster.spec.clone());
+
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), &namespace);
         let claims: Api<PersistentVolumeClaim> = Api::namespaced(self.client.clone(), &namespace);
         let hosts: Api<Node> = Api::all(self.client.clone());
@@ -239,10 +251,56 @@ impl<C: Connect> Reconciler<C> {
             found.extend(hosts.get_opt(name).await?);
         }
         objects.hosts = shared(found);
+
         let observation = self.observe(&fresh, &objects, cache).await;
         Ok(Some((fresh, observation)))
     }
 
+    /// Creates a claim that fits the Pod that its member gets, which may be of an earlier spec.
+    async fn create_volume(
+        &self,
+        context: &Context<'_>,
+        (member, volume, bytes): (&MemberName, Volume, u64),
+        (desired, observation): (&DesiredState, &Observation<C::Admin>),
+    ) -> Result<(), ReconcileError> {
+        let running = running_spec(context.cluster, (desired, observation));
+        let running = running
+            .filter(|(running, _)| volume == Volume::Data || running.spec.storage.warm.is_some());
+        let mut claim = match &running {
+            Some((cluster, target)) => {
+                let earlier = super::context(cluster, context.name, context.namespace, target);
+                pod::claim(&earlier, member, volume, bytes)
+            }
+            None => pod::claim(context, member, volume, bytes),
+        };
+
+        let set = &observation.kubernetes.selection.active;
+        assign_claim(set, observation.observed.replacing.as_deref(), &mut claim);
+        Ok(self.applier.create(context.cluster, &claim).await?)
+    }
+
+    /// Creates a member's Pod from the current spec, or from an earlier one until the preflight passes.
+    async fn create_pod_of_safe_spec(
+        &self,
+        context: &Context<'_>,
+        files: &NodeFiles,
+        new_pod: (&MemberName, &Start),
+        states: (&DesiredState, &Observation<C::Admin>),
+    ) -> Result<(), ReconcileError> {
+        let Some((cluster, target)) = running_spec(context.cluster, states) else {
+            return self.create_pod(context, files, new_pod, states).await;
+        };
+
+        let context = super::context(&cluster, context.name, context.namespace, &target);
+        let files = config::files(&context)?;
+        // An earlier operator may have written other files for that spec.
+        self.applier
+            .apply(&cluster, &objects::config(&context, &files))
+            .await?;
+        self.create_pod(&context, &files, new_pod, states).await
+    }
+
+    /// Creates a member's Pod from the spec in `context`, with scheduling rules that fit its volume.
     async fn create_pod(
         &self,
         context: &Context<'_>,
@@ -256,6 +314,7 @@ impl<C: Connect> Reconciler<C> {
         if let Some(old) = &observed.replacing {
             pod::set_replaced_cluster(old, &mut pod);
         }
+
         let claim = observed.claims.get(member);
         if claim.is_some_and(|claim| claim.node.is_some()) {
             pod::relax_spread(context, &mut pod);
@@ -268,10 +327,13 @@ impl<C: Connect> Reconciler<C> {
         if claim.is_some_and(|claim| claim.is_superseded && claim.capacity_bytes.is_some()) {
             pod::relax_selection(&mut pod);
         }
+
         Ok(self.applier.create(cluster, &pod).await?)
     }
 
-    async fn take(
+    /// Makes the requests of one step.
+    #[expect(clippy::too_many_lines, reason = "one row for each kind of step")]
+    async fn run_step(
         &self,
         cluster: &ImCluster,
         target: &Target,
@@ -283,26 +345,21 @@ impl<C: Connect> Reconciler<C> {
         let context = context(cluster, &name, &namespace, target);
         let (client, namespace) = (&self.client, namespace.as_str());
         tracing::info!(?step, "running step");
+
+        // If no member has answered, only the steps that call the admin API fail.
         let admin = observation.admin.as_ref();
         let admin = admin.ok_or_else(|| AdminError::Unreachable("no member answered".to_owned()));
         let set = &observation.kubernetes.selection.active;
+        let states = (desired, observation);
+
         match step {
             Step::CreateVolume {
                 member,
                 volume,
                 bytes,
             } => {
-                // The volume must fit the Pod that the member gets.
-                let running = running_spec(cluster, (desired, observation));
-                let running = running.filter(|(running, _)| {
-                    *volume == Volume::Data || running.spec.storage.warm.is_some()
-                });
-                let context = running.as_ref().map_or(context, |(cluster, target)| {
-                    super::context(cluster, &name, namespace, target)
-                });
-                let mut claim = pod::claim(&context, member, *volume, *bytes);
-                assign_claim(set, observation.observed.replacing.as_deref(), &mut claim);
-                self.applier.create(cluster, &claim).await?;
+                self.create_volume(&context, (member, *volume, *bytes), states)
+                    .await?;
             }
             Step::BeginRestore { member, bytes } => {
                 if let Some((old, new_set)) = restore_in_place(cluster) {
@@ -334,23 +391,8 @@ impl<C: Connect> Reconciler<C> {
                 apply::merge(client, namespace, POD, member.as_str(), uid, change).await?;
             }
             Step::CreatePod { member, start } => {
-                let states = (desired, observation);
-                match running_spec(cluster, states) {
-                    None => {
-                        self.create_pod(&context, files, (member, start), states)
-                            .await?
-                    }
-                    Some((cluster, target)) => {
-                        let context = super::context(&cluster, &name, namespace, &target);
-                        let files = config::files(&context)?;
-                        // An earlier operator may have written other files for that spec.
-                        self.applier
-                            .apply(&cluster, &objects::config(&context, &files))
-                            .await?;
-                        self.create_pod(&context, &files, (member, start), states)
-                            .await?;
-                    }
-                }
+                self.create_pod_of_safe_spec(&context, files, (member, start), states)
+                    .await?;
             }
             Step::GrowVolume {
                 member,

@@ -46,6 +46,8 @@ pub(super) fn placed(facts: &Facts<'_>) -> ConditionState {
             "the cluster does not report its shards",
         );
     };
+
+    // The first of these kinds that blocks the plan gives the reason.
     for kind in [
         BlockerKind::Paused,
         BlockerKind::Restoring,
@@ -61,6 +63,7 @@ pub(super) fn placed(facts: &Facts<'_>) -> ConditionState {
     if steps.any(|step| matches!(step, Step::UpdateClusterSettings(_))) {
         return lacks("Placing", "the cluster gets the settings of the spec");
     }
+
     let mut message = vec!["the shards meet the spec"];
     if report.cluster.role != ClusterRole::Primary {
         message.push("splits and merges for the spec wait until the cluster accepts writes");

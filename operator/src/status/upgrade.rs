@@ -26,11 +26,13 @@ pub(super) fn of(report: &ClusterReport, before: &ImClusterStatus) -> UpgradeSta
             ),
         };
     }
+
     let finalize_time = report.finalize_time.map(|new| {
         let old = last.and_then(|last| last.finalize_time.clone());
         old.filter(|old| old.0.as_second().abs_diff(new.as_second()) <= JITTER_S)
             .unwrap_or(Time(new))
     });
+
     let until = match (
         &finalize_time,
         report.cluster.settings.finalize_upgrade_after_s,

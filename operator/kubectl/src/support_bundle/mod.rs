@@ -54,6 +54,7 @@ pub(super) async fn run(
     let stem = stem(name, at_s);
     let file = arguments.to.clone();
     let file = file.unwrap_or_else(|| PathBuf::from(format!("{stem}.tar.gz")));
+
     // Fails before the bundle is created if the ImCluster does not exist.
     let cluster = connection.clusters().get(name).await;
     let cluster = match cluster {
@@ -62,6 +63,7 @@ pub(super) async fn run(
         }
         cluster => cluster,
     };
+
     let mut bundle = Bundle {
         archive: Archive::create(&file, &stem, at_s)?,
         output,
@@ -77,6 +79,8 @@ pub(super) async fn run(
     collect::member_logs(&mut bundle, connection, name).await?;
     collect::operator(&mut bundle, connection, operator).await?;
     collect::admin(&mut bundle, connection, name, given).await?;
+
+    // The last file lists all others, and the reasons for the missing ones.
     let Bundle {
         mut archive,
         files,
@@ -96,6 +100,7 @@ pub(super) async fn run(
     let whole = archive.finish();
     let unwritten = || format!("cannot write {}", file.display());
     whole.map_err(|error| because(error, unwritten(), "choose another file with --to"))?;
+
     match output {
         Output::Table => output::line(&format!(
             "created {} with {} files; {} cannot be read. Check its contents before you share it.",

@@ -108,6 +108,8 @@ fn words(said: &str, kept: &mut String) {
         kept.push_str(if hidden { HIDDEN } else { word });
         kept.push_str(gap);
         rest = next;
+
+        // Decide whether the next word is a secret.
         hide = (is_secret_name(word) && gives_value(gap))
             || (word.eq_ignore_ascii_case("bearer") && gap == " ")
             // A scheme is between the name of the header and the secret.

@@ -140,8 +140,8 @@ pub fn observed(nodes: u32) -> ObservedState {
     };
     ObservedState {
         now_s: NOW_S,
-        cluster_made: Some("one".to_owned()),
-        is_replaced: false,
+        existing_cluster_id: Some("one".to_owned()),
+        awaits_restore: false,
         replacing: None,
         other_cluster: None,
         inactive: Default::default(),
@@ -234,7 +234,7 @@ fn healthy_cluster_needs_no_steps() {
 #[test]
 fn other_members_wait_until_bootstrap_members_create_the_cluster() {
     let mut seen = observed(0);
-    seen.cluster_made = None;
+    seen.existing_cluster_id = None;
     seen.cluster = Err("no member is running".to_owned());
     let plan = plan(&desired(5), &seen);
     let starts: Vec<_> = plan
@@ -258,7 +258,7 @@ fn other_members_wait_until_bootstrap_members_create_the_cluster() {
 #[test]
 fn pod_start_error_is_reported_before_unreachable_cluster() {
     let mut seen = observed(3);
-    seen.cluster_made = None;
+    seen.existing_cluster_id = None;
     seen.cluster = Err("no member answers".to_owned());
     let pod = pod_of(&mut seen, 1);
     pod.trouble = Some("no Kubernetes node is large enough".to_owned());

@@ -195,7 +195,7 @@ impl Person {
                     .serving()
                     .filter(|set| is_primary(set))
                     .map(|set| set.id.clone());
-                if all[one].select().is_replaced || id.is_none() || id != all[one].status_id {
+                if all[one].select().awaits_restore || id.is_none() || id != all[one].status_id {
                     return false;
                 }
                 if id.as_ref() != Some(&self.id) {

@@ -75,9 +75,9 @@ impl State {
         let answered = self.running(&selection.active);
         let mut seen = cases::observed(MEMBERS);
         (seen.claims, seen.pods) = Default::default();
-        seen.cluster_made = selection.cluster_made(answered.map(String::as_str));
+        seen.existing_cluster_id = selection.existing_cluster_id(answered.map(String::as_str));
         seen.other_cluster = answered.filter(|id| selection.rejects(id)).cloned();
-        (seen.is_replaced, seen.replacing) = (selection.is_replaced, selection.replacing);
+        (seen.awaits_restore, seen.replacing) = (selection.awaits_restore, selection.replacing);
         match (&mut seen.cluster, answered) {
             (Ok(cluster), Some(id)) if seen.other_cluster.is_none() => {
                 cluster.id = id.clone();
@@ -104,7 +104,7 @@ impl State {
             }
         }
         let preflight = match &self.restore {
-            Some((_, set)) if seen.is_replaced && set.0.starts_with("missing") => {
+            Some((_, set)) if seen.awaits_restore && set.0.starts_with("missing") => {
                 Preflight::Failed("no backup".to_owned())
             }
             _ => Preflight::Passed,
@@ -198,7 +198,7 @@ impl World {
             assert!(!seen.pods.values().any(may_create));
             assert_eq!(
                 cached.serving(&cached.select().active),
-                seen.cluster_made.as_ref()
+                seen.existing_cluster_id.as_ref()
             );
         }
         for step in planned.steps {
@@ -209,7 +209,7 @@ impl World {
                 self.execute(&cached, step);
             }
         }
-        let id = seen.cluster_made.or(seen.replacing);
+        let id = seen.existing_cluster_id.or(seen.replacing);
         if let Some(id) = id.filter(|id| Some(id) != cached.status.as_ref()) {
             let is_known = self.accepted.is_empty() || self.accepted.contains(&id);
             assert!(is_known || self.restored.contains(&id), "accepted {id}");
@@ -335,7 +335,7 @@ impl World {
     fn assert_ready(&self) {
         let (seen, planned) = self.now.plan();
         assert!(planned.is_empty(), "{planned:#?}\n{seen:#?}");
-        assert_eq!(seen.cluster_made, self.now.status);
+        assert_eq!(seen.existing_cluster_id, self.now.status);
         assert_eq!(self.now.disks.len(), MEMBERS as usize);
     }
 }

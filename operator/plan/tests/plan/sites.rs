@@ -235,8 +235,8 @@ impl Site {
         };
         let answered = seen.cluster.as_ref().ok().map(|one| one.id.as_str());
         assert!(!answered.is_some_and(|id| selection.rejects(id)));
-        seen.cluster_made = selection.cluster_made(answered);
-        seen.is_replaced = selection.is_replaced;
+        seen.existing_cluster_id = selection.existing_cluster_id(answered);
+        seen.awaits_restore = selection.awaits_restore;
         seen.replacing = selection.replacing.clone();
         for (name, set) in &self.sets {
             if *name == selection.active {
@@ -429,7 +429,7 @@ impl Sites {
         if seen.cluster.is_ok() || desired.was_standby.is_some() {
             site.desired.was_standby = Some(was_standby(&desired, &seen));
         }
-        site.status_id = seen.replacing.or(seen.cluster_made);
+        site.status_id = seen.replacing.or(seen.existing_cluster_id);
     }
 
     /// Adds a set of volumes, unless the site has it.

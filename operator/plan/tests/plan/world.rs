@@ -167,8 +167,8 @@ impl World {
         let answered = cluster.as_ref().ok().map(|cluster| cluster.id.clone());
         ObservedState {
             now_s: self.now_s,
-            cluster_made: self.status_id.clone().or(marked).or(answered),
-            is_replaced: false,
+            existing_cluster_id: self.status_id.clone().or(marked).or(answered),
+            awaits_restore: false,
             replacing: None,
             other_cluster: None,
             inactive: Default::default(),

@@ -22,7 +22,7 @@ fn bootstrap_pods_are_sealed_once_the_cluster_exists() {
         cluster: "one".to_owned(),
     };
     assert_eq!(plan(&desired(3), &seen).steps, [seal]);
-    seen.cluster_made = None;
+    seen.existing_cluster_id = None;
     assert_eq!(plan(&desired(3), &seen).steps, []);
 }
 
@@ -66,7 +66,7 @@ fn member_stays_while_its_node_rejoins_under_a_new_id() {
 #[test]
 fn restore_begins_only_after_its_preflight() {
     let mut seen = observed(3);
-    seen.is_replaced = true;
+    seen.awaits_restore = true;
     let steps = |preflight| {
         let desired = DesiredState {
             preflight,
@@ -85,7 +85,7 @@ fn restore_begins_only_after_its_preflight() {
 #[test]
 fn restore_creates_no_pod_beside_old_ones_or_after_a_failed_preflight() {
     let mut seen = unreachable();
-    seen.replacing = seen.cluster_made.take();
+    seen.replacing = seen.existing_cluster_id.take();
     seen.inactive.pods = std::mem::take(&mut seen.pods);
     seen.inactive.pods.remove(&member(0));
     let planned = plan(&desired(3), &seen);

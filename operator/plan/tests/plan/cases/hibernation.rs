@@ -55,7 +55,7 @@ fn hibernation_waits_for_the_data_of_a_deleted_claim() {
 #[test]
 fn unmarked_volumes_of_later_members_create_no_cluster() {
     let mut seen = observed(4);
-    (seen.cluster, seen.cluster_made) = (Err("no member answers".to_owned()), None);
+    (seen.cluster, seen.existing_cluster_id) = (Err("no member answers".to_owned()), None);
     seen.pods.clear();
     seen.claims.remove(&member(1));
     for claim in seen.claims.values_mut() {
@@ -78,7 +78,7 @@ fn reattached_volumes_start_with_their_own_ids_and_get_their_marks() {
     let steps = plan(&desired(3), &seen).steps;
     let is_mark = |step: &Step| matches!(step, Step::MarkVolume { .. });
     assert!(steps.len() == 3 && steps.iter().all(is_mark), "{steps:?}");
-    (seen.cluster, seen.cluster_made) = (Err("no member answers".to_owned()), None);
+    (seen.cluster, seen.existing_cluster_id) = (Err("no member answers".to_owned()), None);
     seen.pods.clear();
     let starts = [0, 1, 2].map(|index| Step::CreatePod {
         member: member(index),

@@ -123,7 +123,7 @@ fn promoted_standby_is_demoted_only_after_the_spec_has_said_primary() {
 #[test]
 fn no_cluster_is_created_with_a_role_that_remains_from_an_earlier_one() {
     let nothing = ObservedState {
-        cluster_made: None,
+        existing_cluster_id: None,
         cluster: Err("no member answered".to_owned()),
         ..observed(0)
     };
@@ -152,7 +152,7 @@ fn cluster_keeps_its_role_while_a_restore_in_place_is_checked() {
     };
     for role in [standby(None), ClusterRole::Demoted] {
         let mut seen = with_role(role);
-        seen.is_replaced = true;
+        seen.awaits_restore = true;
         assert_eq!(plan(&wanted, &seen).steps, []);
     }
 }
