@@ -493,8 +493,9 @@ pub fn apply<V: View>(
     context: &mut ApplyContext<'_>,
     mut command: Command,
 ) -> Effects {
-    // The other recipients get the entry. Otherwise a later entry that is only for them would
-    // overtake it, and they would take its repetition for a duplicate.
+    // A split may have moved some recipients of a delivery to another shard. The remaining ones get the
+    // entry now. Otherwise a later entry that is only for them would overtake it, and they would take
+    // its retry for a duplicate.
     if command.remove_moved_recipients(context.slots) {
         let mut effects = apply(view, context, command);
         if effects.reply == Reply::Done {
@@ -502,6 +503,7 @@ pub fn apply<V: View>(
         }
         return effects;
     }
+
     if !command.is_within(context.slots) {
         // The command was proposed before a split, or by a node that does not know of the split.
         return Effects::reply(Reply::Moved);
@@ -513,6 +515,7 @@ pub fn apply<V: View>(
     if !command.allowed_while_read_only() && context.role(view).role != ShardRole::Primary {
         return Effects::reply(Reply::ReadOnly);
     }
+
     context.version = None;
     with_command!(command, command => command.effects(view, context))
 }

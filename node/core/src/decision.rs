@@ -1,4 +1,8 @@
-//! Decides what the targets of a pending notification get now.
+//! Decides what each device of a user gets for a pending push notification.
+//!
+//! A *target* is a device with a push token. The leader decides on one step for each target that is due:
+//! it sends a notification or clears an old one (`Attempt`), waits (`Wait`), or finds that nothing is
+//! needed (`Settle`). This module only computes. A command stores the decision before the leader sends.
 
 use crate::ids::{DeviceId, NodeId, Seq, TimestampMs, UserId};
 use crate::notifications::{
@@ -127,6 +131,7 @@ impl Pending {
         let step = self.step(candidate, |progress| {
             self.target_step(progress, wanted, active, delays)
         });
+
         let outgoing = step.targets.iter().filter_map(|(device, target_step)| {
             let TargetStep::Attempt(_) = *target_step else {
                 return None;
@@ -208,6 +213,7 @@ impl Pending {
         found.map(|(_, target)| target)
     }
 
+    /// The step for one target. `wanted` is the entry that it should show; none if it should show nothing.
     fn target_step(
         &self,
         progress: &TargetProgress,
@@ -218,6 +224,7 @@ impl Pending {
         let Some(target) = self.target(&progress.device) else {
             return TargetStep::Settle(None);
         };
+
         let is_needed = match wanted {
             Some(_) => progress.settled != wanted,
             None => progress.is_shown && target.destination.address.can_clear(),
@@ -225,9 +232,13 @@ impl Pending {
         if !is_needed || self.is_paused || self.record.is_expired(self.at) {
             return TargetStep::Settle(wanted);
         }
+
+        // A clear and an urgent notification have no delay.
         if wanted.is_none() || self.urgent_until().is_some() {
             return TargetStep::Attempt(target.registration);
         }
+
+        // A device on which the user is active gets the message through its stream.
         if let Some((_, frame_at)) = active.iter().find(|(other, _)| *other == progress.device) {
             // Only a later frame proves that the stream was alive when the message came.
             return if *frame_at >= self.record.changed_at {
@@ -236,6 +247,7 @@ impl Pending {
                 TargetStep::Wait(self.at.later(ACTIVE_CHECK_MS))
             };
         }
+
         let delay_ms = if active.is_empty() {
             delays.delay_ms
         } else {

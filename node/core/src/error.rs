@@ -262,8 +262,9 @@ pub enum CommandError {
     )]
     #[codec(tag = 38)]
     RetryTooOld,
-    /// The message would begin a direct conversation, or the thread of an offloaded root. Nodes read
-    /// the recipient's setting or the root, and send it again, so clients never get this error.
+    /// The send needs a lookup outside of this shard. It would begin a direct conversation, or the
+    /// thread of an offloaded root. The node reads the recipient's setting or the root, and sends the
+    /// message again. So clients never get this error.
     #[error("the first message was sent without the recipient's setting; send it again")]
     #[codec(tag = 50)]
     FirstMessage,

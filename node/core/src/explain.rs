@@ -1,4 +1,7 @@
-//! The steps of an [`Explanation`] that the conversation's shard knows.
+//! Explains to an administrator what has become of a message for one user.
+//!
+//! An [`Explanation`] is a list of steps. The conversation's shard begins it here: whether the message is
+//! stored, and whether the user is a recipient. The user's shard adds the rest: [`explain_for_user`].
 
 mod user;
 
@@ -9,7 +12,7 @@ use crate::error::CommandError;
 use crate::explanation::{
     Cause, Explanation, MessageKey, Outcome, Question, SendAttempt, Stage, Step, StoredMessage, Way,
 };
-use crate::ids::Seq;
+use crate::ids::{ConversationId, Seq};
 use crate::keys::ConversationKeys;
 use crate::read::{Reader, may_mention_all, message, offer, outbox_marker, recipients};
 use crate::records::{ConversationHead, MessageRecord};
@@ -28,6 +31,7 @@ pub fn explain_in_conversation(view: &impl ReadView, question: &Question) -> Exp
     };
     // It is read second, so that it includes the message that was found.
     let head = keys.head().get(view).unwrap_or_default();
+
     let mut explanation = Explanation::default();
     let steps = &mut explanation.steps;
     let seq = match sent {
@@ -51,22 +55,11 @@ pub fn explain_in_conversation(view: &impl ReadView, question: &Question) -> Exp
         steps.push(Step::unknown(Stage::Stored, Cause::NoRecord, text));
         return explanation;
     };
+
     explanation.seq = seq;
     let sender = &record.sender;
-    let text = if record.countable {
-        format!("The message of {sender} is entry {seq} of {conversation}.")
-    } else {
-        format!("Entry {seq} of {conversation} is a system message.")
-    };
-    steps.push(Step::yes(Stage::Stored, text).with_time(record.at));
-    if let Some(deletion) = &record.changes().deleted {
-        let text = match &deletion.by {
-            _ if deletion.is_moderated => "A moderator has deleted the message.".to_owned(),
-            Some(by) => format!("The message was deleted by {by}."),
-            None => "The message has expired, or was erased.".to_owned(),
-        };
-        steps.push(Step::no(Stage::Stored, Cause::Deleted, text).with_time(deletion.at));
-    }
+    steps.extend(stored_steps(conversation, seq, &record));
+
     if !record.is_seen_by(user) {
         let text = format!("Only {sender} has the message: {user} had a shadow block on {sender}.");
         steps.push(Step::no(Stage::Recipient, Cause::Blocked, text));
@@ -78,12 +71,15 @@ pub fn explain_in_conversation(view: &impl ReadView, question: &Question) -> Exp
         }
         return explanation;
     }
+
     let (way, step) = way_to_user(view, question, &head, seq);
     steps.push(step);
     if Reader::new(view, conversation, user, question.now).has_hidden(seq) {
         let text = format!("The message was hidden by {user}, so no device of {user} shows it.");
         steps.push(Step::no(Stage::Recipient, Cause::Hidden, text));
     }
+
+    // The user's shard continues only with these facts.
     explanation.message = Some(StoredMessage {
         sender: sender.clone(),
         at: record.at,
@@ -97,6 +93,28 @@ pub fn explain_in_conversation(view: &impl ReadView, question: &Question) -> Exp
     explanation
 }
 
+/// The step that a message is stored, and one more if it is deleted.
+fn stored_steps(conversation: &ConversationId, seq: Seq, record: &MessageRecord) -> Vec<Step> {
+    let sender = &record.sender;
+    let text = if record.countable {
+        format!("The message of {sender} is entry {seq} of {conversation}.")
+    } else {
+        format!("Entry {seq} of {conversation} is a system message.")
+    };
+    let mut steps = vec![Step::yes(Stage::Stored, text).with_time(record.at)];
+
+    if let Some(deletion) = &record.changes().deleted {
+        let text = match &deletion.by {
+            _ if deletion.is_moderated => "A moderator has deleted the message.".to_owned(),
+            Some(by) => format!("The message was deleted by {by}."),
+            None => "The message has expired, or was erased.".to_owned(),
+        };
+        steps.push(Step::no(Stage::Stored, Cause::Deleted, text).with_time(deletion.at));
+    }
+    steps
+}
+
+/// The step for a send without a dedup record. That proves nothing once such records were pruned.
 fn not_stored(head: &ConversationHead, question: &Question, send: &SendAttempt) -> Step {
     let (conversation, sender, id) = (&question.conversation, &send.sender, &send.id);
     if head.dedup_pruned_seq.max(head.imported_through) == Seq(0) {
@@ -163,6 +181,7 @@ fn post(view: &impl ReadView, question: &Question) -> Step {
     step.today()
 }
 
+/// How the entry reaches the user, if it does, and the step that says so.
 fn way_to_user(
     view: &impl ReadView,
     question: &Question,
@@ -175,6 +194,7 @@ fn way_to_user(
     if all.iter().any(|(other, _)| other == user) {
         return (Way::Inbox, is_recipient());
     }
+
     let Ok(access) = Reader::new(view, conversation, user, question.now).access() else {
         let why = match offer(view, conversation, user) {
             _ if head.member_count == 0 => "cannot read the deleted or empty group",
@@ -198,6 +218,7 @@ fn way_to_user(
     if access.member.receives(seq) {
         return (Way::Timeline, is_recipient());
     }
+
     let history = if access.first_seq() <= seq {
         "shows"
     } else {

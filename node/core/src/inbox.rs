@@ -86,6 +86,7 @@ impl<'a> InboxReader<'a> {
         if self.number.replace(number) != Some(number) {
             self.page = view.get(&key).unwrap_or_default();
             self.spans.clear();
+            // Each entry ends with its length, so the page is parsed backward.
             let mut rest = &self.page[..];
             while !rest.is_empty() {
                 let (before, trailer) = intact(&key, rest.split_last_chunk().ok_or(CUT_OFF));
@@ -95,6 +96,8 @@ impl<'a> InboxReader<'a> {
                 rest = &before[..start];
             }
         }
+
+        // `spans` begins with the page's last entry, so the number of later entries is the index.
         let later = position(number, *self.page.last()?).0.checked_sub(at.0)?;
         let bytes = self.page.slice(self.spans.get(later as usize)?.clone());
         Some(intact(&key, InboxEntry::decode(&bytes)))

@@ -125,8 +125,9 @@ impl From<(Slot, Priority)> for Wakeup {
 /// When each slot of a shard must be read for due jobs. Its size does not depend on their number.
 #[derive(Debug, Default)]
 pub struct JobSchedule {
+    /// When each slot must be read next, for each priority.
     times: BTreeMap<(Priority, Slot), TimestampMs>,
-    /// The same by time, for each priority.
+    /// The entries of `times` in the order of their times, with one set for each priority.
     queues: [BTreeSet<(TimestampMs, Slot)>; 6],
 }
 

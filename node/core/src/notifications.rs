@@ -25,7 +25,7 @@ use crate::user_settings::NotificationLevel;
 
 /// How long a notification is retried, in milliseconds.
 pub const EXPIRY_MS: i64 = 24 * 60 * 60 * 1_000;
-/// The same for an urgent notification.
+/// [`EXPIRY_MS`] for an urgent notification.
 pub const URGENT_EXPIRY_MS: i64 = 60_000;
 /// How long a record waits for the read that clears its notification, in milliseconds.
 pub const RETENTION_MS: i64 = 30 * EXPIRY_MS;

@@ -81,6 +81,8 @@ impl LastCommands {
         if may_be_evicted || self.ids.iter().any(is_passed) {
             return false;
         }
+
+        // Evict the routers whose last command is old, and further ones if the list is full.
         self.ids.retain(|last| last.router != router);
         let oldest_kept = CommandNumber::first_at(now.later(-NUMBER_KEPT_MS));
         let old = self.ids.partition_point(|last| last.number < oldest_kept);
@@ -88,6 +90,7 @@ impl LastCommands {
         for evicted in self.ids.drain(..old.max(surplus)) {
             self.evicted_through = self.evicted_through.max(evicted.number);
         }
+
         let place = self.ids.partition_point(|last| last.number < number);
         self.ids.insert(place, attempt.id);
         true

@@ -1,4 +1,7 @@
-//! Which commands of a call are the steps of its [idempotency key](crate::idempotency).
+//! Decides which commands of a call are the steps of its [idempotency key](crate::idempotency).
+//!
+//! A slot stores the reply to a *step*, so a retry of the call does not apply that command again. The
+//! retry must give each command the same step id, which [`Steps`] computes.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
 //! Reactions and pins. A reaction belongs to one member, a pin to the whole conversation.
 //!
 //! Each change gets a revision, but no timeline entry, so it costs the same in a group of any size.
-//! It does not read the message, which may be in the cold tier.
+//! A *revision* is the number of a change in its conversation, by which devices fetch what they have
+//! missed. A change does not read the message, which may be in the cold tier.
 //!
 //! Invariants: the reaction counts of a message, and the own reactions of its members, equal its
 //! reaction records; a deleted or trimmed message has no reactions and no pin, and a timer for the
@@ -45,6 +46,7 @@ impl Apply for AnnotateMessage {
         if let Some(changed) = take_back(view, cx, &mut head, &self) {
             return Ok(changed);
         }
+
         let access = Reader::new(view, &self.conversation, &self.actor, cx.at).access()?;
         let member = if keys.is_posts() && cx.cluster_version() >= ClusterVersion::V2 {
             access.member
@@ -55,6 +57,7 @@ impl Apply for AnnotateMessage {
             // Every user could annotate a broadcast, and no admin moderates it.
             return Err(CommandError::InsufficientRole);
         }
+
         let reader = (&self.actor, &member);
         // Only the message itself says whether it is withheld.
         let is_withheld = head.has_withheld
@@ -66,10 +69,13 @@ impl Apply for AnnotateMessage {
             return Err(CommandError::MessageNotFound);
         }
         check_ordinary(view, &keys, self.seq)?;
+
         // Muted members cannot annotate either.
         if let Some(until) = member.muted_at(cx.at) {
             return Err(CommandError::Muted { until });
         }
+
+        // Removing another user's reaction needs the right to delete that user's messages.
         let reactor = reactor_of(&self);
         if *reactor != self.actor {
             let role = role_of(view, &keys, &head, reactor);
@@ -77,6 +83,7 @@ impl Apply for AnnotateMessage {
                 return Err(CommandError::InsufficientRole);
             }
         }
+
         let is_shadow_blocked =
             is_change_shadow_blocked(view, &keys, &head, &self.conversation, &self.actor)?;
         let (mut annotations, now) = (annotations_of(view, &keys, self.seq), cx.at);
@@ -89,14 +96,15 @@ impl Apply for AnnotateMessage {
                 react(view, cx, &keys, &mut annotations, (&self, now), reaction)?
             }
             Annotation::Pin => {
-                let of = self.conversation.parent_or_self();
-                let is_equal = of.is_direct() || of.is_support();
-                if !is_equal && !allows(member.role, Action::Pin, head.rules) {
+                let parent = self.conversation.parent_or_self();
+                let all_may_pin = parent.is_direct() || parent.is_support();
+                if !all_may_pin && !allows(member.role, Action::Pin, head.rules) {
                     return Err(CommandError::InsufficientRole);
                 }
                 pin(view, cx, &keys, &mut annotations, (&self, now))?
             }
         };
+
         let mut revision = annotations.revision;
         if is_changed {
             head.add_writer(reactor);
@@ -136,6 +144,7 @@ impl Apply for ImportAnnotation {
             return Err(CommandError::MessageNotFound);
         }
         check_ordinary(view, &keys, seq)?;
+
         let (mut annotations, timed) = (annotations_of(view, &keys, seq), (&change, self.at));
         let is_changed = match &change.annotation {
             Annotation::Reaction(reaction) => {
@@ -143,6 +152,7 @@ impl Apply for ImportAnnotation {
             }
             Annotation::Pin => pin(view, cx, &keys, &mut annotations, timed)?,
         };
+
         let mut revision = annotations.revision;
         if is_changed {
             head.add_writer(&change.actor);
@@ -190,6 +200,7 @@ fn take_back(
     if !is_there || react(view, cx, &keys, &mut annotations, timed, reaction) != Ok(true) {
         return None;
     }
+
     let revision = revise(view, cx, &keys, head, change.seq, annotations);
     cx.save(view, &keys.head(), head);
     cx.side_effect = Some(SideEffect::Revised {
@@ -218,6 +229,8 @@ fn react(
     if own.reactions.contains(reaction) == change.is_set {
         return Ok(false);
     }
+
+    // The message's count of this reaction. Only a reaction that is new to it meets the limits.
     let reactions = &mut annotations.reactions;
     let at = reactions.iter().position(|(other, _)| other == reaction);
     match (at, change.is_set) {
@@ -238,6 +251,8 @@ fn react(
         }
         (None, _) => reactions.push((reaction.clone(), 1)),
     }
+
+    // The record of this reaction, and the user's list of their reactions to the message.
     let key = keys.reactions(change.seq, reaction).key(reactor);
     if change.is_set {
         let record = AnnotationRecord {

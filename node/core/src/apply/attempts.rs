@@ -1,5 +1,8 @@
 //! The leader's decisions about pending notifications, and the results of its sends.
 //!
+//! An *attempt* is one request to a push provider for one device (a *target*). The leader stores it with
+//! [`BeginNotifications`] before it sends, and stores the result with [`CompleteNotifications`].
+//!
 //! A decision may be old: news came meanwhile, or a former leader made it. It then ends nothing, and
 //! the leader decides again. Its attempts begin if the rules still allow them, so that a busy
 //! conversation is not starved.
@@ -39,7 +42,7 @@ impl Apply for BeginNotifications {
             let is_here = cx.slots.contains(step.user.slot());
             let key = UserKeys::new(&step.user).notifications().key(&step.subject);
             if is_here && let Some(before) = key.get(view) {
-                let record = stepped(view, cx, step, &before, &mut accepted);
+                let record = record_after(view, cx, step, &before, &mut accepted);
                 if record != before {
                     save(view, cx, &step.user, &step.subject, record);
                 }
@@ -51,7 +54,7 @@ impl Apply for BeginNotifications {
 }
 
 /// The record after a decision. Appends to `accepted` whether each attempt may be sent.
-fn stepped(
+fn record_after(
     view: &impl View,
     cx: &ApplyContext<'_>,
     step: &NotificationStep,
@@ -104,9 +107,12 @@ impl StepContext<'_> {
             let is_repeated = progress.attempt.is_some_and(|attempt| attempt.id == id);
             return is_repeated && self.can_clear.is_some();
         }
+
+        // An attempt that is still stored here has timed out without a result.
         if progress.attempt.take().is_some() {
             progress.check_at = Some(now);
         }
+
         let may_be_newest = self.is_current || progress.settled < id.seq;
         match (step, self.can_clear) {
             (TargetStep::Attempt(_), Some(can_clear)) if may_be_newest => {
@@ -163,6 +169,7 @@ impl Apply for CompleteNotifications {
     }
 }
 
+/// Ends the attempt that a report names, if it is still the target's current one.
 fn complete(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -185,12 +192,14 @@ fn complete(
     let Some(attempt) = progress.attempt.take_if(|attempt| attempt.id == *id) else {
         return;
     };
+
     let result = &report.result;
     // Without a response, the provider may have accepted the notification.
     let is_uncertain = matches!(result.outcome, Outcome::Unavailable { .. }) && result.status == 0;
     if result.outcome != Outcome::Accepted && !is_uncertain {
         (progress.settled, progress.is_shown) = (attempt.settled, attempt.was_shown);
     }
+
     match result.outcome {
         Outcome::Unavailable { retry_after_ms } => back_off(progress, cx.at, retry_after_ms),
         // The device's new token may work.

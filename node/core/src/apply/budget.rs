@@ -1,5 +1,8 @@
 //! A user's budgets of new contacts, of uploads, of stored bytes and of reports.
 //!
+//! A budget limits what a user does in one period of a day, for example how many strangers they write
+//! to. Its record has the start of the period and the amount that was spent since.
+//!
 //! Invariants: within one period, a user contacts at most as many strangers as the budget allows.
 //! Each of them counts once, ever. A user invites another one to at most [`RECENT_GROUPS_MAX`]
 //! groups in a week. Within one period, a user's uploads have at most the size of the budget.
@@ -37,15 +40,18 @@ impl Apply for SpendBudget {
         if price == 0 {
             return Ok(());
         }
+
         let key = keys.budgets().key(self.expense.kind());
         // The clock of a new leader may be behind that of the old one.
         let is_current =
             |budget: &BudgetRecord| cx.at.0.abs_diff(budget.since.0) < BUDGET_PERIOD_MS as u64;
         let (since, spent) = match key.get(view).filter(is_current) {
+            // A retry of the last expense costs nothing.
             Some(budget) if budget.last.as_ref() == Some(&self.expense) => return Ok(()),
             Some(budget) => (budget.since, budget.spent.saturating_add(price)),
             None => (cx.at, price),
         };
+
         if spent > self.per_day {
             let until = since.later(BUDGET_PERIOD_MS);
             let max = u32::try_from(self.per_day).unwrap_or(u32::MAX);
@@ -64,6 +70,8 @@ impl Apply for SpendBudget {
                 }
             });
         }
+
+        // Contacts need no `last`: their records below make a retry free.
         let last = strangers.is_empty().then_some(self.expense);
         cx.save(view, &key, &BudgetRecord { since, spent, last });
         for other in &strangers {
@@ -102,6 +110,8 @@ impl Apply for CountInvitations {
             });
             changed.push((key, record));
         }
+
+        // The writes come last, because a rejected command must change nothing.
         for (key, record) in changed {
             cx.save(view, &key, &record);
         }

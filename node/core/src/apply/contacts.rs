@@ -6,6 +6,9 @@
 //! user who made them. So is a request that repeats an unaccepted one within a week: an error would
 //! tell its sender that the first one was rejected.
 //!
+//! With a *shadow block*, the blocked user's messages seem to be sent, but are *withheld* from the
+//! recipient. In a *guarded* conversation, each send reads the relation. The others save that read.
+//!
 //! Invariants: a conversation is guarded exactly when [`Relation::guards`] returns true; withheld
 //! messages are in no inbox of the recipient, and the recipient cannot see them.
 
@@ -78,7 +81,7 @@ fn is_shadow_blocked(relation: &Relation, side: Side) -> Result<bool, CommandErr
     }
 }
 
-/// The same for a change of an existing message, and for a reply in its thread.
+/// [`is_shadow_blocked`] for a change of an existing message, and for a reply in its thread.
 pub(super) fn is_change_shadow_blocked(
     view: &impl ReadView,
     keys: &ConversationKeys<'_>,
@@ -115,6 +118,7 @@ impl Apply for ChangeRelation {
             // Users cannot be their own contact, or block themselves.
             return Err(CommandError::UserNotAContact);
         }
+
         let keys = ConversationKeys::new(&conversation);
         let head = keys.head().get(view);
         let before = keys.relation().get(view);
@@ -123,6 +127,7 @@ impl Apply for ChangeRelation {
             is_open: head.is_some(),
             ..Relation::default()
         });
+
         let mut relation = before.clone();
         let mut request_message = None;
         match change {
@@ -141,6 +146,8 @@ impl Apply for ChangeRelation {
                 system_message_seq: None,
             });
         }
+
+        // The new version orders this change among the others when it reaches the contact records.
         let mut system_message_seq = None;
         if let Some((request_message, is_withheld)) = request_message {
             let is_new = head.is_none();
@@ -168,6 +175,7 @@ impl Apply for ChangeRelation {
                 cx.save(view, &keys.head(), &head);
             }
         }
+
         cx.save(view, &keys.relation(), &relation);
         Ok(RelationChanged {
             status: relation.status_for(side),
@@ -254,6 +262,7 @@ impl Apply for UpdateContact {
         let keys = UserKeys::new(&user);
         let key = keys.contacts().key(&contact);
         let before = key.get(view).unwrap_or_default();
+
         let mut record = before.clone();
         match change {
             ContactChange::Status(ContactStatus {
@@ -281,6 +290,7 @@ impl Apply for UpdateContact {
             return Ok(Box::new(record));
         }
         cx.save(view, &key, &record);
+
         if record.block_mode.is_some() != before.block_mode.is_some() {
             let mut blocked = keys.blocked().get(view).unwrap_or_default();
             match record.block_mode {
@@ -292,12 +302,16 @@ impl Apply for UpdateContact {
                 thread_triggers::blocked(view, cx, &user, &contact);
             }
         }
+
+        // An answer to a contact request ends its notification.
         let has_answered = record.state != before.state || record.block_mode.is_some();
         if before.state == ContactState::RequestReceived && has_answered {
             let direct = ConversationId::direct(&user, &contact);
             let row = keys.rows().get(view, &direct).unwrap_or_default();
             notifications::changed(view, cx, &user, (&direct, &row), Change::Other);
         }
+
+        // The user's devices are told only of a change that they can see.
         if record.shown() == before.shown() {
             return Ok(Box::new(record));
         }

@@ -64,28 +64,10 @@ impl Apply for UpdateConversationState {
         if let Some(read) = change.read {
             check_position(&before, read.seq, read.verified_end)?;
         }
+
         let mut row = before.clone();
-        if let Some(read) = change.read {
-            row.preferences.marked_unread = false;
-            if read.seq > row.read_seq {
-                read_through(view, &keys, &conversation, &mut row, read.seq);
-            }
-        }
-        if let Some(hidden) = change.hidden {
-            row.preferences.hidden_through = row.preferences.hidden_through.max(hidden.through);
-            row.preferences.hidden |= hidden.hides_conversation && hidden.through >= row.active_seq;
-            if hidden.through > row.read_seq {
-                read_through(view, &keys, &conversation, &mut row, hidden.through);
-            }
-        }
-        clear_read_timeline_only(view, &keys, &conversation, &mut row);
-        let set = |now: &mut bool, new: Option<bool>| *now = new.unwrap_or(*now);
-        set(&mut row.preferences.pinned, change.pinned);
-        set(&mut row.preferences.archived, change.archived);
-        set(&mut row.preferences.marked_unread, change.marked_unread);
-        if let Some(notifications) = change.notifications {
-            row.preferences.notifications = notifications;
-        }
+        change_row(view, &keys, &conversation, &mut row, &change);
+
         let draft_key = keys.drafts().key(&conversation);
         let stored_draft = before
             .preferences
@@ -97,6 +79,8 @@ impl Apply for UpdateConversationState {
             None => *new != Draft::default(),
         };
         let new_draft = change.draft.filter(is_other);
+
+        // A change without an effect appends no inbox entry.
         if row == before && new_draft.is_none() {
             return Ok(Box::new(ConversationState {
                 next_mention: read::next_mention(view, &user, &conversation, &row),
@@ -104,6 +88,7 @@ impl Apply for UpdateConversationState {
                 draft: stored_draft,
             }));
         }
+
         let draft = match new_draft {
             None => stored_draft,
             Some(draft) if draft == Draft::default() => {
@@ -118,9 +103,10 @@ impl Apply for UpdateConversationState {
         };
         row.preferences.has_draft = draft.is_some();
         if row.timeline_only_through == ALL_TIMELINE_ONLY {
-            // The row may be new.
+            // The row of a broadcast may be new, and then lacks this key.
             view.put(&keys.large().key(&conversation), b"");
         }
+
         let entry = InboxEntry::ConversationState(conversation.clone());
         let inbox_seq = append_state_entry(view, cx, &keys, &entry);
         row.changed = inbox_seq;
@@ -129,6 +115,7 @@ impl Apply for UpdateConversationState {
         if row.read_seq > before.read_seq {
             notifications::changed(view, cx, &user, (&conversation, &row), Change::Read);
         }
+
         let state = Box::new(ConversationState {
             next_mention: read::next_mention(view, &user, &conversation, &row),
             row,
@@ -143,6 +130,40 @@ impl Apply for UpdateConversationState {
             });
         }
         Ok(state)
+    }
+}
+
+/// Applies all parts of a change but the draft. The caller saves `row`.
+fn change_row(
+    view: &mut impl View,
+    keys: &UserKeys<'_>,
+    conversation: &ConversationId,
+    row: &mut ConversationRow,
+    change: &ConversationStateChange,
+) {
+    if let Some(read) = change.read {
+        row.preferences.marked_unread = false;
+        if read.seq > row.read_seq {
+            read_through(view, keys, conversation, row, read.seq);
+        }
+    }
+
+    if let Some(hidden) = change.hidden {
+        row.preferences.hidden_through = row.preferences.hidden_through.max(hidden.through);
+        // A message that has arrived after the hidden ones keeps the conversation in the list.
+        row.preferences.hidden |= hidden.hides_conversation && hidden.through >= row.active_seq;
+        if hidden.through > row.read_seq {
+            read_through(view, keys, conversation, row, hidden.through);
+        }
+    }
+    clear_read_timeline_only(view, keys, conversation, row);
+
+    let set = |now: &mut bool, new: Option<bool>| *now = new.unwrap_or(*now);
+    set(&mut row.preferences.pinned, change.pinned);
+    set(&mut row.preferences.archived, change.archived);
+    set(&mut row.preferences.marked_unread, change.marked_unread);
+    if let Some(notifications) = change.notifications {
+        row.preferences.notifications = notifications;
     }
 }
 
@@ -189,10 +210,12 @@ impl Apply for NotifyHidden {
             // The message would count as unread when it arrives.
             return Err(CommandError::NotDeliveredYet);
         }
+
         if let Some((first, last)) = seqs.iter().min().zip(seqs.iter().max()) {
             let change = Change::Removed(*first, *last);
             notifications::changed(view, cx, &user, (&conversation, &row), change);
         }
+
         let mut entries = Vec::with_capacity(seqs.len());
         for seq in seqs {
             discount(view, cx, &keys, &conversation, &mut row, seq);
@@ -203,6 +226,7 @@ impl Apply for NotifyHidden {
         }
         plan_row(view, cx, &user, &conversation, &mut row);
         cx.save(view, &keys.rows().key(&conversation), &row);
+
         let draft = row.preferences.has_draft;
         let draft = draft.then(|| keys.drafts().get(view, &conversation));
         let state = Box::new(ConversationState {

@@ -29,10 +29,12 @@ impl Apply for ChangeDeadLetter {
             }
             _ => return Ok(()),
         };
+
         // This leader's clock may be behind the previous leader's.
         let at = stored.last().map_or(cx.at, |(last, _)| cx.at.max(*last));
         let key = keys.dead_letters().key((at, event.clone()));
         cx.save(view, &key, &DeadLetterRecord { status });
+
         let mut events = Vec::new();
         while stored.len() >= DEAD_LETTERS_MAX {
             let old = stored.remove(next_evicted(&stored, &event));

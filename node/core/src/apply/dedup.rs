@@ -1,5 +1,8 @@
 //! Deletes the dedup records that have left the deduplication window.
 //!
+//! A *dedup record* lets a conversation recognise the retry of a send by its client message id. The
+//! *window* is the time for which it promises that.
+//!
 //! A send sets a timer once every [`DEDUP_PRUNE_ENTRIES_MAX`] entries, or if there is none. The newest
 //! timer sets the next one for all records that remain. So a record stays for about two windows at
 //! most, and a quiet conversation has none about one window after its last entry.
@@ -50,6 +53,7 @@ pub(super) fn prune(
     let Some(mut head) = keys.head().get(view) else {
         return;
     };
+
     let window_ms = head.rules.retention.dedup_window_ms();
     // Imported messages have no dedup record. A newer message may have one with the same id.
     let first = head.dedup_pruned_seq.max(head.imported_through).next();
@@ -68,6 +72,8 @@ pub(super) fn prune(
         ControlFlow::Continue(())
     });
     stale.iter().flatten().for_each(|key| view.delete(key));
+
+    // Continue at once if the limit has stopped the scan. Otherwise the newest timer sets the next.
     if next.is_some_and(|(seq, is_old)| is_old && seq <= through) {
         cx.set_job(view, &keys.pruning(cx.at, through));
     } else if head.dedup_timer == through {

@@ -1,5 +1,7 @@
 //! A user's devices: when each was last seen, and which must disconnect when another one connects.
 //!
+//! A device's record names the node to which it is connected. Node 0 means that it is offline.
+//!
 //! Invariant: a user has at most [`DEVICES_MAX`] stored devices.
 
 use super::{Apply, ApplyContext, SideEffect, push_deletion};
@@ -20,13 +22,14 @@ impl Apply for UpdateDevice {
             device,
             device_event,
         } = self;
-        let is_there = !matches!(device_event, DeviceEvent::Disconnected { .. });
-        if is_there && read::user(view, &user).account.check(cx.at).is_err() {
-            // The device connected at the same moment, or its node does not know yet that it must
-            // disconnect.
+        let is_connected = !matches!(device_event, DeviceEvent::Disconnected { .. });
+        if is_connected && read::user(view, &user).account.check(cx.at).is_err() {
+            // The account is banned or deleted. The device has connected during that change, or its
+            // node does not know of it yet.
             report_disconnected(cx, user, vec![device]);
             return Ok(());
         }
+
         let keys = UserKeys::new(&user);
         let key = keys.devices().key(&device);
         let known = key.get(view);
@@ -70,6 +73,8 @@ impl Apply for UpdateDevice {
         };
         record.seen_at = record.seen_at.max(cx.at);
         cx.save(view, &key, &record);
+
+        // A command has one side effect. For an unchanged device, the empty list reports none.
         if disconnected.is_empty() && !is_unchanged {
             report_presence(cx, user)
         } else {
@@ -97,17 +102,17 @@ fn disconnect_others(
     let keys = UserKeys::new(user);
     let mut disconnected = Vec::new();
     for (other, mut record) in evict_for(view, cx, user, device) {
-        let has_to_go = match concurrent_devices {
+        let must_go = match concurrent_devices {
             ConcurrentDevices::Unlimited => false,
             ConcurrentDevices::OnePerPlatform => {
                 has_connected(&record) && record.platform == *platform
             }
             ConcurrentDevices::One => true,
         };
-        if has_to_go {
+        if must_go {
             push_deletion::delete_target(view, cx, user, &other);
         }
-        if has_to_go && record.node != NodeId(0) {
+        if must_go && record.node != NodeId(0) {
             record.node = NodeId(0);
             cx.save(view, &keys.devices().key(&other), &record);
             disconnected.push(other);

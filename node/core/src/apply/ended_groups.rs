@@ -1,4 +1,4 @@
-//! The end of the records of a group without members, which no user can join again.
+//! Deletes the records of a group or thread that has lost its last member. No user can join it again.
 //!
 //! Invariant: the records stay while an inbox may refer to a message of the group. The info and the
 //! head stay permanently, so the id stays taken. Those of a thread go, too: its root is gone.
@@ -48,6 +48,7 @@ pub(super) fn purge(
     let Some(mut head) = head.filter(|head| head.member_count == 0) else {
         return;
     };
+
     if head.trimmed_through < head.last_seq {
         // Trimming waits for deliveries and webhooks, and also reaches the cold tier.
         head.rules.retention.days = 1;
@@ -56,6 +57,7 @@ pub(super) fn purge(
         cx.set_job(view, &timer(cx.at.later(TRIM_EVERY_MS)));
         return;
     }
+
     let kinds = ConversationKeys::KINDS.iter().map(|kind| kind.number);
     let mut left = PURGED_MAX;
     for kind in kinds.filter(|kind| !KEPT_KINDS.contains(kind)) {

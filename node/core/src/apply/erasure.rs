@@ -1,5 +1,8 @@
 //! Removes an erased user from the consent records of groups and of other users.
 //!
+//! *Consent records* are invitations, join requests, departures, follows, blocks, and the lists of
+//! contacted users.
+//!
 //! Invariant: afterwards [`crate::read::record_owners`] no longer finds these records, so that the
 //! erasure ends.
 
@@ -49,6 +52,7 @@ fn erase_in_group(
         followers::erase(view, cx, &author, (erased, outsider));
         return Ok(());
     }
+
     let keys = ConversationKeys::new(group);
     let mut head = OpenGroup::find(view, group)?.head;
     let invitation = keys.invitations().get(view, outsider);
@@ -62,6 +66,7 @@ fn erase_in_group(
         let users = std::slice::from_ref(outsider);
         invitations::end(view, cx, &keys, &mut head, Author::User(erased), users);
     }
+
     let key = keys.departures().key(outsider);
     if outsider == erased {
         view.delete(&key);

@@ -34,15 +34,19 @@ pub(super) fn expire(
 ) {
     let keys = UserKeys::new(user);
     view.delete(&keys.expiring(at, before));
+
     let mut head = inbox::head(view, &keys);
     let end = match head.expires_at {
         Some(all_at) if all_at <= cx.at => head.last.0,
         _ => head.last.0.min(before.0.saturating_sub(1)),
     };
+
+    // An entry stays until the webhook has been told whether the user has missed it.
     let unsent = cx.batch.webhooks.missed.then(|| keys.webhook().get(view));
     let sent_end = unsent
         .flatten()
         .map_or(end, |known| end.min(known.sent_through));
+
     let first = head.expired_through.next();
     let last = InboxSeq(sent_end.min(first.0.next_multiple_of(EXPIRED_TOGETHER)));
     if first <= last {
@@ -59,7 +63,8 @@ pub(super) fn expire(
         ensure_timer(view, cx, &keys, &mut head);
         cx.save(view, &keys.inbox_head(), &head);
     }
-    // Later entries have their own timer.
+
+    // Set this timer again if some of its entries remain. Later entries have their own timer.
     if head.expired_through.next() < before.min(head.last.next()) {
         let wait_ms = if last.0 < sent_end {
             0

@@ -1,4 +1,7 @@
-//! The uses of files, in the slots of their holders: see [`crate::files`].
+//! Records which messages, avatars and reports use an uploaded file: see [`crate::files`].
+//!
+//! These *uses* are stored with their *holder*, a conversation or a user. The file may be in another
+//! shard. A timer tells it when a holder gets its first use or loses its last one.
 //!
 //! Invariant: the command that stores or deletes a record with a file also does so with its use.
 //! Uses stay in the state when their messages are offloaded.

@@ -1,4 +1,4 @@
-//! The filters of the cluster.
+//! Stores the content filters of the cluster, which are one record in a fixed slot.
 //!
 //! Invariant: their version only grows, and no change overwrites one that its proposer has not read.
 
@@ -23,6 +23,7 @@ impl Apply for SaveFilters {
         if is_next {
             cx.save(view, &key, &filters);
         }
+        // The retry of a change that was stored succeeds, too.
         let accepted = vec![is_next || stored == filters];
         Ok(ItemsAccepted { accepted })
     }

@@ -1,5 +1,7 @@
 //! The author's side of feeds: the conversation with the posts, and its followers.
 //!
+//! Each author has one conversation for their posts, and its members are the followers.
+//!
 //! Each change is an unlisted system message, whose delivery updates the followers' shards. Unlike in
 //! a group, a departure deletes the member's record at once: a former follower needs no earlier entry.
 //!
@@ -72,6 +74,7 @@ impl Apply for ChangeFollowers {
                 Vec::new()
             }
         };
+
         let info = ConversationKeys::new(&posts.id).info().get(view);
         let info = info.unwrap_or_else(|| new_info(&author, cx.at));
         Ok(GroupChanged {
@@ -156,7 +159,7 @@ impl<'a> Posts<'a> {
         read::follow_state(view, &self.id, user)
     }
 
-    /// Returns the user if they are a new follower.
+    /// Lets a user follow, or stores their request. Returns the user if they are a new follower.
     fn follow(
         &mut self,
         view: &mut impl View,
@@ -167,6 +170,7 @@ impl<'a> Posts<'a> {
         if user == *self.author || state == FollowState::Following {
             return Ok(Vec::new());
         }
+
         let account = read::user(view, self.author).account;
         if matches!(account, Account::Deleted { .. }) {
             return Err(CommandError::NotAMember);
@@ -183,6 +187,7 @@ impl<'a> Posts<'a> {
         if let Some(until) = rejected_until.filter(|until| cx.at < *until) {
             return Err(CommandError::JoinRequestRejected { until });
         }
+
         match self.head.rules.join_rule {
             JoinRule::Invite => Err(CommandError::NotAMember),
             JoinRule::Public => self.add(view, cx, &user, vec![user.clone()]),
@@ -205,7 +210,7 @@ impl<'a> Posts<'a> {
         }
     }
 
-    /// Returns the new followers.
+    /// Adds followers, and returns the new ones.
     fn add(
         &mut self,
         view: &mut impl View,
@@ -236,7 +241,8 @@ impl<'a> Posts<'a> {
         Ok(users)
     }
 
-    /// Returns the users who followed or had asked. If the author removes them, they must wait.
+    /// Removes followers and requests, and returns their users. A user whom the author removes must
+    /// wait before following again.
     fn remove(
         &mut self,
         view: &mut impl View,

@@ -1,4 +1,7 @@
-//! The follower's side of feeds: which authors a page must ask.
+//! The follower's side of feeds: a record for each author whom a user follows.
+//!
+//! Posts are not copied to followers. A page of a feed reads them from the authors' shards. These records
+//! tell it which authors to ask: those with the newest posts, and the popular ones.
 //!
 //! A delivery can be repeated, and [`UpdateFollow`] overtakes deliveries. So a state applies only if
 //! its version is newer, and the newest post only grows.
@@ -118,6 +121,7 @@ fn replace(
         counts.requested = recount(counts.requested, FollowState::Requested);
         cx.save(view, &keys.follow_counts(), &counts);
     }
+
     let indexed = |record: FollowRecord| {
         let is_following = record.state == FollowState::Following;
         let has_post = is_following && record.newest_post > MessageId(0);
@@ -134,6 +138,7 @@ fn replace(
             view.put(&key(post), b"");
         }
     }
+
     match (was_popular, is_popular) {
         (false, true) => view.put(&keys.popular().key(author), b""),
         (true, false) => view.delete(&keys.popular().key(author)),

@@ -1,4 +1,7 @@
 //! The number of a user's groups, which `clients.groups_max` limits.
+//!
+//! The count grows only when the user's shard gets the delivery of a joining. So a call first *reserves*
+//! the membership. Otherwise concurrent calls could all pass the limit.
 
 use super::{Apply, ApplyContext};
 use crate::budget::MEMBERSHIPS_KIND;

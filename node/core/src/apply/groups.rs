@@ -46,31 +46,26 @@ impl Apply for CreateGroup {
             settings,
             consent,
         } = self;
-        let is_fixed = matches!(
-            kind,
-            ConversationKind::Direct
-                | ConversationKind::Support
-                | ConversationKind::Broadcast
-                | ConversationKind::Posts
-                | ConversationKind::Thread
-        );
-        if !conversation.is_group() || is_fixed {
+        if !conversation.is_group() || !is_group_kind(kind) {
             return Err(CommandError::NotAGroup);
         }
+
         let keys = ConversationKeys::new(&conversation);
         if let Some(info) = keys.info().get(view) {
-            let same_request = info.request_id.as_ref() == Some(&request_id)
+            let is_retry = info.request_id.as_ref() == Some(&request_id)
                 && info.creator.as_ref() == Some(&creator);
-            if !same_request {
+            if !is_retry {
                 return Err(CommandError::ConversationExists);
             }
             return Ok(created_before(view, &conversation, info, &creator, members));
         }
+
         members.push(creator.clone());
         let mut members = distinct(members);
         within_limit(count(members.len()), MEMBERS_CHANGED_MAX)?;
         let by = (&conversation, &creator);
         let invitees = Invitees::take_from(&mut members, view, by, consent.as_ref(), cx.at)?;
+
         let mut head = ConversationHead {
             member_count: count(members.len()),
             is_room: kind == ConversationKind::Room,
@@ -86,6 +81,8 @@ impl Apply for CreateGroup {
             profile: Profile::default(),
         };
         apply_settings(&settings, &mut info, &mut head)?;
+
+        // All checks have passed. The writes begin here.
         let size = large::resize(&mut head, Seq(0));
         let entry = NewEntry::system_message(creator.clone(), |creator| {
             system_message::with_size(
@@ -94,27 +91,17 @@ impl Apply for CreateGroup {
             )
         });
         let message = append(view, cx, &keys, &mut head, entry);
-        for member in &members {
-            let role = if *member == creator {
-                Role::Owner
-            } else {
-                Role::Member
-            };
-            let record = MemberRecord::joined(role, head.last_seq);
-            cx.save(view, &keys.members().key(member), &record);
-        }
-        let user = creator.clone();
-        cx.save(view, &keys.owner(), &OwnerRecord { user });
-        let (holder, none) = (
-            Holder::Conversation(conversation.clone()),
-            AvatarUrl::default(),
-        );
+        save_first_members(view, cx, &keys, &creator, &members, head.last_seq);
+
+        let holder = Holder::Conversation(conversation.clone());
+        let none = AvatarUrl::default();
         file_uses::replace_avatar(view, cx, &holder, &none, &info.profile.avatar_url);
         info.created_at = message.at;
         cx.save(view, &keys.info(), &info);
         cx.save(view, &keys.head(), &head);
         let terms = public_group_terms(&info, &head);
         names::group_changed(view, cx, &conversation, &Terms::new(), &terms);
+
         let mut summary = ConversationSummary::new(&conversation, info, &head);
         cx.report_stored(conversation, head.last_seq, message);
         Ok(GroupCreated {
@@ -123,6 +110,40 @@ impl Apply for CreateGroup {
             existed: false,
         })
     }
+}
+
+/// Whether [`CreateGroup`] creates conversations of this kind. The others need no such command.
+fn is_group_kind(kind: ConversationKind) -> bool {
+    !matches!(
+        kind,
+        ConversationKind::Direct
+            | ConversationKind::Support
+            | ConversationKind::Broadcast
+            | ConversationKind::Posts
+            | ConversationKind::Thread
+    )
+}
+
+/// Stores the members of a new group. They include the creator, who becomes the owner.
+fn save_first_members(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    creator: &UserId,
+    members: &[UserId],
+    joined_seq: Seq,
+) {
+    for member in members {
+        let role = if member == creator {
+            Role::Owner
+        } else {
+            Role::Member
+        };
+        let record = MemberRecord::joined(role, joined_seq);
+        cx.save(view, &keys.members().key(member), &record);
+    }
+    let user = creator.clone();
+    cx.save(view, &keys.owner(), &OwnerRecord { user });
 }
 
 /// The reply to a retry of a creation. A creator who is no longer a member learns nothing new.
@@ -179,6 +200,7 @@ impl Apply for ChangeGroup {
     }
 }
 
+/// Changes the group's name, profile or rules, and all that depends on them.
 pub(super) fn settings(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -193,10 +215,12 @@ pub(super) fn settings(
     if change == SettingsChange::default() {
         return Ok(group.unchanged(&conversation));
     }
+
     let could_add = allows(Role::Member, Action::Add, head.rules);
     let old_avatar = info.profile.avatar_url.clone();
     let old_terms = public_group_terms(info, head);
     apply_settings(&change, info, head)?;
+
     let terms = public_group_terms(info, head);
     names::group_changed(view, cx, &conversation, &old_terms, &terms);
     let holder = Holder::Conversation(conversation.clone());
@@ -204,6 +228,7 @@ pub(super) fn settings(
     let keys = ConversationKeys::new(&conversation);
     cx.save(view, &keys.info(), info);
     texts::record_author(view, cx, (&keys, &*info), &actor, &change);
+
     let changes_retention = change.retention_days.is_some() || change.retention_entries.is_some();
     if changes_retention {
         retention::changed(view, cx, &keys, head);
@@ -211,10 +236,13 @@ pub(super) fn settings(
     if changes_retention || change.history_visibility == Some(HistoryVisibility::FromJoin) {
         thread_triggers::access_changed(view, cx, &conversation, head, None);
     }
+
+    // Ordinary members lose the right to add users, so the invitations that they have made end.
     if could_add && !allows(Role::Member, Action::Add, head.rules) {
         let ended = grants::end_without_right(view, cx, &keys, head);
         invitations::end(view, cx, &keys, head, Author::User(&actor), &ended);
     }
+
     let size = group.resize();
     let author = group.author(&actor);
     let entry = author
@@ -263,6 +291,8 @@ fn change_role(
     if user == actor {
         return Err(CommandError::OwnerRequired);
     }
+
+    // The group has exactly one owner, so the old one becomes an admin.
     if role == Role::Owner {
         let former = group.member(view, &keys, &actor)?;
         save_role(view, cx, &keys, (&actor, former), Role::Admin);
@@ -273,6 +303,7 @@ fn change_role(
         let author = Author::User(&actor);
         invitations::end(view, cx, &keys, &mut group.head, author, &ended);
     }
+
     let entry = NewEntry::system_message(actor, |actor| {
         system_message::role_changed(actor, &user, role)
     });
@@ -280,6 +311,7 @@ fn change_role(
     Ok(changed(view, cx, conversation, group, vec![user], message))
 }
 
+/// Mutes a member, or a visitor of a room. No time, or one in the past, ends the mute.
 pub(super) fn mute(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -294,6 +326,9 @@ pub(super) fn mute(
     let keys = ConversationKeys::new(&conversation);
     let until = until.filter(|until| cx.at < *until);
     let key = keys.members().key(&user);
+
+    // `muted` is the user's present mute; none for a user who is banned from a room.
+    // `record` replaces the user's member record; none deletes it.
     let (muted, record) = match group.member(view, &keys, &user) {
         Ok(member) => {
             group.allows(Action::Mute(member.role))?;
@@ -323,9 +358,11 @@ pub(super) fn mute(
         }
         Err(error) => return Err(error),
     };
+
     if muted == Some(until) {
         return Ok(group.unchanged(&conversation));
     }
+
     match record {
         Some(record) => cx.save(view, &key, &record),
         None => view.delete(&key),
@@ -362,6 +399,7 @@ fn was_deleted_by(
     })
 }
 
+/// Ends all invitations and memberships. All members leave with the system message of the deletion.
 pub(super) fn delete_group(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -378,11 +416,13 @@ pub(super) fn delete_group(
         members_all(view, &conversation)
     };
     remove_departed(view, &keys, group.delivered_through, &members);
+
     let invited = invitations::pending(view, &conversation);
     let author = group.author(&actor);
     invitations::end(view, cx, &keys, &mut group.head, author, &invited);
     let entry = author.entry(system_message::deleted);
     let message = append(view, cx, &keys, &mut group.head, entry);
+
     let left_seq = group.head.last_seq;
     let mut departed = Vec::new();
     for (user, mut member) in members {

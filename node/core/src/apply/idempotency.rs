@@ -1,5 +1,8 @@
 //! Stores and expires the steps of calls with [idempotency keys](crate::idempotency).
 //!
+//! A call may need several commands, its *steps*. The slot stores the reply to each step under the
+//! call's key. So a retry of the call does not apply a step twice.
+//!
 //! The steps are in the slot, so they follow its data through splits, merges, snapshots and backups.
 //!
 //! Invariant: each step has a timer that is due soon after its key expires.

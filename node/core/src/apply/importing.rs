@@ -1,15 +1,19 @@
 //! Imports of messages that were sent in another system.
+//!
+//! The importer names the position of each message, which must be the next one of the conversation.
+//! So a retry stores nothing twice, and needs no dedup record. Once a member has sent a message, the
+//! conversation accepts no further imports.
 
+use super::sending::{check_awaiting_readers, effective_expiry};
 use super::threads::Thread;
 use super::timeline::{NewEntry, append, create_direct};
 use super::{Apply, ApplyContext, file_uses, followers, offloading};
 use crate::command::{ImportMessage, ImportedEdits};
 use crate::error::CommandError;
-use crate::ids::Seq;
+use crate::ids::{ClientMessageId, Seq};
 use crate::keys::ConversationKeys;
 use crate::records::{ConversationHead, EDITS_MAX, MessageRecord};
 use crate::reply::MessageSent;
-use crate::timers::{AWAITING_READERS_MAX, Expiry};
 use crate::view::View;
 
 impl Apply for ImportMessage {
@@ -25,6 +29,7 @@ impl Apply for ImportMessage {
         if author.as_ref().is_some_and(|author| *author != self.sender) {
             return Err(CommandError::InsufficientRole);
         }
+
         let thread = Thread::of(&conversation);
         let stored = match &thread {
             Some(thread) => Some(thread.head(view)?),
@@ -36,22 +41,10 @@ impl Apply for ImportMessage {
             None if author.is_some() => (ConversationHead::posts(), true),
             None => return Err(CommandError::ConversationNotFound),
         };
+
         let next = head.last_seq.next();
         if seq < next {
-            offloading::check_not_offloaded(view, &keys, seq)?;
-            let existing = keys.messages().get(view, seq);
-            let is_same = |message: &MessageRecord| {
-                message.client_message_id.as_ref() == Some(&self.client_message_id)
-            };
-            return match existing.filter(is_same) {
-                Some(message) => Ok(MessageSent {
-                    seq,
-                    message_id: message.message_id,
-                    at: message.at,
-                    duplicate: true,
-                }),
-                None => Err(CommandError::ImportOutOfOrder { next }),
-            };
+            return imported_before(view, &keys, seq, &self.client_message_id, next);
         }
         if seq > next || (self.is_continuation && head.imported_through < head.last_seq) {
             return Err(CommandError::ImportOutOfOrder { next });
@@ -63,18 +56,9 @@ impl Apply for ImportMessage {
         if former > EDITS_MAX as usize {
             return Err(CommandError::EditsLimit { max: EDITS_MAX });
         }
-        // Notes to oneself and posts have no reader who could start their lifetime.
-        let expiry = self.expiry.map(|expiry| Expiry {
-            starts_on_read: expiry.starts_on_read
-                && !conversation.parent_or_self().is_notes()
-                && author.is_none(),
-            ..expiry
-        });
-        let awaits_reader = expiry.is_some_and(|expiry| expiry.starts_on_read);
-        if awaits_reader && head.awaiting_readers >= AWAITING_READERS_MAX {
-            let max = AWAITING_READERS_MAX;
-            return Err(CommandError::AwaitingReadersLimit { max });
-        }
+        let expiry = effective_expiry(&conversation, self.expiry);
+        check_awaiting_readers(&head, expiry)?;
+
         let entry = NewEntry {
             client_message_id: Some(self.client_message_id),
             reads: Some(seq),
@@ -93,17 +77,19 @@ impl Apply for ImportMessage {
         if let Some(edits) = self.edits {
             store_edits(view, cx, &keys, (seq, &mut message), &edits);
         }
+
         match &author {
             Some(author) if is_new => followers::create(view, cx, &keys, author, message.at),
             None if is_new => create_direct(view, cx, &keys, &conversation, message.at),
             _ => {}
         }
-        // A block may be older than the conversation.
+        // One of the two users may have blocked the other before the conversation began.
         if is_new && let Some(mut relation) = keys.relation().get(view) {
             relation.is_open |= !message.is_withheld;
             head.is_guarded = relation.guards();
             cx.save(view, &keys.relation(), &relation);
         }
+
         head.imported_through = seq;
         cx.save(view, &keys.head(), &head);
         let sent = MessageSent {
@@ -114,6 +100,26 @@ impl Apply for ImportMessage {
         };
         cx.report_stored(conversation, seq, message);
         Ok(sent)
+    }
+}
+
+/// The reply to an import at a position that is taken. It is a retry if that message has the same id.
+fn imported_before(
+    view: &impl View,
+    keys: &ConversationKeys<'_>,
+    seq: Seq,
+    id: &ClientMessageId,
+    next: Seq,
+) -> Result<MessageSent, CommandError> {
+    offloading::check_not_offloaded(view, keys, seq)?;
+    match keys.messages().get(view, seq) {
+        Some(message) if message.client_message_id.as_ref() == Some(id) => Ok(MessageSent {
+            seq,
+            message_id: message.message_id,
+            at: message.at,
+            duplicate: true,
+        }),
+        _ => Err(CommandError::ImportOutOfOrder { next }),
     }
 }
 
@@ -140,6 +146,9 @@ fn has_messages(view: &impl View, keys: &ConversationKeys<'_>, head: &Conversati
     if head.imported_through >= head.last_seq {
         return false;
     }
+
+    // The entries since the import may all be system messages. Offloaded ones cannot be read here,
+    // so they count as messages.
     let first = head.imported_through.next();
     let offloaded = keys.offloaded().starting_at(first);
     if !offloaded.ids(view, 1).is_empty() {

@@ -1,6 +1,9 @@
 //! The end of a user's inbox: new entries, their expiry timers, and the cursors of devices.
 //!
-//! Invariant: `inbox_seq` is dense.
+//! An inbox is the list of all that a user's devices must learn, stored in pages of [`PAGE_ENTRIES`]
+//! entries. A device's *cursor* is the last entry that it has acknowledged.
+//!
+//! Invariant: `inbox_seq` has no gaps.
 
 use super::{Apply, ApplyContext};
 use crate::command::AckCursor;
@@ -45,7 +48,7 @@ pub(super) fn append_entry(
     append_encoded(view, cx, keys, &mut head, last);
 }
 
-/// The same for the entries through `last`, which are encoded in `cx.scratch` and share a page.
+/// [`append_entry`] for the entries through `last`, which are in `cx.scratch` and share a page.
 #[inline]
 pub(super) fn append_encoded(
     view: &mut impl View,
@@ -63,6 +66,7 @@ pub(super) fn append_encoded(
     } else {
         view.append(&key, &cx.scratch);
     }
+
     let due = cx.batch.expires(cx.at);
     head.expires_at = due.map(|due| {
         let latest = due.later(TTL_PART_MIN_MS.max((due.0 - cx.at.0) / TTL_PARTS));
@@ -74,6 +78,8 @@ pub(super) fn append_encoded(
         cx.set_job(view, &keys.expiring(due, head.last.next()));
     }
     ensure_timer(view, cx, keys, head);
+
+    // Within a page, readers find the end in the page itself. So most entries do not write the head.
     if opens_page || *head != before {
         cx.save(view, &keys.inbox_head(), head);
     }

@@ -73,11 +73,13 @@ impl NewInvitation {
         inviters.retain(|inviter| is_recent(inviter.at, now));
         let own = inviters.iter().position(|inviter| inviter.user == *actor);
         let own = own.map(|index| inviters.remove(index));
+
         // A user who has unblocked the inviter since gets the invitation now.
         let is_offered = !is_withheld
             && known.as_ref().is_none_or(|known| known.offer.is_none())
             && own.as_ref().is_none_or(|own| own.was_withheld);
         match (&known, own) {
+            // The member's invitation of this week has ended, and the user has not joined.
             (None, Some(own)) => return Err(too_often(1, own.at)),
             (Some(known), own) if !is_offered && (own.is_some() || known.last().user == *actor) => {
                 return Ok(None);
@@ -87,6 +89,7 @@ impl NewInvitation {
         if count(inviters.len()) >= RECENT_INVITERS_MAX {
             return Err(too_often(RECENT_INVITERS_MAX, inviters[0].at));
         }
+
         let inviter = RecentInviter {
             user: actor.clone(),
             at: now,
@@ -138,10 +141,12 @@ impl Invitees {
         let Some(consent) = consent else {
             return Ok(invitees);
         };
+
         let keys = ConversationKeys::new(conversation);
         users.sort_unstable();
         users.dedup();
         for user in std::mem::take(users) {
+            // A user who has left the group, or has declined, comes back only by an invitation.
             let admission = match consent.admission(&user) {
                 Admission::Add if departure(view, &keys, &user).has_left => Admission::Invite,
                 admission => admission,
@@ -163,6 +168,7 @@ impl Invitees {
             }
             invitees.all.push(user);
         }
+
         let new_records = invitees
             .new
             .iter()
@@ -193,6 +199,7 @@ impl Invitees {
         if self.new.is_empty() {
             return self.all;
         }
+
         let mut head = keys.head().get(view).unwrap_or_default();
         let users: Vec<UserId> = self.new.iter().map(|new| new.user.clone()).collect();
         announce(

@@ -1,6 +1,9 @@
 //! The jobs for notifications, and the markers of news that reach no inbox: messages of large
 //! groups, and waiting customers. Join requests use them, too, because only some members are told.
 //!
+//! A *pass* tells all members of such news, one page of members after the other. The conversation's
+//! [`MembersMarker`] has the news of the running pass, its position, and the news for the next pass.
+//!
 //! Invariant: a [`MembersMarker`] has exactly one job. A pass over the members of a large group
 //! begins at least a minute after the previous one.
 
@@ -64,6 +67,7 @@ pub(super) fn announce_message(
         let job = Job::Mentions(conversation.clone(), seq);
         cx.move_job(view, conversation.slot(), job, None, Some(due));
     }
+
     let messages = NewMessages {
         first: seq,
         last: seq,
@@ -118,6 +122,7 @@ pub(super) fn announce_answer(
     announce_removal(view, cx, group, (Seq(0), Seq(0)));
 }
 
+/// Adds news to the conversation's marker. The first news create the marker and its job.
 fn announce(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -147,6 +152,7 @@ fn announce(
             next: Announcement::default(),
         }
     });
+
     // A pass whose news kept changing would never get beyond its first page.
     if marker.current.is_empty() || (!marker.has_begun && cx.at < marker.due.at) {
         marker.current.merge(news);
@@ -198,6 +204,7 @@ fn advance_marker(
         } if *announcement == marker.current && after == marker.after => {
             (marker.has_begun, marker.after) = (next.is_some(), next);
             if !marker.has_begun {
+                // The pass is complete. The marker stays during the pause, so that news wait for its end.
                 let needs_pause = !conversation.is_support() && !announcement.is_empty();
                 marker.current = std::mem::take(&mut marker.next);
                 if marker.current.is_empty() && !needs_pause {
@@ -207,6 +214,7 @@ fn advance_marker(
                 marker.due.at = cx.at.later(if needs_pause { PASS_INTERVAL_MS } else { 0 });
             }
         }
+        // The step does not match the marker, so it is late or repeated.
         JobStep::Page { .. } | JobStep::Finish => return Some(marker.due),
     }
     cx.save(view, &key, &marker);

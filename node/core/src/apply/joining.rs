@@ -42,8 +42,11 @@ impl Apply for JoinGroup {
         if conversation.is_posts() {
             return Err(CommandError::NotAGroup);
         }
+
         let keys = ConversationKeys::new(&conversation);
         let group = OpenGroup::find(view, &conversation)?;
+
+        // An invited user joins whatever the group's rule is.
         if read::offer(view, &conversation, &user).is_some() {
             let members = vec![user.clone()];
             return add_users(view, cx, conversation, group, user, members).map(Some);
@@ -55,6 +58,8 @@ impl Apply for JoinGroup {
                 Err(CommandError::NotAGroup)
             };
         }
+
+        // The invite code opens the group like a public one, but not for a user who was removed.
         let has_code = read::invite_code(view, &conversation)
             .is_some_and(|known| known.code == invite_code)
             && !invitations::departure(view, &keys, &user).was_removed;
@@ -72,6 +77,7 @@ impl Apply for JoinGroup {
         if let Some(until) = rejected_until.filter(|until| cx.at < *until) {
             return Err(CommandError::JoinRequestRejected { until });
         }
+
         match join_rule {
             JoinRule::Invite => Err(CommandError::NotAMember),
             JoinRule::Public => {
@@ -86,6 +92,7 @@ impl Apply for JoinGroup {
     }
 }
 
+/// Stores a request to join with its system message, unless the user's earlier one is still pending.
 fn request(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -115,7 +122,8 @@ fn request(
     cx.report_stored(conversation, head.last_seq, message);
 }
 
-/// The record of a request ends, but a ban and a deletion of its text must still find the user.
+/// Keeps a record of a user whose request ends. A later ban, and a deletion of the request's text,
+/// must still find the user.
 fn keep_departure(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -165,6 +173,7 @@ impl Apply for RejectJoinRequests {
         let keys = ConversationKeys::new(&conversation);
         let mut group = OpenGroup::open(view, &conversation, &actor)?;
         group.allows(Action::Add)?;
+
         let mut rejected = Vec::new();
         for user in distinct(users) {
             let record = keys.join_requests().get(view, &user);
@@ -178,6 +187,7 @@ impl Apply for RejectJoinRequests {
         if rejected.is_empty() {
             return Ok(group.unchanged(&conversation));
         }
+
         group.head.join_requests -= rejected.len() as u32;
         cx.save(view, &keys.head(), &group.head);
         jobs::announce_answer(view, cx, &conversation);

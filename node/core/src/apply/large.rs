@@ -1,6 +1,8 @@
 //! Large groups, whose messages are in no inbox: the switch between the two sizes, and the index
 //! from which each member's unread count is computed.
 //!
+//! A *block* is a bitmap of 1,024 positions of a timeline ([`SeqBlock`]).
+//!
 //! A message that is in no inbox is recorded in the blocks of [`crate::keys::TIMELINE_ONLY`] until
 //! it is deleted, and in the blocks of its sender and of the users whom it mentions.
 //! [`crate::read::large_group_summary`] counts them. Messages in inboxes are counted there. The two
@@ -26,6 +28,7 @@ const TRIMMED_BLOCKS_MAX: usize = 16;
 
 /// The group's new size, if it changes with the next entry.
 pub(super) fn resize(head: &mut ConversationHead, delivered_through: Seq) -> Option<GroupSize> {
+    // A room with members is always large.
     let threshold = if head.is_room {
         0
     } else {
@@ -66,6 +69,8 @@ pub(super) fn index(
     add(view, cx, &sent, seq);
     let mentions = Mentions::of(&message.content);
     jobs::announce_message(view, cx, keys, head, (message, &mentions));
+
+    // `None` is the key for mentions of all members.
     let mut name = |user: Option<&UserId>| {
         let key = keys.timeline_only_mentions(user).key(block);
         delete_trimmed_blocks(view, head, keys.timeline_only_mentions(user), &key);

@@ -1,4 +1,7 @@
 //! Stores the entries of the [ledger](crate::ledger) with their changes, until they are uploaded.
+//!
+//! The ledger lists changes of accounts, such as bans and erasures, outside of the cluster's state. A
+//! cluster that is restored from an older backup applies them again.
 
 use super::{Apply, ApplyContext};
 use crate::command::FinishLedgerEntry;

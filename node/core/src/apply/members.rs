@@ -122,6 +122,7 @@ pub(super) fn add_users(
 ) -> Result<GroupChanged, CommandError> {
     let keys = ConversationKeys::new(&conversation);
     let joined_seq = group.head.last_seq.next();
+
     let (mut added, mut records) = (Vec::new(), Vec::new());
     for user in distinct(members) {
         let mut record = MemberRecord::joined(Role::Member, joined_seq);
@@ -144,12 +145,15 @@ pub(super) fn add_users(
     if added.is_empty() {
         return Ok(group.unchanged(&conversation));
     }
+
     let member_count = group.head.member_count.saturating_add(count(added.len()));
     within_limit(member_count, MEMBERS_MAX)?;
     let too_often = |record: &MemberRecord| record.earlier.len() > EARLIER_PERIODS_MAX;
     if records.iter().any(too_often) {
         return Err(CommandError::NotDeliveredYet);
     }
+
+    // All checks have passed. The writes begin here.
     if !group.head.is_large {
         let members = members_all(view, &conversation);
         remove_departed(view, &keys, group.delivered_through, &members);
@@ -162,6 +166,7 @@ pub(super) fn add_users(
         system_message::with_size(&system_message::members_added(actor, &added), size)
     });
     let message = append(view, cx, &keys, &mut group.head, entry);
+
     for (user, record) in added.iter().zip(&records) {
         cx.save(view, &keys.members().key(user), record);
         remove_request(view, cx, &keys, &mut group.head, user);
@@ -186,6 +191,7 @@ impl Apply for RemoveMembers {
         if let Some(thread) = Thread::of(&conversation) {
             return thread.leave(view, cx, &actor, members);
         }
+        // An invited user who removes themselves declines the invitation.
         if members == std::slice::from_ref(&actor)
             && read::offer(view, &conversation, &actor).is_some()
         {
@@ -220,20 +226,16 @@ pub(super) fn remove_users(
     let keys = ConversationKeys::new(&conversation);
     let author = group.author(actor);
     let acting_user = (!group.is_moderation).then_some(actor);
+    let is_ban = banned_until.is_some();
     let Removal {
         removed,
         mut visitors,
         mut uninvited,
         departed,
-    } = Removal::plan(
-        view,
-        &keys,
-        &group,
-        acting_user,
-        users,
-        banned_until.is_some(),
-    )?;
+    } = Removal::plan(view, &keys, &group, acting_user, users, is_ban)?;
     let banned_until = banned_until.max(removed_until(group.head.rules, cx.at));
+
+    // No user leaves, so the timeline gets no system message about a removal.
     if removed.is_empty() && visitors.is_empty() {
         keep_out(view, cx, &keys, &mut group.head, departed, banned_until);
         invitations::end(view, cx, &keys, &mut group.head, author, &uninvited);
@@ -242,15 +244,15 @@ pub(super) fn remove_users(
             ..group.unchanged(&conversation)
         });
     }
+
     let remaining = group.head.member_count - count(removed.len());
     let owner_leaves = removed.iter().any(|(_, member)| member.role == Role::Owner);
+    // Finding the next owner of a large group would need a scan of all members.
+    if group.head.is_large && owner_leaves && remaining > 0 {
+        return Err(CommandError::OwnerRequired);
+    }
     let mut new_owner = None;
-    if group.head.is_large {
-        // Finding the next owner would need a scan of all members.
-        if owner_leaves && remaining > 0 {
-            return Err(CommandError::OwnerRequired);
-        }
-    } else {
+    if !group.head.is_large {
         let members = members_all(view, &conversation);
         remove_departed(view, &keys, group.delivered_through, &members);
         if owner_leaves {
@@ -258,6 +260,8 @@ pub(super) fn remove_users(
         }
     }
     keep_out(view, cx, &keys, &mut group.head, departed, banned_until);
+
+    // The invitations that the leaving users have made end. With the last member, all of them end.
     let users = removed.iter().map(|(user, _)| user);
     let users = distinct(users.chain(&visitors).cloned().collect());
     let mut ended = grants::end_of_users(view, cx, &keys, &users);
@@ -266,6 +270,7 @@ pub(super) fn remove_users(
         _ => uninvited.clone(),
     });
     invitations::end(view, cx, &keys, &mut group.head, author, &distinct(ended));
+
     group.head.member_count = remaining;
     let size = group.resize();
     let entry = author.entry(|actor| {
@@ -273,42 +278,65 @@ pub(super) fn remove_users(
         system_message::with_size(&system_message::members_removed(actor, &users, owner), size)
     });
     let message = append(view, cx, &keys, &mut group.head, entry);
+
     for (user, member) in removed {
         let is_removed = acting_user != Some(&user);
         thread_triggers::access_changed(view, cx, &conversation, &mut group.head, Some(&user));
         record_departure(view, cx, &keys, (&user, &member), is_removed, banned_until);
-        match member.muted_at(cx.at) {
-            // Without this record, the user would be a visitor, who may write.
-            _ if group.head.is_room && is_removed => visitors.push(user),
-            Some(until) if group.head.is_room => {
-                let record = MemberRecord::visitor_restriction(Some(until));
-                cx.save(view, &keys.members().key(&user), &record);
-            }
-            _ => group.remove_member(view, cx, &keys, &user, member),
+        if group.head.is_room && is_removed {
+            // Without a ban, the user would be a visitor, who may write.
+            visitors.push(user);
+        } else {
+            end_membership(view, cx, &keys, &group, &user, member);
         }
     }
-    group.head.bans += count(visitors.len());
-    for user in visitors {
-        let record = MemberRecord::visitor_restriction(None);
-        cx.save(view, &keys.members().key(&user), &record);
-    }
+    ban_visitors(view, cx, &keys, &mut group.head, &visitors);
     if let Some((user, member)) = new_owner {
         save_role(view, cx, &keys, (&user, member), Role::Owner);
     }
+
     uninvited.extend(users);
-    Ok(changed(
-        view,
-        cx,
-        conversation,
-        group,
-        distinct(uninvited),
-        message,
-    ))
+    let affected = distinct(uninvited);
+    Ok(changed(view, cx, conversation, group, affected, message))
+}
+
+/// Ends a membership. A muted member who leaves a room stays muted as its visitor.
+fn end_membership(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    group: &OpenGroup,
+    user: &UserId,
+    member: MemberRecord,
+) {
+    match member.muted_at(cx.at) {
+        Some(until) if group.head.is_room => {
+            let record = MemberRecord::visitor_restriction(Some(until));
+            cx.save(view, &keys.members().key(user), &record);
+        }
+        _ => group.remove_member(view, cx, keys, user, member),
+    }
+}
+
+/// Bans users from a room. The caller saves `head`.
+fn ban_visitors(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    head: &mut ConversationHead,
+    users: &[UserId],
+) {
+    head.bans += count(users.len());
+    for user in users {
+        let record = MemberRecord::visitor_restriction(None);
+        cx.save(view, &keys.members().key(user), &record);
+    }
 }
 
 /// The users whom a removal affects, each list in byte order.
 #[derive(Default)]
 struct Removal {
+    /// The members who leave or are removed.
     removed: Vec<(UserId, MemberRecord)>,
     /// The visitors of a room who are banned from it.
     visitors: Vec<UserId>,
@@ -319,9 +347,11 @@ struct Removal {
 }
 
 impl Removal {
-    /// Sorts the users, and checks that the actor may remove them all. The application's moderators
-    /// are no actor. A removal that `is_ban` affects each outsider whom the group knows, and without
-    /// an actor any user.
+    /// Puts each user into their list, and checks that the actor may remove them all. `actor` is none
+    /// for the application's moderators.
+    ///
+    /// A ban (`is_ban`) also keeps out users who were in the group or have asked to join it. A ban by
+    /// the application's moderators keeps out any user.
     fn plan(
         view: &impl View,
         keys: &ConversationKeys<'_>,
@@ -333,12 +363,14 @@ impl Removal {
         let mut removal = Removal::default();
         for user in users {
             let member = group.member(view, keys, &user);
+            // Leaving needs no permission.
             if actor == Some(&user) {
                 removal
                     .removed
                     .extend(member.ok().map(|member| (user, member)));
                 continue;
             }
+
             if member.is_err()
                 && let Some(invitation) = keys.invitations().get(view, &user)
             {
@@ -350,6 +382,7 @@ impl Removal {
                     continue;
                 }
             }
+
             // Treat a user who is not in the group as an ordinary member, so that the reply does
             // not reveal who is.
             let role = member.as_ref().map_or(Role::Member, |member| member.role);
@@ -372,6 +405,7 @@ impl Removal {
                 }
             }
         }
+
         // Members can always be removed, although that bans them, too.
         let bans = count(removal.visitors.len());
         if bans > 0 && group.head.bans + bans > BANS_MAX {

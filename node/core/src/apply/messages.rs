@@ -114,6 +114,7 @@ impl Apply for ChangeMessage {
                 is_changed,
             });
         }
+
         let seq = self.seq;
         let system_message = NewEntry::system_message(self.actor, |actor| {
             if is_deletion {
@@ -147,10 +148,14 @@ fn append_change_message(
         thread.discount(view, cx, &[&message.sender]);
     }
     support::remove_departed_agent(view, cx, &conversation, head);
+
+    // Inboxes must stop counting a deleted message as unread. A message that a large group has
+    // indexed is in no inbox, so a job updates the members' notifications of it instead.
     let is_in_inboxes = is_deleted && !large::unindex(view, cx, &keys, seq) && !head.is_open();
     if is_deleted && !is_in_inboxes && !head.is_open() {
         jobs::announce_removal(view, cx, &conversation, (seq, seq));
     }
+
     let entry = NewEntry {
         deletes: is_in_inboxes.then_some(seq),
         changed: Some(ChangedMessage {
@@ -177,9 +182,9 @@ pub(super) fn expire(
 ) {
     view.delete(&ConversationKeys::new(&conversation).expiring(at, seq));
     let now = cx.at;
-    let is_over =
+    let has_expired =
         |message: &MessageRecord| matches!(message.expires, Some(Expires::At(at)) if at <= now);
-    remove_content(view, cx, conversation, seq, &is_over, false);
+    remove_content(view, cx, conversation, seq, &has_expired, false);
 }
 
 impl Apply for EraseMessage {
@@ -251,6 +256,7 @@ fn remove_content(
         cx.save(view, &keys.head(), &head);
         return;
     }
+
     let sender = message.sender.clone();
     let system_message =
         NewEntry::system_message(sender, |_| system_message::message_deleted(None, seq));
@@ -276,6 +282,8 @@ fn clear_content(
     for edit in 0..message.changes().edits {
         view.delete(&keys.edit_records().key((seq, edit)));
     }
+
+    // The message may be the root of a thread, whose summary outlives it.
     let record = head.has_threads.then(|| keys.threads().get(view, seq));
     let record = record.flatten();
     if record.as_ref().is_some_and(|record| !record.has_replies)
@@ -284,6 +292,7 @@ fn clear_content(
         thread_triggers::plan_check(view, cx, &thread, None);
     }
     let thread = record.map(|_| annotations_of(view, keys, seq).thread);
+
     let before = annotations::clear(view, cx, keys, seq);
     classify(view, cx, keys, EntryClass::Deleted, seq);
     remove_from_feeds(view, keys, head, (seq, &*message));
@@ -356,6 +365,7 @@ fn edit(
     if message.changes().deleted.is_some() {
         return Err(CommandError::MessageDeleted);
     }
+
     let keys = ConversationKeys::new(&change.conversation);
     let is_shadow_blocked = is_change_shadow_blocked(
         view,
@@ -364,9 +374,12 @@ fn edit(
         &change.conversation,
         &change.actor,
     )?;
+
+    // An edit under a shadow block must not reach the recipient, and must not fail either.
     if message.content == content || (is_shadow_blocked && !message.is_withheld) {
         return Ok(false);
     }
+
     may_write(&target.member, target.head.rules, cx.at)?;
     let (role, rules) = (target.member.role, target.head.rules);
     if has_forbidden_mention(role, rules, &content)
@@ -381,6 +394,7 @@ fn edit(
     if edits >= EDITS_MAX {
         return Err(CommandError::EditsLimit { max: EDITS_MAX });
     }
+
     file_uses::set_content(view, cx, &keys, (change.seq, &content[..]), true);
     let former = EditRecord {
         until: cx.at,

@@ -1,4 +1,6 @@
-//! Keeps the name index equal to the names.
+//! Updates the index that finds users and public groups by their names.
+//!
+//! The index has a key for each *term* of a name, in each list in which a search may find its owner.
 //!
 //! Each entry is in the slot of its user or group. The user's shard also learns of each membership
 //! from a delivery. So the command that changes a name or a membership changes the index, too, and no

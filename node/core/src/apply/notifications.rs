@@ -1,5 +1,9 @@
-//! Pending notifications: the news that begin them, and the changes that make the leader decide
-//! again. [`super::attempts`] stores its decisions.
+//! Pending push notifications of users.
+//!
+//! A user has one record for each *subject*: a conversation, or a custom notification. *News*, such as
+//! an unread message, create the record and a job. The shard's leader runs the job, and decides for each
+//! *target* (a device with a push token) what to send or to clear. A [`Change`], such as a read, makes
+//! it decide again. [`super::attempts`] stores its decisions.
 //!
 //! Invariant: a user without push targets causes no write, and a delivery to that user no read.
 
@@ -56,6 +60,7 @@ pub(super) fn save(
         let has_got = target.settled.is_some() || target.is_shown;
         target.next_check().is_some() || (has_got && may_change)
     });
+
     let key = UserKeys::new(user).notifications().key(subject);
     let before = record.due;
     record.due = (!record.targets.is_empty()).then(|| record.next_due());
@@ -88,6 +93,7 @@ fn add(
         priority
     };
     record.changed_at = record.changed_at.max(at);
+
     match news {
         News::Messages(new) => {
             let known = record.messages.unwrap_or(new);
@@ -100,6 +106,8 @@ fn add(
         News::Request(request) => record.request = Some(request),
         News::Custom(content) => record.custom = Some((Seq(cx.version().0), content)),
     }
+
+    // The targets become those that the user has now. Each keeps its progress.
     let mut known = std::mem::take(&mut record.targets);
     for device in &listed.devices {
         let mut target = match known.iter().position(|target| target.device == *device) {
@@ -140,6 +148,7 @@ pub(super) fn changed(
     let Some(mut record) = keys.notifications().get(view, &subject) else {
         return;
     };
+
     match change {
         Change::Removed(first, last) => {
             let overlaps = |span: MessageSpan| first <= span.last && span.first <= last;
@@ -160,6 +169,8 @@ pub(super) fn changed(
         }
         Change::Read | Change::Other => {}
     }
+
+    // Drop the news that the user has read or answered.
     let recipient = Recipient {
         user,
         conversation,
@@ -174,6 +185,7 @@ pub(super) fn changed(
     let has_news = record.messages.is_some() || record.request.is_some();
     // Most messages are read before they notify. Their record ends here, without the leader.
     record.targets.retain(|target| has_news || target.is_shown);
+
     let soon = cx.batch.push_due(cx.at);
     for target in &mut record.targets {
         target.check_at = Some(target.check_at.map_or(soon, |at| at.min(soon)));
@@ -214,12 +226,16 @@ pub(super) fn delivered(
     };
     let (entry, info, row) = (delivered.entry, delivered.delivery_info, delivered.row);
     let (conversation, seq) = (&entry.conversation, entry.seq);
+
+    // The entry may end what an earlier notification says.
     if delivered.was_outside || row.left || info.reads.is_some() || info.contact_link.is_some() {
         changed(view, cx, user, (conversation, row), Change::Other);
     } else if let Some(deleted) = info.deletes {
         let change = Change::Removed(deleted, deleted);
         changed(view, cx, user, (conversation, row), change);
     }
+
+    // Personal news notify also a user who wants only mentions.
     let recipient = Recipient {
         user,
         conversation,
@@ -244,6 +260,7 @@ pub(super) fn delivered(
     } else {
         return;
     };
+
     if recipient.wants(view, NotificationLevel::All, is_personal, cx.at)
         && !is_blocked(view, user, delivered.sender)
     {
@@ -278,6 +295,7 @@ impl Apply for NotifyMembers {
     }
 }
 
+/// Applies an announcement to one member. It tells of entries that did not notify through the inbox.
 fn notify_member(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -294,6 +312,7 @@ fn notify_member(
         let change = Change::Removed(first, last);
         changed(view, cx, user, (conversation, row), change);
     }
+
     let recipient = Recipient {
         user,
         conversation,
@@ -315,6 +334,7 @@ fn notify_member(
             new.has_mention,
         )
     });
+
     let subject = Subject::Conversation(conversation.clone());
     // A removal may be the answer to the request that the user was told of.
     let is_told = announcement.waiting.is_some()
@@ -322,14 +342,7 @@ fn notify_member(
         && keys
             .notifications()
             .get(view, &subject)
-            .is_some_and(|record| {
-                // Unread messages keep a record whose request is answered, or is of a blocked user.
-                let shows = |seq: Seq| record.targets.iter().any(|one| one.settled == Some(seq));
-                record
-                    .request
-                    .is_some_and(|told| told.kind == RequestKind::Join && shows(told.seq))
-                    && !record.is_older_than(JOIN_REQUEST_PAUSE_MS, cx.at)
-            });
+            .is_some_and(|record| shows_recent_join_request(&record, cx.at));
     let request = announcement.waiting.filter(|_| !is_told).map(|(seq, at)| {
         let kind = if conversation.is_support() {
             RequestKind::Support
@@ -343,12 +356,23 @@ fn notify_member(
             true,
         )
     });
+
     for (news, at, default_level, is_personal) in messages.into_iter().chain(request) {
         if recipient.wants(view, default_level, is_personal, cx.at) && cx.at < at.later(EXPIRY_MS) {
             let when = (command.priority, at);
             add(view, cx, (user, &listed), &subject, news, when);
         }
     }
+}
+
+/// Whether a device was told of a request to join so recently that another one does not notify.
+fn shows_recent_join_request(record: &NotificationRecord, now: TimestampMs) -> bool {
+    // Unread messages keep a record whose request is answered, or is of a blocked user.
+    let shows = |seq: Seq| record.targets.iter().any(|one| one.settled == Some(seq));
+    record
+        .request
+        .is_some_and(|told| told.kind == RequestKind::Join && shows(told.seq))
+        && !record.is_older_than(JOIN_REQUEST_PAUSE_MS, now)
 }
 
 impl Apply for SendNotification {
@@ -358,6 +382,7 @@ impl Apply for SendNotification {
         let Some(listed) = keys.push_devices().get(view) else {
             return Ok(());
         };
+
         // Custom subjects sort last.
         let last = keys.notifications().all().reversed(true);
         let mut others = last.records(view, CUSTOM_NOTIFICATIONS_MAX);
@@ -369,6 +394,7 @@ impl Apply for SendNotification {
                 delete(view, cx, user, &oldest, record);
             }
         }
+
         let priority = if self.content.is_urgent {
             Priority::Direct
         } else {

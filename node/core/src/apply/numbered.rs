@@ -1,5 +1,8 @@
 //! Applies a numbered command, unless its slot has done that before.
 //!
+//! A router numbers its commands, and sends one again if its reply is lost. The slot stores the last
+//! numbers of each router, and skips a command that it has seen.
+//!
 //! The numbers are in the slot, so they follow its data through splits, merges, snapshots and
 //! backups. A rejected command counts, too: its resend must not succeed.
 

@@ -1,5 +1,9 @@
 //! Moves messages to the cold tier and back.
 //!
+//! The cold tier is an object store. The leader first copies a range of old messages into a segment
+//! there. [`Offload`] then replaces the range in the state with a record of its location. A command
+//! that must change such a message fails, until [`Rehydrate`] has put the range back.
+//!
 //! Invariants: a message is either in the state or in an offloaded range, never in both and never
 //! in neither; messages that a timer will change, or that could be sent again, are not offloaded;
 //! neither are messages that have changed since they were copied. A conversation has one offload
@@ -16,8 +20,8 @@ use crate::offloading::MessageRangeValue;
 use crate::read::offloaded_range_at;
 use crate::read::offloading::{message_range, processed_through};
 use crate::records::{
-    ConversationHead, ConversationKind, EditRecord, MessageRecord, OffloadedRangeRecord,
-    Record as _,
+    ConversationHead, ConversationKind, DedupRecord, EditRecord, MessageRecord,
+    OffloadedRangeRecord, Record as _,
 };
 use crate::view::View;
 
@@ -84,7 +88,7 @@ impl Apply for MoveOffloadTimer {
 }
 
 /// Adds a range to the sums of its slot and segment, or subtracts it.
-fn count(
+fn update_segment_use(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     conversation: &ConversationId,
@@ -134,6 +138,8 @@ impl Apply for Offload {
         let Some(mut head) = keys.head().get(view) else {
             return Ok(());
         };
+
+        // Deliveries and webhooks read their entries from the state. The last entry always stays.
         let processed_through = processed_through(view, &keys, &head, cx.batch.webhooks.entries);
         let end = processed_through.min(head.last_seq.previous());
         // Dedup pruning reads the messages in the state, so a range must not leave unpruned
@@ -146,6 +152,7 @@ impl Apply for Offload {
         {
             return Ok(());
         }
+
         let is_free = |seq| offloaded_range_at(view, &conversation, seq).is_none();
         if !is_free(first) || !is_free(last) {
             return Ok(());
@@ -154,28 +161,16 @@ impl Apply for Offload {
         if message_range.values.is_empty() || message_range.checksum() != checksum {
             return Ok(());
         }
-        // Delete the dedup records of all messages in the range, including the expiring ones that
-        // stay. Imported messages have no dedup record, but a newer message may have one with the
-        // same id.
-        let (mut dedups, mut is_late) = (Vec::new(), true);
-        let mut pruned_at = head.dedup_pruned_at;
-        let unpruned = first.max(pruned_through.next());
-        let range = keys.messages().between(unpruned, last);
-        range.scan(view, |entry| {
-            let message = entry.record_without_contents();
-            is_late &= cx.at.0 - message.at.0 > DEDUP_WINDOW_MS;
-            pruned_at = pruned_at.max(message.at);
-            let id = message.client_message_id.as_ref();
-            dedups.extend(id.map(|id| keys.dedups(&message.sender).key(id)));
-            if is_late {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
-        });
-        let Some(last_entry) = keys.messages().get(view, last).filter(|_| is_late) else {
+
+        let unpruned = (first.max(pruned_through.next()), last);
+        let Some((dedups, pruned_at)) = expired_dedups(view, &keys, &head, unpruned, cx.at) else {
             return Ok(());
         };
+        let Some(last_entry) = keys.messages().get(view, last) else {
+            return Ok(());
+        };
+
+        // All checks have passed. Part 0 is a message, and the further parts are its former contents.
         dedups.iter().for_each(|key| view.delete(key));
         for value in &message_range.values {
             match value.part.checked_sub(1) {
@@ -183,10 +178,12 @@ impl Apply for Offload {
                 Some(edit) => view.delete(&keys.edit_records().key((value.seq, edit))),
             }
         }
+
         let messages = message_range.values.iter().filter(|value| value.part == 0);
         let record = OffloadedRangeRecord {
             first,
             messages: messages.count() as u32,
+            // The range's share of the stored bytes at this location.
             bytes: location
                 .bytes()
                 .saturating_mul(message_range.bytes() as u64)
@@ -195,8 +192,9 @@ impl Apply for Offload {
             last_id: last_entry.message_id,
             last_at: last_entry.at,
         };
-        count(view, cx, &conversation, &record, u64::saturating_add);
+        update_segment_use(view, cx, &conversation, &record, u64::saturating_add);
         cx.save(view, &keys.offloaded().key(last), &record);
+
         if last > head.dedup_pruned_seq {
             head.dedup_pruned_seq = last;
             head.dedup_pruned_at = pruned_at;
@@ -204,6 +202,37 @@ impl Apply for Offload {
         }
         Ok(())
     }
+}
+
+/// The dedup records that go with a range, and the new value of `head.dedup_pruned_at`. None if a
+/// message is so young that a retry must still be recognised.
+///
+/// These are the records of all messages from `first` through `last`, including the expiring ones
+/// that stay in the state. `first` must follow the imported messages: they have no dedup record, but
+/// a newer message may have one with the same id.
+fn expired_dedups(
+    view: &impl View,
+    keys: &ConversationKeys<'_>,
+    head: &ConversationHead,
+    (first, last): (Seq, Seq),
+    now: TimestampMs,
+) -> Option<(Vec<Key<DedupRecord>>, TimestampMs)> {
+    let (mut dedups, mut are_expired) = (Vec::new(), true);
+    let mut pruned_at = head.dedup_pruned_at;
+    let range = keys.messages().between(first, last);
+    range.scan(view, |entry| {
+        let message = entry.record_without_contents();
+        are_expired &= now.0 - message.at.0 > DEDUP_WINDOW_MS;
+        pruned_at = pruned_at.max(message.at);
+        let id = message.client_message_id.as_ref();
+        dedups.extend(id.map(|id| keys.dedups(&message.sender).key(id)));
+        if are_expired {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    });
+    are_expired.then_some((dedups, pruned_at))
 }
 
 impl Apply for Rehydrate {
@@ -220,6 +249,7 @@ impl Apply for Rehydrate {
         let Some(record) = record.filter(|record| record.location == location) else {
             return Ok(());
         };
+
         // The proposer has checked the values. Check them again, because a record that does not
         // decode would crash every replica.
         let is_good = |value: &MessageRangeValue| {
@@ -233,13 +263,16 @@ impl Apply for Rehydrate {
         if messages != record.messages as usize || !values.iter().all(is_good) {
             return Ok(());
         }
+
         for value in &values {
             match value.part.checked_sub(1) {
                 None => view.put(&keys.messages().key(value.seq), &value.value),
                 Some(edit) => view.put(&keys.edit_records().key((value.seq, edit)), &value.value),
             }
         }
-        // The deleted messages that replace a lost range cannot name its files.
+
+        // A range whose segment is lost comes back as deleted messages. They do not name the files of
+        // the lost contents, so those uses are found by their positions.
         let is_tombstone = |value: &MessageRangeValue| {
             let message = MessageRecord::decode(&value.value);
             message
@@ -249,8 +282,10 @@ impl Apply for Rehydrate {
             let is_lost = |seq| values.binary_search_by_key(&seq, |one| one.seq).is_ok();
             file_uses::release_lost(view, cx, &conversation, is_lost);
         }
+
         view.delete(&keys.offloaded().key(last));
-        count(view, cx, &conversation, &record, u64::saturating_sub);
+        update_segment_use(view, cx, &conversation, &record, u64::saturating_sub);
+
         if let Some(mut head) = keys.head().get(view) {
             // A negative time is due at once. It differs from all earlier ones, so that a late
             // `MoveOffloadTimer` does nothing.

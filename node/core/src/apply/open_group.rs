@@ -1,4 +1,6 @@
-//! A group that a member wants to change.
+//! The steps that all changes of a group share: reading it, checking the actor's role, and saving it.
+//!
+//! A command begins with [`OpenGroup::open`], and ends with [`changed`] or [`OpenGroup::unchanged`].
 
 use bytes::Bytes;
 
@@ -51,6 +53,7 @@ pub(super) struct OpenGroup {
 }
 
 impl OpenGroup {
+    /// Reads a group of which `actor` is a member.
     pub fn open(
         view: &impl View,
         conversation: &ConversationId,
@@ -71,7 +74,7 @@ impl OpenGroup {
         }
     }
 
-    /// The same without a membership check. The conversation may not be a group.
+    /// [`Self::open`] without a membership check. The conversation may not be a group.
     pub fn find(
         view: &impl View,
         conversation: &ConversationId,
@@ -162,6 +165,7 @@ pub(super) fn changed(
     message: MessageRecord,
 ) -> GroupChanged {
     let keys = ConversationKeys::new(&conversation);
+    // A group ends with its last member.
     if group.head.member_count == 0 {
         super::thread_triggers::access_changed(view, cx, &conversation, &mut group.head, None);
         super::ended_groups::plan(view, cx, &conversation);

@@ -1,5 +1,8 @@
 //! Push targets, and the claims of their tokens. [`crate::push`] has the steps of a registration.
 //!
+//! A *target* is the push address of one device, and is stored with its user. A *claim* lists the
+//! registrations of one token, in the token's slot. It finds the earlier owner when a phone changes hands.
+//!
 //! Invariant: [`crate::records::PushDevices`] names exactly the devices with a target, and each of
 //! them has a device record.
 
@@ -37,6 +40,7 @@ impl Apply for SetPushTarget {
         if credential.is_revoked(owner.tokens_revoked_before) {
             return Err(CommandError::CredentialRevoked);
         }
+
         let key = UserKeys::new(&user).push_targets().key(&device);
         let tenant = cx.batch.tenancy.index_of(user.as_str());
         let token = destination.address.token_hash(tenant);
@@ -67,6 +71,7 @@ impl Apply for SetPushTarget {
                 }
             }
         };
+
         cx.save(view, &key, &record);
         Ok(PushTargetSet {
             registration: record.registration,
@@ -112,6 +117,7 @@ pub(super) fn store_result(
     else {
         return false;
     };
+
     let result = &report.result;
     let is_newest = |target: &PushTargetRecord| {
         let last = target.last_result.as_ref();
@@ -124,6 +130,7 @@ pub(super) fn store_result(
     } else if let Some(first) = &target.last_result
         && (first.outcome, result.outcome) == (Outcome::Untrusted, Outcome::Untrusted)
     {
+        // The first such result stays, because the time until the deletion counts from it.
         if result.at >= first.at.later(UNTRUSTED_RETENTION_MS) {
             delete_target(view, cx, &report.user, &report.device);
         }

@@ -1,4 +1,6 @@
-//! The deletion of push targets.
+//! Deletes push targets, the addresses at which devices get notifications.
+//!
+//! The target's token also has a claim, which may be in another shard. A job releases that later.
 //!
 //! Invariant: each deleted target leaves a job that releases its token.
 
@@ -25,6 +27,7 @@ pub(super) fn delete_target(
         return;
     };
     view.delete(&key);
+
     let mut listed = keys.push_devices().get(view).unwrap_or_default();
     listed.devices.retain(|other| other != device);
     if listed.devices.is_empty() {
@@ -33,6 +36,7 @@ pub(super) fn delete_target(
     } else {
         cx.save(view, &keys.push_devices(), &listed);
     }
+
     let due = Due {
         priority: Priority::Group,
         at: if target.is_confirmed {

@@ -33,12 +33,15 @@ impl Apply for UpdateReceipt {
         if seq > head.last_seq {
             return Err(CommandError::SeqBeyondEnd { end: head.last_seq });
         }
+
         let key = keys.readers().key(&user);
         let mut reader = key.get(view).unwrap_or_default();
         let first = reader.read_seq.max(reader.private_read_seq).next();
         // A member has not read the messages that they may not see.
         let first = first.max(member.sees_from(head.rules));
         let starts_expiries = head.awaiting_readers > 0 && first <= seq;
+
+        // No other user sees a private read, so it is stored only if it starts the expiry of messages.
         if !is_private && seq > reader.read_seq {
             reader.read_seq = seq;
         } else if is_private && starts_expiries {
@@ -128,6 +131,7 @@ impl Apply for HideMessages {
         {
             return Err(CommandError::NotDeliveredYet);
         }
+
         seqs.sort_unstable();
         for seqs in seqs.chunk_by(|a, b| SeqBlock::of(*a) == SeqBlock::of(*b)) {
             let key = keys.hidden(&user).key(SeqBlock::of(seqs[0]));
@@ -141,6 +145,7 @@ impl Apply for HideMessages {
                 cx.save(view, &key, &block);
             }
         }
+
         let through = through.min(head.last_seq);
         let key = keys.readers().key(&user);
         let before = key.get(view).unwrap_or_default();
@@ -152,6 +157,8 @@ impl Apply for HideMessages {
         if reader != before {
             cx.save(view, &key, &reader);
         }
+
+        // A user who hides the root of a thread loses access to that thread.
         let is_joined = |root: &Seq| keys.joined_threads(&user).get(view, root).is_some();
         if head.has_threads && (through > before.hidden_through || seqs.iter().any(is_joined)) {
             thread_triggers::plan_check(view, cx, &conversation, Some(&user));

@@ -1,5 +1,10 @@
 //! Reports: their creation with copies of messages, their resolution, and their end.
 //!
+//! A user or a content filter reports a *subject*, such as a user or some messages. The report stores
+//! copies of the messages, so that an edit or a deletion cannot destroy the evidence. Further reporters
+//! of the same subject join its open report, each with a *statement*. A filter is no reporter, and its
+//! statement quotes the text that it has found.
+//!
 //! Invariants: a report is either open or resolved, and a resolved one has a timer; its first
 //! decision stays; each reporter counts once; a copied content stays until the report is deleted or
 //! its sender is erased, and so does the quote of a filter; `senders` names the senders of all
@@ -34,19 +39,24 @@ impl Apply for CreateReport {
             && let Some(known) = keys.reporters(id.number).get(view, &reporter.user)
             && known.request_id == reporter.request_id
         {
+            // A retry.
             return Ok(());
         }
+
         let messages = reported_messages(view, &subject, reporter, cx.at)?;
         let open = newest.filter(|(id, report)| {
             is_joinable(report, profile.as_ref())
                 && (reporter.is_some() || takes_quote(&*view, *id, &self.statement))
         });
         let copies = new_copies(view, open.as_ref().map(|(id, _)| *id), &subject, &messages);
+
+        // Large copies cost a part of the reporter's budget. The node spends it, and sends this again.
         let size_bytes: usize = copies.iter().map(|(_, copy)| content_bytes(copy)).sum();
         if size_bytes > FREE_COPIES_BYTES_MAX && reporter.is_some_and(|one| !one.has_paid) {
             let size_bytes = count(size_bytes);
             return Err(CommandError::CopiesUnpaid { size_bytes });
         }
+
         let (id, mut report) = match open {
             Some(open) => open,
             None => {
@@ -64,6 +74,7 @@ impl Apply for CreateReport {
                 (id, report)
             }
         };
+
         for (_, message) in &messages {
             if !report.senders.contains(&message.sender) {
                 report.senders.push(message.sender.clone());
@@ -74,6 +85,7 @@ impl Apply for CreateReport {
             file_uses::set_reported_message(view, cx, (id, &holder), (seq, &copy), true);
             cx.save(view, &keys.reported_messages(id.number).key(seq), &copy);
         }
+
         if let Some(reporter) = reporter {
             let key = keys.reporters(id.number).key(&reporter.user);
             let is_new = view.get(&key).is_none();
@@ -139,6 +151,7 @@ fn reported_messages(
         Some(_) => CommandError::NotReportable,
         None => CommandError::NotAMember,
     };
+
     let keys = ConversationKeys::new(conversation);
     let mut messages = Vec::new();
     for &seq in subject.seqs() {
@@ -158,6 +171,8 @@ fn reported_messages(
         };
         messages.push((seq, message));
     }
+
+    // One of the messages must be from the reported user.
     let mut senders = messages.iter().map(|(_, message)| Some(&message.sender));
     if !messages.is_empty() && !senders.any(|sender| sender == subject.user()) {
         return Err(rejection);
@@ -296,6 +311,7 @@ pub(super) fn delete(
     if view.get(&timer).is_none() {
         return;
     }
+
     let reporters = keys
         .reporters(number)
         .all()
@@ -307,6 +323,7 @@ pub(super) fn delete(
         // The timer stays due, so it runs again.
         return;
     }
+
     for statement in keys.statements(number).all().ids(view, STATEMENTS_MAX) {
         view.delete(&keys.statements(number).key(statement));
     }
@@ -320,6 +337,7 @@ pub(super) fn delete(
         file_uses::set_reported_avatar(view, cx, (id, &report), false);
         view.delete(&keys.reports_about(report.subject.fingerprint()).key(number));
     }
+
     view.delete(&key);
     view.delete(&keys.report_webhooks().key(number));
     view.delete(&timer);
@@ -332,6 +350,7 @@ impl Apply for EraseFromReport {
         let Some(mut report) = read::report(view, id) else {
             return Ok(());
         };
+
         let keys = SlotKeys(id.slot);
         let (holder, mut erased) = (report.subject.holder(), Vec::new());
         for (seq, copy) in read::reported_messages(view, id) {
@@ -341,6 +360,7 @@ impl Apply for EraseFromReport {
                 erased.push(seq);
             }
         }
+
         for (number, mut stored) in read::statements(view, id) {
             let key = keys.statements(id.number).key(number);
             // A filter quotes the reported user.
@@ -353,6 +373,7 @@ impl Apply for EraseFromReport {
                 cx.save(view, &key, &stored);
             }
         }
+
         view.delete(&keys.reporters(id.number).key(&user));
         report.senders.retain(|sender| *sender != user);
         if report.subject.user() == Some(&user) {

@@ -48,6 +48,8 @@ pub(super) fn rewind(
     let was_member = row.is_member();
     let state_entry = InboxEntry::ConversationState(conversation.clone());
     let (mut first_lost, version) = (None, row.version());
+
+    // Walk back along the conversation's entries, and undo what each lost one did to the row's links.
     let mut inbox = InboxReader::new(&keys);
     while let Some(lost) = inbox.message(view, row.last_inbox_seq)
         && lost.seq > end
@@ -61,6 +63,8 @@ pub(super) fn rewind(
         row.counted -= u64::from(lost.counts());
         first_lost = Some(std::mem::replace(&mut row.last_inbox_seq, lost.previous));
     }
+
+    // An inbox has no gaps, so each lost entry becomes one about the conversation's state.
     if let Some(first_lost) = first_lost {
         let replace = |_, entry| {
             let is_lost = match &entry {
@@ -74,6 +78,8 @@ pub(super) fn rewind(
             rewrite_page(view, cx, &keys, page, replace);
         }
     }
+
+    // No position may stay beyond `end`.
     for kind in BlockKind::ALL {
         truncate_blocks(view, cx, &keys, kind, conversation, end);
     }
@@ -84,6 +90,7 @@ pub(super) fn rewind(
         row.timeline_only_through = row.timeline_only_through.min(end.max(Seq(1)));
     }
     read_through(view, &keys, conversation, row, row.read_seq.min(end));
+
     if first_lost.is_some() && row.last_inbox_seq == InboxSeq(0) {
         // The user's joining is lost, too.
         (row.left, row.is_invited) = (true, false);
@@ -93,6 +100,7 @@ pub(super) fn rewind(
     if was_member != row.is_member() {
         count_group(view, cx, &keys, conversation, row);
     }
+
     notifications::changed(view, cx, user, (conversation, &*row), Change::Rewound(end));
     row.changed = append_state_entry(view, cx, &keys, &state_entry);
 }

@@ -1,5 +1,8 @@
 //! The roles of a shard, and the replay of the source's log entries in a standby.
 //!
+//! A *standby* is a cluster that copies another one, its *source*. A shard's role says whether it accepts
+//! writes (primary), is being loaded, replays the source (standby), or is read-only (demoted).
+//!
 //! A shard of a standby has all slots of one or more shards of the source. It applies their entries
 //! with their ids, clocks and times, so it gets the same bytes.
 //!
@@ -39,6 +42,8 @@ impl Apply for RunRoleStep {
         if epoch < known.epoch || slots.last > cx.slots.last {
             return Ok(RoleProgress::Outdated);
         }
+
+        // The role that follows from the step, if the present role allows the step.
         let is_of_standby = matches!(known.role, ShardRole::Standby | ShardRole::Loading);
         let may_load = (is_of_standby || known == RoleRecord::default()) && !cx.is_replayed;
         let role = match &step {
@@ -59,6 +64,7 @@ impl Apply for RunRoleStep {
             cx.save(view, &key, &next);
             cx.role = Some(next);
         }
+
         let unfinished = match step {
             RoleStep::Demote => None,
             RoleStep::Activate { clock } => {
@@ -153,6 +159,7 @@ fn replay(
         let Some(mut source) = source else {
             return Some(RoleProgress::Diverged);
         };
+
         if source.position.index < target.index {
             let unfinished = catch_up(view, cx, &mut source, target.index, &mut bytes, stored);
             cx.save(view, &keys.source_shard(), &source);
@@ -197,6 +204,7 @@ fn catch_up(
         entries.push((entry.id(), Bytes::copy_from_slice(entry.value)));
         ControlFlow::Continue(())
     });
+
     for (index, payload) in entries {
         // Only the standby's own version proves that all of its replicas know the entry's rules.
         // Its leader may not have learned of the upgrade yet, so the step is repeated.
@@ -210,6 +218,7 @@ fn catch_up(
         source.position.index = index;
         view.delete(&staged().key(index));
     }
+
     if has_more {
         return Some(RoleProgress::Partial { from: Bytes::new() });
     }
@@ -230,13 +239,17 @@ fn replay_entry(
     let batch = BatchReader::new(payload).ok()?;
     let (at, batch_context) = (batch.at(), batch.batch_context());
     let commands = batch.collect::<Result<Vec<Command>, _>>().ok()?;
+
     let SourcePosition { shard, slots, .. } = source.position;
+    // The commands run with the id, the slots and the clock of the source's shard.
     let mut clock = source.clock;
     let mut inner = ApplyContext::new(shard, slots, at, &mut clock)
         .with_merge_state(source.merges)
         .with_batch_context(batch_context)
         .without_deliveries();
     inner.is_replayed = true;
+
+    // The source's splits and merges change no shard here, only the records of the source's shards.
     for command in commands {
         match apply(view, &mut inner, command).side_effect {
             Some(SideEffect::Split { new_shard, at, .. }) => {
@@ -272,6 +285,7 @@ fn replay_entry(
             None => {}
         }
     }
+
     (source.position.slots, source.merges) = (inner.slots, inner.merge_state);
     source.clock = *inner.clock;
     Some(source)

@@ -29,6 +29,8 @@ impl Apply for ChangeSchedule {
         let old_timer = known
             .as_ref()
             .map(|known| keys.sending(known.scheduled.at, &id));
+
+        // The user sets and cancels. The other changes are results of the leader's send.
         let is_of_user = matches!(change, ScheduleChange::Set(_) | ScheduleChange::Cancel);
         if is_of_user && is_being_sent {
             return Err(CommandError::AlreadySending);
@@ -37,8 +39,9 @@ impl Apply for ChangeSchedule {
         if let Some(known) = known.as_ref().filter(|_| !is_of_user && !is_being_sent) {
             return Ok(Some(Box::new(known.clone())));
         }
+
         let old = known.clone();
-        let now = match (change, known) {
+        let new = match (change, known) {
             (ScheduleChange::Set(_), None)
                 if keys.scheduled().all().count(view) >= SCHEDULED_MAX =>
             {
@@ -62,13 +65,14 @@ impl Apply for ChangeSchedule {
                 None
             }
         };
+
         if let Some(timer) = old_timer {
             view.delete(&timer);
         }
         if let Some(old) = old {
             file_uses::set_scheduled(view, cx, (&user, &id), &old, false);
         }
-        match &now {
+        match &new {
             None => view.delete(&key),
             Some(record) => {
                 cx.save(view, &key, record);
@@ -79,7 +83,7 @@ impl Apply for ChangeSchedule {
                 }
             }
         }
-        Ok(now.map(Box::new))
+        Ok(new.map(Box::new))
     }
 }
 

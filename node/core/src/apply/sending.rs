@@ -1,5 +1,8 @@
 //! Sends of messages, and their deduplication.
 //!
+//! A *dedup record* stores the reply to a send under the sender's client message id. A retry finds it,
+//! and gets the same reply. The *outbox marker* says that the conversation has undelivered entries.
+//!
 //! Invariant: one command writes a message, its dedup record, the head and the outbox marker.
 
 use super::contacts::{RecipientPolicy, is_change_shadow_blocked};
@@ -14,7 +17,9 @@ use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::ConversationKeys;
 use crate::read::{Access, Reader};
-use crate::records::{ConversationHead, ConversationInfo, ConversationKind, DedupRecord, Side};
+use crate::records::{
+    ConversationHead, ConversationInfo, ConversationKind, DedupRecord, MessageRecord, Side,
+};
 use crate::reply::MessageSent;
 use crate::timers::{AWAITING_READERS_MAX, Expiry};
 use crate::view::{ReadView, View};
@@ -34,6 +39,7 @@ impl Apply for SendMessage {
             expiry,
             first_attempt,
         } = self;
+
         let keys = ConversationKeys::new(&conversation);
         let dedup = keys.dedups(&sender).key(&client_message_id);
         if let Some(first) = dedup.get(view) {
@@ -45,30 +51,23 @@ impl Apply for SendMessage {
                 duplicate: true,
             });
         }
-        // No other user reads notes to oneself, and posts have no read positions. So their lifetime
-        // starts at once.
-        let expiry = expiry.map(|expiry| Expiry {
-            starts_on_read: expiry.starts_on_read
-                && !conversation.parent_or_self().is_notes()
-                && !conversation.is_posts(),
-            ..expiry
-        });
+
         let (mut head, recipient_policy) =
             writable(view, cx.at, &keys, &conversation, &sender, can_message)?;
         if first_attempt.is_some_and(|first| is_past_window(&head, first, cx.at)) {
             return Err(CommandError::RetryTooOld);
         }
-        let is_new = head.last_seq == Seq(0);
-        let awaits_reader = expiry.is_some_and(|expiry| expiry.starts_on_read);
-        if awaits_reader && head.awaiting_readers >= AWAITING_READERS_MAX {
-            let max = AWAITING_READERS_MAX;
-            return Err(CommandError::AwaitingReadersLimit { max });
-        }
+        let expiry = effective_expiry(&conversation, expiry);
+        check_awaiting_readers(&head, expiry)?;
         let thread = Thread::of(&conversation);
-        // The router reads an offloaded root, so that it stays in the cold tier.
+        // This fails for a new thread whose root is offloaded. The router then reads the root, so
+        // that it stays in the cold tier.
         let record = thread.as_ref().map(|thread| thread.record(view));
         let record = record.transpose().map_err(|_| CommandError::FirstMessage)?;
         group_rules::admit_message(view, cx, &keys, &head, &sender, &content)?;
+
+        // All checks have passed.
+        let is_new = head.last_seq == Seq(0);
         support::remove_departed_agent(view, cx, &conversation, &mut head);
         let entry = NewEntry {
             sender,
@@ -85,26 +84,16 @@ impl Apply for SendMessage {
             Some((thread, record)) => thread.reply(view, cx, (&mut head, record), entry),
             None => append(view, cx, &keys, &mut head, entry),
         };
-        if conversation.is_posts() {
-            let post = (head.last_seq, &message.content[..]);
-            thread_triggers::plan_mentions(view, cx, &conversation, post);
-        }
-        if is_new && head.is_broadcast {
-            let info = ConversationInfo::new(ConversationKind::Broadcast, message.at);
-            cx.save(view, &keys.info(), &info);
-        } else if is_new && conversation.is_posts() {
-            followers::create(view, cx, &keys, &message.sender, message.at);
-        } else if conversation.is_support() {
-            let sent = (&message.sender, head.last_seq, message.at);
-            support::written(view, cx, &conversation, sent, is_new);
-        } else if is_new && conversation.is_direct() {
-            create_direct(view, cx, &keys, &conversation, message.at);
+
+        update_for_kind(view, cx, &keys, &conversation, &head, &message, is_new);
+        if is_new && conversation.is_direct() {
             head.is_guarded = recipient_policy.is_withheld;
         }
         if let Some(relation) = &recipient_policy.relation {
             cx.save(view, &keys.relation(), relation);
             head.is_guarded = relation.guards();
         }
+
         let stored = DedupRecord {
             seq: head.last_seq,
             message_id: message.message_id,
@@ -123,6 +112,65 @@ impl Apply for SendMessage {
     }
 }
 
+/// Does what a message needs in its kind of conversation. The first one (`is_new`) creates the
+/// conversation, unless that is a group.
+#[inline]
+fn update_for_kind(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    conversation: &ConversationId,
+    head: &ConversationHead,
+    message: &MessageRecord,
+    is_new: bool,
+) {
+    if conversation.is_posts() {
+        let post = (head.last_seq, &message.content[..]);
+        thread_triggers::plan_mentions(view, cx, conversation, post);
+    }
+
+    if is_new && head.is_broadcast {
+        let info = ConversationInfo::new(ConversationKind::Broadcast, message.at);
+        cx.save(view, &keys.info(), &info);
+    } else if is_new && conversation.is_posts() {
+        followers::create(view, cx, keys, &message.sender, message.at);
+    } else if conversation.is_support() {
+        let sent = (&message.sender, head.last_seq, message.at);
+        support::written(view, cx, conversation, sent, is_new);
+    } else if is_new && conversation.is_direct() {
+        create_direct(view, cx, keys, conversation, message.at);
+    }
+}
+
+/// The expiry that a new message gets. No other user reads notes to oneself, and posts have no read
+/// positions. So their lifetime starts at once, even if the sender wants it to start with a read.
+#[inline]
+pub(super) fn effective_expiry(
+    conversation: &ConversationId,
+    requested: Option<Expiry>,
+) -> Option<Expiry> {
+    requested.map(|expiry| Expiry {
+        starts_on_read: expiry.starts_on_read
+            && !conversation.parent_or_self().is_notes()
+            && !conversation.is_posts(),
+        ..expiry
+    })
+}
+
+/// Rejects a message whose lifetime starts with a read, if too many already wait for their reader.
+#[inline]
+pub(super) fn check_awaiting_readers(
+    head: &ConversationHead,
+    expiry: Option<Expiry>,
+) -> Result<(), CommandError> {
+    let awaits_reader = expiry.is_some_and(|expiry| expiry.starts_on_read);
+    if awaits_reader && head.awaiting_readers >= AWAITING_READERS_MAX {
+        let max = AWAITING_READERS_MAX;
+        return Err(CommandError::AwaitingReadersLimit { max });
+    }
+    Ok(())
+}
+
 /// Checks whether a send would pass the rules about its sender, and changes nothing.
 pub(crate) fn check_sender(
     view: &impl ReadView,
@@ -135,7 +183,8 @@ pub(crate) fn check_sender(
     writable(view, now, &keys, conversation, sender, can_message).map(|_| ())
 }
 
-/// The same with slow mode. Returns whether a shadow block would withhold the message.
+/// Like [`check_sender`], and also checks slow mode. Returns whether a shadow block would
+/// withhold the message.
 pub(crate) fn check_send(
     view: &impl ReadView,
     now: TimestampMs,
@@ -172,6 +221,7 @@ fn writable(
         };
         return Ok((head, recipient_policy));
     }
+
     let head = match keys.head().get(view) {
         // The gateway has checked that the application backend sends it.
         Some(head) if head.is_broadcast => return Ok((head, RecipientPolicy::default())),
@@ -199,6 +249,8 @@ fn writable(
         }
         None => return Err(CommandError::ConversationNotFound),
     };
+
+    // Only a direct conversation gets here: a new one, or one whose relation may stop the message.
     let side = Side::of(conversation, sender).ok_or(CommandError::NotAMember)?;
     let can_message = match can_message {
         _ if conversation.is_notes() => Some(Who::Everyone),

@@ -1,4 +1,8 @@
 //! Splits and merges of shards, and commands that do not change the state.
+//!
+//! A shard owns a range of slots, and a split or a merge only changes that range here. A merge has two
+//! steps: the right shard stops its writes ([`PrepareMerge`]), and then its left neighbour takes over its
+//! slots ([`CommitMerge`]).
 
 use super::{Apply, ApplyContext, SideEffect};
 use crate::command::{Checksum, CommitMerge, NextVersion, PrepareMerge, RollbackMerge, Split};
@@ -14,6 +18,7 @@ impl Apply for Split {
             replicas,
         } = self;
         if let Some((before, _)) = cx.slots.split(at) {
+            // The role is stored in a shard's first slot, so the new shard needs a copy.
             let role = cx.role(view);
             if role != RoleRecord::default() {
                 let key = cx.role_key(at);

@@ -114,6 +114,8 @@ pub(super) fn written(
         let member = MemberRecord::joined(Role::Member, Seq(1));
         cx.save(view, &keys.members().key(&customer), &member);
     }
+
+    // The customer's first message, and their first after a close, puts them into the team's queue.
     let known = keys.support().get(view);
     let is_closed = |record: &SupportRecord| record.state == SupportState::Closed;
     if *sender == customer && known.as_ref().is_none_or(is_closed) {
@@ -167,22 +169,25 @@ impl Apply for ChangeSupport {
         let (team, customer) = pair.ok_or(CommandError::ConversationNotFound)?;
         let before = keys.support().get(view);
         let before = before.ok_or(CommandError::ConversationNotFound)?;
-        let role_here = role(view, &team, &actor);
+
+        let team_role = role(view, &team, &actor);
         let is_customer = actor == customer;
-        if !is_customer && role_here.is_none() {
+        if !is_customer && team_role.is_none() {
             return Err(CommandError::NotAMember);
         }
-        let is_admin = role_here.is_some_and(|role| role != Role::Member);
+        let is_admin = team_role.is_some_and(|role| role != Role::Member);
         let is_agent = before.agent.as_ref() == Some(&actor);
+
         let mut record = before.clone();
         match change {
             SupportChange::Assign(agent) => {
-                if role_here.is_none() || agent.as_ref() == Some(&customer) {
+                if team_role.is_none() || agent.as_ref() == Some(&customer) {
                     return Err(CommandError::InsufficientRole);
                 }
-                // An agent who has left the team no longer handles the customer.
-                let has_one = |agent: &UserId| !is_agent && role(view, &team, agent).is_some();
-                if let Some(agent) = before.agent.clone().filter(has_one)
+                // Only an admin takes a customer from another agent, unless that one has left the team.
+                if let Some(agent) = before.agent.clone()
+                    && !is_agent
+                    && role(view, &team, &agent).is_some()
                     && !is_admin
                 {
                     return Err(CommandError::AssignedToAnotherAgent { agent });
@@ -216,23 +221,32 @@ impl Apply for ChangeSupport {
         if (record.state, &record.agent) == (before.state, &before.agent) {
             return Ok(Box::new(record));
         }
-        let mut head = keys.head().get(view).unwrap_or_default();
-        let agent = record.agent.as_ref();
-        let new_agent = agent.map(|agent| arriving(view, &keys, &head, agent));
-        let (new_agent, records) = (new_agent.transpose()?, (&before, &mut record));
-        let message = append_support_change(
-            view,
-            cx,
-            &conversation,
-            &mut head,
-            actor,
-            records,
-            new_agent,
-        );
-        cx.save(view, &keys.head(), &head);
-        cx.report_stored(conversation, head.last_seq, message);
+
+        change_state(view, cx, conversation, actor, &before, &mut record)?;
         Ok(Box::new(record))
     }
+}
+
+/// Stores a new state or agent with its system message, and reports that entry.
+fn change_state(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: ConversationId,
+    actor: UserId,
+    before: &SupportRecord,
+    record: &mut SupportRecord,
+) -> Result<(), CommandError> {
+    let keys = ConversationKeys::new(&conversation);
+    let mut head = keys.head().get(view).unwrap_or_default();
+    let agent = record.agent.as_ref();
+    let new_agent = agent.map(|agent| arriving(view, &keys, &head, agent));
+    let new_agent = new_agent.transpose()?;
+
+    let (id, records) = (&conversation, (before, record));
+    let message = append_support_change(view, cx, id, &mut head, actor, records, new_agent);
+    cx.save(view, &keys.head(), &head);
+    cx.report_stored(conversation, head.last_seq, message);
+    Ok(())
 }
 
 /// The member record of an agent who joins the conversation with the next entry.
@@ -271,6 +285,7 @@ fn append_support_change(
         system_message::support_changed(actor, record.state, record.agent.as_ref())
     });
     let message = append(view, cx, &keys, head, entry);
+
     if let Some(agent) = &before.agent
         && let Some(mut member) = keys.members().get(view, agent)
     {
@@ -281,6 +296,7 @@ fn append_support_change(
         cx.save(view, &keys.members().key(agent), &member);
     }
     head.member_count = 1 + u32::from(record.agent.is_some());
+
     record.since = message.at;
     save(view, cx, conversation, Some(before), record);
     if record.state == SupportState::Waiting {

@@ -17,7 +17,7 @@ use crate::text::Text;
 use crate::view::View;
 use crate::{read, system_message};
 
-/// Records `actor` as the author of the texts of a change.
+/// Records `actor` as the author of the texts of a change. A text without a record is the creator's.
 pub(super) fn record_author(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -58,6 +58,7 @@ impl Apply for EraseTexts {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let (conversation, user) = (&self.conversation, &self.user);
         let keys = ConversationKeys::new(conversation);
+        // Without a position, the command is about the conversation's rating and info.
         let Some(seq) = self.seq else {
             if let Some(mut support) = read::commented_support(view, conversation, user) {
                 if let Some(rating) = &mut support.rating {
@@ -114,6 +115,7 @@ fn erase_from_info(
     let Some(mut change) = read::removal_of_texts(view, &keys, &info, user) else {
         return;
     };
+
     let old_avatar = info.profile.avatar_url.clone();
     let old_terms = public_group_terms(&info, &head);
     change.apply_to(&mut info.name, &mut info.profile, &mut head.rules);
@@ -123,6 +125,7 @@ fn erase_from_info(
     let holder = Holder::Conversation(conversation.clone());
     file_uses::replace_avatar(view, cx, &holder, &old_avatar, &info.profile.avatar_url);
     cx.save(view, &keys.info(), &info);
+
     // No entry may follow a group's deletion.
     if conversation.is_group() && head.member_count > 0 {
         // The names of the attributes are texts of the user, too.

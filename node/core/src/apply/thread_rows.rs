@@ -1,4 +1,7 @@
-//! The end of the rows of quiet threads.
+//! Removes quiet threads from a user's conversation list.
+//!
+//! A user has a row for each thread that they have joined. [`ROW_KEPT_MS`] after the last reply, a timer
+//! hides the row. After the same time again, the next timer deletes it.
 //!
 //! Invariant: `row.expires_at` is the time of the row's only timer. A row that is unread, or that
 //! the user keeps, has none until it changes.
@@ -73,10 +76,12 @@ pub(super) fn expire_row(
     let Some(mut row) = key.get(view).filter(|row| row.expires_at == at) else {
         return;
     };
+
     row.expires_at = TimestampMs(0);
     let (end, chosen) = (row_end(&row), &row.preferences);
     let is_kept = row.unread > 0 || chosen.marked_unread || chosen.pinned || chosen.has_draft;
     if end > cx.at {
+        // The thread was active after the timer was set.
         set_row_timer(view, cx, &user, &thread, &mut row, end);
     } else if !row.is_listed() && !chosen.has_draft && chosen.level(cx.at).is_none() {
         unread::leave(view, &keys, &thread, &mut row);
@@ -102,6 +107,7 @@ pub(super) fn expire_row(
     } else if let Some(until) = chosen.notifications.and_then(|setting| setting.until)
         && until > cx.at
     {
+        // The row keeps the user's choice of notifications. Check again when that ends.
         set_row_timer(view, cx, &user, &thread, &mut row, until);
     }
     cx.save(view, &key, &row);

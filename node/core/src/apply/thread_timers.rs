@@ -1,4 +1,7 @@
-//! The timers that let threads follow their parents. [`super::thread_triggers`] sets them.
+//! The timers that update threads after a change of their parent, the conversation with their root.
+//!
+//! Example: Bob leaves a group. The group's timer finds the threads that he has joined, and sets a timer
+//! for each of them, which removes him there. [`super::thread_triggers`] sets the first timer.
 
 use super::open_group::Author;
 use super::thread_triggers::plan_check;
@@ -25,7 +28,7 @@ fn take(view: &mut impl View, timer: Timer, at: TimestampMs) -> bool {
     exists
 }
 
-/// Runs [`Timer::CheckThreads`].
+/// Runs [`Timer::CheckThreads`]. For a parent, it sets the timers of the threads from the root `first` on.
 pub(super) fn check(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -39,6 +42,7 @@ pub(super) fn check(
     if let Some(thread) = Thread::of(&conversation) {
         return check_thread(view, cx, &thread, user.as_ref());
     }
+
     let (keys, limit) = (ConversationKeys::new(&conversation), THREADS_MAX + 1);
     let mut roots = match &user {
         Some(user) => keys
@@ -52,6 +56,7 @@ pub(super) fn check(
     {
         cx.set_job(view, &timer(next).key(cx.at));
     }
+
     for root in roots {
         let id = ConversationId::thread(&conversation, root);
         let Some(thread) = id.as_ref().and_then(Thread::of) else {
@@ -80,6 +85,8 @@ fn check_thread(
     let (keys, parent_keys) = (thread.keys(), thread.parent_keys());
     let of_parent = parent_keys.head().get(view).unwrap_or_default();
     let mut head = keys.head().get(view).unwrap_or_default();
+
+    // A thread ends with its parent, or when neither its root nor a reply is left.
     let is_empty = head.last_message.seq <= head.trimmed_through;
     let has_nothing = (is_empty && thread.root <= of_parent.trimmed_through)
         || (head.last_message.seq == Seq(0)
@@ -91,6 +98,7 @@ fn check_thread(
     if head.member_count == 0 {
         return;
     }
+
     head.rules = of_parent.rules.of_threads();
     let mut lost = match user {
         Some(user) => Vec::from_iter(keys.members().get(view, user).map(|_| user.clone())),
@@ -98,6 +106,7 @@ fn check_thread(
     };
     lost.retain(|user| ends || !is_member(view, thread, user, cx.at));
     thread.remove(view, cx, &mut head, None, &lost);
+
     if ends {
         head.member_count = 0;
         // The search index and the application backend learn of the end from this entry.
@@ -130,6 +139,7 @@ pub(super) fn add_mentioned(
     else {
         return;
     };
+
     // An edit notifies no user, so the first content counts. A deleted post has none.
     let first = keys.edit_records().get(view, (thread.root, 0));
     let content = first.map_or(post.content, |first| first.content);
@@ -137,6 +147,7 @@ pub(super) fn add_mentioned(
         return;
     };
     users.retain(|user| *user != post.sender);
+
     let admitted = thread.admit(view, cx, &mut head, users);
     if !admitted.is_empty() {
         let entry = NewEntry::system_message(post.sender, |author| {

@@ -1,5 +1,10 @@
 //! Replies, the members of threads, and the summaries under their roots.
 //!
+//! A thread is a conversation of its own, under one message (its *root*) of another conversation (its
+//! *parent*). Each user who can read the root can read the thread. Only its members get the replies in
+//! their inboxes. A reply makes members of its sender and of the users whom it mentions, and the first
+//! reply also of the root's sender.
+//!
 //! Invariants: a thread with a head has a [`ThreadRecord`] until it ends; `head.member_count` is one
 //! more than its members until then, and 0 afterwards; each member has a [`JoinedThread`]; the
 //! summary of a root that is not trimmed counts exactly the stored replies that are neither deleted
@@ -149,8 +154,11 @@ impl Thread {
             // The departure of a former member would take the position of an imported reply.
             users.retain(|user| self.keys().members().get(view, user).is_none());
         }
+
         self.admit(view, cx, head, users);
         let message = self.append(view, cx, head, entry);
+
+        // The root's sender joins with the first reply that is not withheld.
         if !record.has_replies {
             let record = ThreadRecord {
                 root_sender: record.root_sender.filter(|_| message.is_withheld),
@@ -158,6 +166,7 @@ impl Thread {
             };
             self.save_record(view, cx, &record);
         }
+
         if !message.is_withheld {
             self.revise_root(view, cx, |summary| {
                 summary.reply_count = summary.reply_count.saturating_add(1);
@@ -184,14 +193,18 @@ impl Thread {
             let access = self.access(view, user, cx.at);
             access.is_ok_and(|access| access.member.is_visitor())
         });
-        // They have returned to the parent before the timer could remove them.
+
+        // A user who has left the parent and returned may still have the old member record, because
+        // the timer has not removed it yet. That membership ends first.
         let mut former = users.clone();
         former.sort_unstable();
         former.dedup();
         former.retain(|user| keys.members().get(view, user).is_some());
         self.remove(view, cx, head, None, &former);
+
         let mut admitted: Vec<UserId> = Vec::new();
         for user in users {
+            // The count is one more than the number of members.
             if head.member_count > THREAD_MEMBERS_MAX || admitted.contains(&user) {
                 continue;
             }
@@ -270,6 +283,7 @@ impl Thread {
         if !users.iter().all(may_remove) {
             return Err(CommandError::InsufficientRole);
         }
+
         let mut head = access.head;
         // The root's sender may leave before the first reply, which would add them.
         let may_be_added = match self.record(view) {
@@ -287,6 +301,7 @@ impl Thread {
             };
             cx.save(view, &departure, &record);
         }
+
         self.remove(view, cx, &mut head, Some(actor), &users);
         self.changed(view, &head, users)
     }
@@ -310,6 +325,8 @@ impl Thread {
         if senders.is_empty() {
             return;
         }
+
+        // Find the newest repliers among the replies that remain.
         let (mut repliers, mut last_at, mut scanned) = (Vec::new(), None, 0);
         let newest_first = self.keys().messages().all().reversed(true);
         newest_first.scan(view, |entry| {
@@ -325,6 +342,7 @@ impl Thread {
                 ControlFlow::Break(())
             }
         });
+
         self.revise_root(view, cx, |summary| {
             summary.reply_count = summary
                 .reply_count

@@ -1,6 +1,10 @@
 //! Timelines of conversations: new entries, their delivery, and the start of direct conversations.
 //!
-//! Invariants: `seq` is dense; a marker exists iff `delivered_through < last_seq`.
+//! A timeline is the list of a conversation's messages and system messages. Its *outbox marker* says
+//! through which entry they are in the members' inboxes. The leader delivers the rest, and then moves
+//! or deletes the marker with [`AdvanceOutbox`].
+//!
+//! Invariants: `seq` has no gaps; the marker exists exactly if `delivered_through < last_seq`.
 
 use bytes::Bytes;
 
@@ -69,35 +73,9 @@ pub(super) fn append(
     entry: NewEntry,
 ) -> MessageRecord {
     let (now, message_id) = cx.clock.stamp(cx.shard, cx.at);
-    let at = entry.sent_at.unwrap_or(now);
-    let seq = head.last_seq.next();
-    let countable = entry.client_message_id.is_some();
-    let is_resizing = head.resized_seq == seq;
-    let message = MessageRecord {
-        is_unlisted: !countable
-            && (keys.is_posts()
-                || keys.is_thread()
-                || (!is_resizing && system_message::is_unlisted(&entry.content, head.size()))),
-        changed: entry.changed,
-        last_message: (is_resizing && !head.is_large).then_some(head.last_message),
-        message_id,
-        sender: entry.sender,
-        countable,
-        client_message_id: entry.client_message_id,
-        at,
-        content: entry.content,
-        changes: None,
-        deletes: entry.deletes,
-        reads: entry.reads,
-        is_withheld: entry.is_withheld,
-        expires: entry.expiry.map(|expiry| {
-            if expiry.starts_on_read {
-                Expires::AfterRead(expiry.after_s)
-            } else {
-                Expires::At(expiry.ends(at))
-            }
-        }),
-    };
+    let message = new_record(keys, head, entry, (now, message_id));
+    let (seq, at, countable) = (head.last_seq.next(), message.at, message.countable);
+
     match message.expires {
         None => {}
         Some(Expires::At(at)) => cx.set_job(view, &keys.expiring(at, seq)),
@@ -119,6 +97,8 @@ pub(super) fn append(
         head.has_withheld = true;
         withhold(view, cx, keys, &message.sender, seq);
     }
+
+    // Both markers name the entry before the new one, so `head.last_seq` moves only after them.
     let outbox = keys.outbox();
     if view.get(&outbox).is_none() {
         let marker = OutboxRecord {
@@ -129,12 +109,14 @@ pub(super) fn append(
     if cx.batch.webhooks.entries {
         webhooks::mark_pending(view, cx, &keys.webhook(), head.last_seq.0);
     }
+
     head.last_seq = seq;
     head.last_at = head.last_at.max(at);
     head.last_message_id = message_id;
     head.add_writer(&message.sender);
     mark_active(view, keys, head, now.max(at));
     offloading::note_entry(view, keys, head, at);
+
     if countable && is_in_feeds(keys, head) {
         let imported = imported_post_id(keys, seq, &message);
         let imported = imported.filter(|_| cx.cluster_version() >= ClusterVersion::V2);
@@ -149,6 +131,46 @@ pub(super) fn append(
         retention::plan(view, cx, keys, head, &message);
     }
     message
+}
+
+/// The record of the entry that follows `head.last_seq`.
+#[inline]
+fn new_record(
+    keys: &ConversationKeys<'_>,
+    head: &ConversationHead,
+    entry: NewEntry,
+    (now, message_id): (TimestampMs, MessageId),
+) -> MessageRecord {
+    let at = entry.sent_at.unwrap_or(now);
+    let seq = head.last_seq.next();
+    let countable = entry.client_message_id.is_some();
+    let is_resizing = head.resized_seq == seq;
+    MessageRecord {
+        is_unlisted: !countable
+            && (keys.is_posts()
+                || keys.is_thread()
+                || (!is_resizing && system_message::is_unlisted(&entry.content, head.size()))),
+        changed: entry.changed,
+        // When a group becomes small, this tells the members' lists of its last message.
+        last_message: (is_resizing && !head.is_large).then_some(head.last_message),
+        message_id,
+        sender: entry.sender,
+        countable,
+        client_message_id: entry.client_message_id,
+        at,
+        content: entry.content,
+        changes: None,
+        deletes: entry.deletes,
+        reads: entry.reads,
+        is_withheld: entry.is_withheld,
+        expires: entry.expiry.map(|expiry| {
+            if expiry.starts_on_read {
+                Expires::AfterRead(expiry.after_s)
+            } else {
+                Expires::At(expiry.ends(at))
+            }
+        }),
+    }
 }
 
 /// Moves a conversation in the activity index, at most once a week. The caller saves `head`.
@@ -175,6 +197,7 @@ fn is_in_feeds(keys: &ConversationKeys<'_>, head: &ConversationHead) -> bool {
     head.is_channel || keys.is_posts()
 }
 
+/// The id by which feeds sort an imported post; none for all other messages.
 fn imported_post_id(
     keys: &ConversationKeys<'_>,
     seq: Seq,

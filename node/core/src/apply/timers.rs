@@ -1,4 +1,6 @@
-//! Due timers.
+//! Runs a due timer: passes each kind to the module that has set it.
+//!
+//! A timer is a key in the state. The shard's leader proposes [`RunTimer`] when its time has come.
 
 use super::{
     Apply, ApplyContext, annotations, audit, dedup, ended_groups, expiry, files, idempotency,

@@ -22,12 +22,14 @@ use crate::keys::{ConversationKeys, EntryClass};
 use crate::read::offloading::processed_through;
 use crate::read::threads;
 use crate::records::{ConversationHead, Expires, MessageRecord, SeqBlock};
+use crate::settings::Retention;
 use crate::system_message;
 use crate::view::View;
 
 /// The maximum number of entries that one command trims.
 const TRIM_ENTRIES_MAX: usize = 256;
 
+/// Runs the trimming timer that was set for `at`.
 pub(super) fn trim(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -36,72 +38,35 @@ pub(super) fn trim(
 ) -> Result<(), CommandError> {
     let keys = ConversationKeys::new(&conversation);
     let head = threads::head(view, &conversation);
+    // The head names the only valid timer.
     let Some(mut head) = head.filter(|head| head.trim_at == at) else {
         view.delete(&keys.trimming(at));
         return Ok(());
     };
-    offloading::check_not_offloaded(view, &keys, head.trimmed_through.next())?;
-    // System messages before an imported one have the import's date, but must not keep it.
+
+    // These two steps fail for offloaded entries. The timer then stays.
+    let first = head.trimmed_through.next();
+    offloading::check_not_offloaded(view, &keys, first)?;
     let imported = first_imported(view, &keys, &head)?;
-    let ages_from = |seq: Seq, at: TimestampMs| match imported {
-        Some((first, sent_at)) if seq < first => at.min(sent_at),
-        _ => at,
-    };
     view.delete(&keys.trimming(at));
     head.trim_at = TimestampMs(0);
-    let retention = head.rules.retention;
-    let processed_through = processed_through(view, &keys, &head, cx.batch.webhooks.entries);
-    let now = cx.at;
-    // System messages about trimming do not count, because they would cause more trimming.
-    let end = head.retained_through;
-    let is_over = |seq: Seq, at: TimestampMs| {
-        let is_too_old = retention
-            .ends(ages_from(seq, at))
-            .is_some_and(|ends| ends <= now);
-        let is_late = now.0 - at.0 >= DEDUP_WINDOW_MIN_MS;
-        seq <= processed_through && is_late && (is_too_old || retention.outnumbers(seq, end))
+
+    let limits = Limits {
+        retention: head.rules.retention,
+        retained_through: head.retained_through,
+        processed_through: processed_through(view, &keys, &head, cx.batch.webhooks.entries),
+        imported,
+        now: cx.at,
     };
-    let mut trimmed: Vec<(Seq, MessageRecord)> = Vec::new();
-    let (mut next_retained, mut is_offloaded) = (None, false);
-    let first = head.trimmed_through.next();
-    let range = keys.messages().between(first, head.last_seq);
-    range.scan(view, |entry| {
-        let seq = entry.id();
-        let before = trimmed.last().map_or(head.trimmed_through, |(seq, _)| *seq);
-        if seq != before.next() {
-            is_offloaded = true;
-            return ControlFlow::Break(());
-        }
-        let message = entry.record();
-        if trimmed.len() == TRIM_ENTRIES_MAX || !is_over(seq, message.at) {
-            next_retained = Some((seq, message.at));
-            return ControlFlow::Break(());
-        }
-        trimmed.push((seq, message));
-        ControlFlow::Continue(())
-    });
-    let later = TimestampMs(now.0 + TRIM_EVERY_MS);
-    let next = match next_retained {
-        // Run again at once. The offloaded entries are then rehydrated first.
-        None if is_offloaded => Some(now),
-        Some(_) if trimmed.len() == TRIM_ENTRIES_MAX => Some(now),
-        // The next entry may be a system message between two imports.
-        Some((seq, _)) if imported.is_some() && seq > first && seq < head.imported_through => {
-            Some(later)
-        }
-        Some((seq, _)) if retention.outnumbers(seq, end) => Some(later),
-        Some((seq, at)) if retention.days > 0 => retention
-            .ends(ages_from(seq, at))
-            .map(|ends| ends.max(later)),
-        _ => None,
-    };
-    if let Some(at) = next {
+    let (mut trimmed, rest) = limits.select(view, &keys, &head);
+    if let Some(at) = limits.next_run(&head, rest) {
         retention::set(view, cx, &keys, &mut head, at);
     }
     let Some((through, last)) = trimmed.last() else {
         cx.save(view, &keys.head(), &head);
         return Ok(());
     };
+
     let (through, last_at) = (*through, last.at);
     for (seq, message) in &trimmed {
         delete(view, cx, &keys, &mut head, *seq, message);
@@ -117,6 +82,7 @@ pub(super) fn trim(
     }
     head.dedup_pruned_seq = head.dedup_pruned_seq.max(through);
     head.dedup_pruned_at = head.dedup_pruned_at.max(last_at);
+
     // Trimmed system messages need no announcement. After a group's deletion, no member is left to
     // get one.
     let is_announced =
@@ -125,6 +91,8 @@ pub(super) fn trim(
         cx.save(view, &keys.head(), &head);
         return Ok(());
     }
+
+    // The messages of a large group are in no inbox, except those from the time when it was small.
     let was_in_inboxes = !head.is_large || first < head.resized_seq;
     if !was_in_inboxes && !head.is_open() {
         jobs::announce_removal(view, cx, &conversation, (first, through));
@@ -139,6 +107,113 @@ pub(super) fn trim(
     cx.save(view, &keys.head(), &head);
     cx.report_stored(conversation, head.last_seq, message);
     Ok(())
+}
+
+/// Decides which entries of a conversation are trimmed now.
+struct Limits {
+    retention: Retention,
+    /// The limit on the number of entries counts back from here. System messages about trimming do
+    /// not move it, because they would cause more trimming.
+    retained_through: Seq,
+    /// Later entries still wait for their delivery or their webhook.
+    processed_through: Seq,
+    /// The result of [`first_imported`].
+    imported: Option<(Seq, TimestampMs)>,
+    now: TimestampMs,
+}
+
+/// What follows the entries that one command trims.
+#[derive(Clone, Copy)]
+enum Rest {
+    /// The state has no further entry.
+    Empty,
+    /// The next entry is in the cold tier.
+    Offloaded,
+    /// The command has reached [`TRIM_ENTRIES_MAX`].
+    BeyondBatch,
+    /// The next entry, with this position and time, stays for now.
+    Retained(Seq, TimestampMs),
+}
+
+impl Limits {
+    /// When an entry becomes too old; none without an age limit.
+    fn too_old_at(&self, seq: Seq, at: TimestampMs) -> Option<TimestampMs> {
+        // System messages before an imported message have the import's date. They count as being as
+        // old as that message, or they would delay its trimming.
+        let ages_from = match self.imported {
+            Some((first, sent_at)) if seq < first => at.min(sent_at),
+            _ => at,
+        };
+        self.retention.ends(ages_from)
+    }
+
+    fn is_outnumbered(&self, seq: Seq) -> bool {
+        self.retention.outnumbers(seq, self.retained_through)
+    }
+
+    fn is_due(&self, seq: Seq, at: TimestampMs) -> bool {
+        let is_too_old = self.too_old_at(seq, at).is_some_and(|end| end <= self.now);
+        let is_past_dedup = self.now.0 - at.0 >= DEDUP_WINDOW_MIN_MS;
+        seq <= self.processed_through && is_past_dedup && (is_too_old || self.is_outnumbered(seq))
+    }
+
+    /// The entries to trim, oldest first, and what follows them.
+    fn select(
+        &self,
+        view: &impl View,
+        keys: &ConversationKeys<'_>,
+        head: &ConversationHead,
+    ) -> (Vec<(Seq, MessageRecord)>, Rest) {
+        let mut trimmed: Vec<(Seq, MessageRecord)> = Vec::new();
+        let mut rest = Rest::Empty;
+        let first = head.trimmed_through.next();
+        let range = keys.messages().between(first, head.last_seq);
+        range.scan(view, |entry| {
+            let seq = entry.id();
+            let before = trimmed.last().map_or(head.trimmed_through, |(seq, _)| *seq);
+            if seq != before.next() {
+                rest = Rest::Offloaded;
+                return ControlFlow::Break(());
+            }
+
+            let message = entry.record();
+            if trimmed.len() == TRIM_ENTRIES_MAX {
+                rest = Rest::BeyondBatch;
+                return ControlFlow::Break(());
+            }
+            if !self.is_due(seq, message.at) {
+                rest = Rest::Retained(seq, message.at);
+                return ControlFlow::Break(());
+            }
+            trimmed.push((seq, message));
+            ControlFlow::Continue(())
+        });
+        (trimmed, rest)
+    }
+
+    /// The time of the next timer; none if only a new entry or a new limit can make an entry due.
+    /// `head` is that from before the trimming.
+    fn next_run(&self, head: &ConversationHead, rest: Rest) -> Option<TimestampMs> {
+        let (seq, at) = match rest {
+            Rest::Empty => return None,
+            // Run again at once. Offloaded entries are then rehydrated first.
+            Rest::Offloaded | Rest::BeyondBatch => return Some(self.now),
+            Rest::Retained(seq, at) => (seq, at),
+        };
+
+        // The entry may be a system message between two imports, whose age the next run finds.
+        let is_among_imports = self.imported.is_some()
+            && seq > head.trimmed_through.next()
+            && seq < head.imported_through;
+        let later = TimestampMs(self.now.0 + TRIM_EVERY_MS);
+        if is_among_imports || self.is_outnumbered(seq) {
+            Some(later)
+        } else if self.retention.days > 0 {
+            self.too_old_at(seq, at).map(|end| end.max(later))
+        } else {
+            None
+        }
+    }
 }
 
 /// The first remaining imported message and its time, if the conversation limits the age of entries.
@@ -179,6 +254,7 @@ fn delete(
     for edit in 0..message.changes().edits {
         view.delete(&keys.edit_records().key((seq, edit)));
     }
+
     if head.revision > Revision(0) {
         // A deleted message has its revision only in its record.
         let revision = annotations::clear(view, cx, keys, seq).max(message.changes().revision);
@@ -187,11 +263,14 @@ fn delete(
             head.changed_messages = head.changed_messages.saturating_sub(1);
         }
     }
+
+    // A bitmap of entry classes goes with the last entry that it covers.
     if SeqBlock::of(seq.next()) > SeqBlock::of(seq) {
         for class in EntryClass::ALL {
             view.delete(&keys.entry_class(class).key(SeqBlock::of(seq)));
         }
     }
+
     if matches!(message.expires, Some(Expires::AfterRead(_))) {
         view.delete(&keys.awaiting_readers().key(seq));
         head.awaiting_readers -= 1;

@@ -1,5 +1,10 @@
 //! Unread counts and read positions in a user's conversation rows.
 //!
+//! Each inbox entry stores how many messages of its conversation have counted so far. So the unread count
+//! after a read is a difference of two such numbers, and needs no scan. The exceptions are in *blocks*,
+//! bitmaps of positions ([`BlockKind`]): unread messages that were deleted or hidden (*discounted*),
+//! that mention the user, or whose inbox entries have expired.
+//!
 //! Invariant: `row.unread` and `row.mentions` are exact (see [`ConversationRow`]).
 
 use std::ops::Range;
@@ -31,7 +36,8 @@ fn clear_timeline_only(
     }
 }
 
-/// The same, if the user has read all messages that are in the timeline only.
+/// Calls [`clear_timeline_only`] if the user has read all messages that a large group has put into no
+/// inbox.
 pub(super) fn clear_read_timeline_only(
     view: &mut impl View,
     keys: &UserKeys<'_>,
@@ -78,6 +84,7 @@ pub(super) fn discount(
     if seq <= row.read_seq || row.unread == 0 {
         return;
     }
+
     // Messages from before the user joined were never counted.
     let counted = match last_through(view, keys, row, seq) {
         Position::At(_, entry) => entry.seq == seq && entry.counts(),
@@ -91,6 +98,7 @@ pub(super) fn discount(
     if !counted {
         return;
     }
+
     // Discount a message only once: the reader may hide it, and the sender may delete it later.
     if !add(view, cx, keys, BlockKind::Discounted, conversation, &[seq]) {
         return;
@@ -180,6 +188,7 @@ pub(super) fn read_through(
         (row.unread, row.mentions) = (0, 0);
         return;
     }
+
     let count_after = |kind| -> u32 {
         let from = |number| if number == first { seq.next() } else { Seq(0) };
         let unread = blocks(view, keys, kind, conversation, first..end).into_iter();
@@ -290,6 +299,7 @@ fn last_through(
     if after.seq <= seq {
         return Position::At(row.last_inbox_seq, after);
     }
+
     let mut skips = row.skips;
     for level in (0..SKIP_STRIDES.len()).rev() {
         while let Some(earlier) = entry(skips[level]).filter(|earlier| earlier.seq > seq) {

@@ -42,6 +42,7 @@ impl Apply for ChangeProfile {
                 actual: u32::try_from(actual).unwrap_or(u32::MAX),
             });
         }
+
         let record = save(view, cx, &self.user, &before, record);
         if record.status != before.status {
             devices::report_presence(cx, self.user);
@@ -106,17 +107,19 @@ pub(super) fn change_account(
             account.clone()
         }
     };
-    let may_stay = !signs_out && account.check(cx.at).is_ok();
+
+    let may_stay_connected = !signs_out && account.check(cx.at).is_ok();
     // A ban only pauses the push targets.
     if signs_out || matches!(account, Account::Deleted { .. }) {
         push_deletion::delete_targets(view, cx, &user);
     }
+
     let record = UserRecord {
         account,
         ..before.clone()
     };
     let record = save(view, cx, &user, &before, record);
-    if !may_stay {
+    if !may_stay_connected {
         devices::disconnect_all(view, cx, user, &record);
     } else if matches!(before.account, Account::Deleted { .. }) {
         // The user's status is visible again.
@@ -203,6 +206,7 @@ fn clear_profile(view: &mut impl View, cx: &mut ApplyContext<'_>, user: &UserId)
     save(view, cx, user, &before, record);
 }
 
+/// Stores a changed record with a later `changed_at`, and updates the name index and the avatar's use.
 fn save(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,

@@ -147,6 +147,7 @@ impl BatchReader {
         let Some(webhooks) = webhooks.filter(|_| first & 0b11 == BATCH_FORMAT) else {
             return Err(reader.corrupt("unknown format"));
         };
+
         let cluster_version = ClusterVersion(u32::from_be_bytes(reader.array()?));
         let at = i64::from_be_bytes(reader.array()?);
         let remaining_commands = u32::from_be_bytes(reader.array()?);
@@ -158,12 +159,15 @@ impl BatchReader {
             0 => None,
             _ => Some(u32::from_be_bytes(reader.array()?)),
         };
+
+        // Each command takes at least one byte.
         if remaining_commands as usize > reader.remaining() {
             return Err(reader.corrupt("the batch has fewer commands than its header says"));
         }
         if remaining_commands == 0 {
             reader.finish()?;
         }
+
         Ok(BatchReader {
             batch_context: BatchContext {
                 cluster_version,

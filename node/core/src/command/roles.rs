@@ -1,4 +1,7 @@
-//! The command of standbys, promotions and demotions.
+//! The command that changes the role of a shard, or loads data into a standby.
+//!
+//! A *standby* is a cluster that copies another one, its *source*: it loads a base backup, and then
+//! replays the source's log. A promotion makes it accept writes, and a demotion stops those of a primary.
 
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode};

@@ -24,6 +24,8 @@ pub fn explain_for_user(
     };
     let (conversation, user, seq) = (&question.conversation, &question.user, explanation.seq);
     let steps = &mut explanation.steps;
+
+    // The user's tags decide which broadcasts are for them. Only this shard knows the tags.
     let account = read::user(view, user);
     let mut tags = account.tags.iter().map(Some).chain([None]);
     if conversation.is_broadcast()
@@ -34,6 +36,7 @@ pub fn explain_for_user(
         steps.push(Step::no(Stage::Recipient, Cause::NotAMember, text).today());
         return explanation;
     }
+
     let row = read::row(view, user, conversation).unwrap_or_default();
     let delivery = Delivery {
         question,
@@ -54,6 +57,7 @@ pub fn explain_for_user(
             *step = Step::yes(Stage::Recipient, format!("The recipients included {user}."));
         }
     }
+
     let inbox = delivery.inbox();
     let has_stopped = matches!(inbox.outcome, Outcome::No | Outcome::Pending);
     let is_timeline_only = inbox.outcome == Outcome::Skipped;
@@ -129,6 +133,7 @@ impl Delivery<'_> {
             // Only inbox entries are acknowledged.
             return steps;
         };
+
         for (device, record) in read::devices(view, user) {
             let cursor = read::cursor(view, user, &device);
             let pending = |cause, state: &str| {
@@ -172,6 +177,7 @@ impl Delivery<'_> {
                 "Rooms and broadcasts notify no user, and other conversations only members.",
             );
         }
+
         let targets = push_targets(view, user);
         let obstacle = self.obstacle(view, is_timeline_only, !targets.is_empty());
         let is_allowed = obstacle.is_none();
@@ -182,6 +188,7 @@ impl Delivery<'_> {
             )
         };
         let mut steps = vec![obstacle.unwrap_or_else(allowed).today()];
+
         let subject = Subject::Conversation(self.question.conversation.clone());
         let record = UserKeys::new(user).notifications().get(view, &subject);
         let record = record.filter(|record| {
@@ -260,6 +267,7 @@ impl Delivery<'_> {
             let text = format!("A notification of this or a later message was sent to {device}.");
             return Step::yes(stage, text);
         }
+
         let is_pending = !is_settled && progress.next_check().is_some();
         let outcome = if is_pending {
             Outcome::Pending

@@ -1,4 +1,7 @@
 //! News that reach no inbox, and the steps of the jobs that tell members of them.
+//!
+//! For example, the messages of a large group go to no inbox, so no delivery starts their push
+//! notifications. A job sends an [`Announcement`] to the members' shards instead, page by page.
 
 use carillon_codec::{Decode, Encode};
 

@@ -1,5 +1,8 @@
 //! The rule for who sees what: [`Reader`] (`docs/internals/decisions/0119-one-reader.md`).
 //!
+//! All reads for a user go through it. It checks the membership, the history visibility, blocks, and the
+//! messages that the user has hidden.
+//!
 //! Commands may be applied between two reads of a query. So each method reads the user's access
 //! when it is called.
 
@@ -139,12 +142,13 @@ impl<'a, V: ReadView> Reader<'a, V> {
         self.access_despite_blocks()
     }
 
-    /// The same for a report, which an author must not prevent with a block.
+    /// [`Self::access`] for a report, which an author must not prevent with a block.
     pub(crate) fn access_despite_blocks(&self) -> Result<Access, CommandError> {
         if let Some((parent, root)) = self.conversation.root() {
             let access = self.access_through(&parent, root);
             return access.map_err(|_| CommandError::NotAMember);
         }
+
         let keys = ConversationKeys::new(self.conversation);
         let read_member = || keys.members().get(self.view, self.user);
         let stored = read_member();
@@ -154,6 +158,7 @@ impl<'a, V: ReadView> Reader<'a, V> {
             .ok_or(CommandError::ConversationNotFound)?;
         // If the conversation was created after the first read, read the member again.
         let mut member = head.find_member(stored.or_else(read_member));
+
         if self.conversation.is_posts() && head.rules.join_rule == JoinRule::Public {
             // A user who can follow at once can also read without following.
             member.get_or_insert_with(|| MemberRecord::joined(Role::Member, Seq(0)));
@@ -189,6 +194,9 @@ impl<'a, V: ReadView> Reader<'a, V> {
             return Err(CommandError::MessageNotFound);
         }
         let head = threads::thread_head(self.view, self.conversation, (parent, &there.head), root)?;
+
+        // A user is a member of the thread only if they joined it during their present membership
+        // of the parent. All other readers are visitors.
         let joined = ConversationKeys::new(parent).joined_threads(self.user);
         let present = threads::parent_joined_seq(parent, Some(&there.member));
         let members = ConversationKeys::new(self.conversation).members();
@@ -266,7 +274,8 @@ impl<'a, V: ReadView> Reader<'a, V> {
         self.access().map(|access| self.timeline_with(access))
     }
 
-    /// The same for a feed, which has read the head. Public posts are only in the feeds of followers.
+    /// [`Self::timeline`] for a feed, which has read the head. Public posts are only in the feeds of
+    /// followers.
     pub(super) fn followed_timeline(
         &self,
         head: ConversationHead,

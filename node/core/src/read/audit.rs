@@ -51,11 +51,14 @@ pub fn audit_records(
         let range = range.reversed(true);
         range.find(view, |entry| Some(((entry.id(), slot), entry.record())))
     };
+
     // The newest record of each slot that has not been compared.
     let mut heads: BTreeMap<(AuditId, Slot), AuditRecord> = BTreeMap::new();
     for slot in used_slots(view, slots, slots.first) {
         heads.extend(newest_before(slot, query.before));
     }
+
+    // Merge the slots, newest record first.
     let mut page = Page::EMPTY;
     let mut scanned = 0;
     while let Some(((id, slot), record)) = heads.pop_last() {

@@ -1,4 +1,5 @@
-//! Queries on consent and on the users who block a user.
+//! Queries on consent: whether a member may add a user to a group or only invite them, and who blocks a
+//! user.
 
 use super::large::LARGE_GROUPS_MAX;
 use super::{contact, row, user_settings};
@@ -11,7 +12,8 @@ use crate::view::ReadView;
 /// Contacts add a user who is in less than this fraction (1/2) of the maximum number of groups. Only
 /// the user fills the rest.
 const CONTACTS_PART: u32 = 2;
-/// The same for strangers (1/4), who thus leave room for contacts.
+/// Strangers add a user who is in less than this fraction (1/4). So they cannot use up the part of
+/// contacts.
 const STRANGERS_PART: u32 = 4;
 
 /// The answer of `user` when `actor` wants to add them to a group. `default` applies if the user
@@ -30,7 +32,7 @@ pub fn admission(view: &impl ReadView, user: &UserId, actor: &UserId, default: W
 }
 
 fn is_contact(state: ContactState) -> bool {
-    // The acceptance of a request reaches the record of its sender a moment later.
+    // The acceptance of a request reaches the record of its sender a little later.
     matches!(state, ContactState::Contact | ContactState::RequestSent)
 }
 

@@ -206,6 +206,9 @@ pub fn page_of(
         let id = &cursor.conversation;
         (Reverse(cursor.pinned), Reverse(cursor.last_at), id)
     });
+
+    // First pass: sum up the totals of all rows, and keep the first `limit + 1` after the cursor.
+    // The extra one shows that another page follows.
     let limit = query.limit;
     // The top of the heap is the row that comes last on the page.
     let mut first: BinaryHeap<SortKey<'_>> = BinaryHeap::new();
@@ -219,6 +222,7 @@ pub fn page_of(
             page.unread_total += u64::from(row.unread);
             page.badge += u64::from(badge_of(&row, level));
         }
+
         if !query.filter.includes(&row, has_news) {
             continue;
         }
@@ -236,6 +240,8 @@ pub fn page_of(
             first.push(sort_key);
         }
     }
+
+    // Second pass: read the draft and the next mention of each chosen row.
     let mut sort_keys = first.into_sorted_vec();
     let mut more = sort_keys.len() > limit;
     sort_keys.truncate(limit);
@@ -263,6 +269,7 @@ pub fn page_of(
         });
         page.rows.push((conversation.clone(), state));
     }
+
     page.next.take_if(|_| !more);
     page
 }

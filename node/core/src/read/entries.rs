@@ -24,6 +24,7 @@ pub fn messages_page(
     let Some((first, last)) = bounds(query, head.last_seq) else {
         return page;
     };
+
     let range = keys.messages().between(first, last);
     let backward = query.direction == Direction::Backward;
     let mut bytes = 0;

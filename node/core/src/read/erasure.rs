@@ -1,4 +1,8 @@
-//! Finds the consent records that name an erased user, and their texts outside of timelines.
+//! Finds what the erasure of a user must remove outside of timelines.
+//!
+//! These are the *consent records* of groups and of other users that name the user: requests, invitations,
+//! departures, follows, contacted users and blocks. They also are the user's texts in group profiles and
+//! in ratings.
 
 use super::follow_state;
 use crate::consent::RecordOwner;
@@ -48,6 +52,7 @@ pub fn record_owners(
             inviters.iter().any(|by| by.user == *user)
         })
     }));
+
     let heads = ConversationKeys::in_slot(slot, ConversationKeys::head).all();
     owners.extend(heads.select(view, limit - owners.len(), |entry| {
         let group = Some(entry.id().0).filter(ConversationId::is_posts)?;
@@ -60,6 +65,7 @@ pub fn record_owners(
         let batches = batches.map(|batch| (user.clone(), batch));
         owners.extend(batches.take(limit - owners.len()));
     }
+
     let contacted = UserKeys::in_slot(slot, UserKeys::contacted).all();
     owners.extend(contacted.select(view, limit - owners.len(), |entry| of_user(entry.id())));
     let blockers = UserKeys::in_slot(slot, UserKeys::blockers).all();

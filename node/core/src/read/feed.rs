@@ -24,7 +24,8 @@ use crate::view::ReadView;
 pub struct FeedSources {
     /// The conversations, each once.
     pub conversations: Vec<ConversationId>,
-    /// They have all delivered posts from this id on; 0: all.
+    /// From this id on, all posts that were delivered to the user are in these conversations. With 0,
+    /// that holds for all posts.
     pub floor: MessageId,
 }
 
@@ -135,6 +136,8 @@ pub fn feed(view: &impl ReadView, sources: &[ConversationId], query: &FeedQuery<
         limit: query.limit + 1,
         floor: query.floor,
     };
+
+    // Find the ids of the newest messages: in the indexes first, and then in the other large groups.
     let mut groups = Vec::new();
     for (index, id) in sources.iter().enumerate() {
         let head = ConversationKeys::new(id).head().get(view);
@@ -152,6 +155,8 @@ pub fn feed(view: &impl ReadView, sources: &[ConversationId], query: &FeedQuery<
         }
     }
     merge_groups(&mut groups, &mut newest);
+
+    // Read these messages, newest first.
     let (mut page, mut bytes) = (FeedPage::default(), 0);
     let candidates = newest.oldest_first.into_sorted_vec().into_iter();
     // A shorter page would not save the reads of the merge.

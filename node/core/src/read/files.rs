@@ -1,4 +1,7 @@
-//! Queries on uploaded files.
+//! Queries on uploaded files: who may download one, and what keeps it.
+//!
+//! A *holder* is a conversation or a user. Its *uses* of a file, such as messages and avatars, are in its
+//! own slot. The file's slot has one *reference* for each holder. See [`crate::files`].
 
 use super::{Reader, slots, used_slots};
 use crate::files::{Audience, FileUse, Holder, MediaId};
@@ -136,7 +139,7 @@ pub fn used_files(
     })
 }
 
-/// The same for the references in these slots, except those that wait for a check.
+/// Like [`used_files`], but from the references in these slots. Omits those that wait for a check.
 pub fn referenced_files(
     view: &impl ReadView,
     slots: SlotRange,

@@ -90,6 +90,7 @@ pub(super) fn recipients(
             is_follower.then(|| (stored.id(), false))
         })
     };
+
     if entry.countable || changes_posts(entry) {
         let is_popular = posts_head(view, posts).is_large;
         return if is_popular { Vec::new() } else { followers() };
@@ -97,6 +98,8 @@ pub(super) fn recipients(
     if is_request(entry) {
         return vec![(entry.sender.clone(), false)];
     }
+
+    // All followers must learn that the author has become popular, or ordinary again.
     let is_resizing = system_message::size(&entry.content).is_some();
     let mut all = if is_resizing { followers() } else { Vec::new() };
     match system_message::affected_users(&entry.content) {

@@ -1,4 +1,7 @@
-//! Queries on due jobs.
+//! Finds the jobs that are due, and plans the commands that run them.
+//!
+//! A *job* is stored work that the shard's leader starts at a given time, such as notifying the members
+//! of a large group. Its key is in the state, so a new leader finds it, too.
 
 use std::collections::BinaryHeap;
 use std::ops::ControlFlow;
@@ -88,11 +91,13 @@ pub fn job_plan(view: &impl ReadView, job: &DueJob) -> Option<JobPlan> {
             let marker = keys.members_marker().get(view)?;
             let (announcement, after) = (marker.current, marker.after);
             let last = announcement.messages.map(|messages| messages.last);
+
             if last.is_some_and(|last| is_undelivered(view, conversation, last)) {
                 JobStep::Postpone
             } else {
                 let mut next = None;
                 if !announcement.is_empty() {
+                    // The news of a support conversation go to the members of its team.
                     let team = conversation.support_pair().map(|(team, _)| team);
                     let group = team.as_ref().unwrap_or(conversation);
                     let is_join_request =
@@ -114,6 +119,7 @@ pub fn job_plan(view: &impl ReadView, job: &DueJob) -> Option<JobPlan> {
             }
         }
     };
+
     let job = job.clone();
     Some(JobPlan {
         notify,
@@ -140,6 +146,7 @@ fn next_members(
     let Some(head) = keys.head().get(view).filter(|head| head.member_count > 0) else {
         return (Vec::new(), None);
     };
+
     let ranked = |user: UserId| (user.slot().0.reverse_bits(), user);
     let (after, mut page, mut has_more) = (after.cloned().map(ranked), BinaryHeap::new(), false);
     keys.members().all().for_each(view, |entry| {

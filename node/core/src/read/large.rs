@@ -78,6 +78,7 @@ pub fn delivery_info(
     info
 }
 
+/// The [`recipients`] among the members of a group or a direct conversation.
 fn receiving_members(
     view: &impl ReadView,
     conversation: &ConversationId,
@@ -89,17 +90,20 @@ fn receiving_members(
     if let Some(entry) = entry.as_ref().filter(|entry| entry.is_withheld) {
         return vec![(entry.sender.clone(), false)];
     }
+
     if head.is_for_all_inboxes(seq) {
         let changed = entry.and_then(|entry| entry.changed);
         let earlier = changed
             .filter(|changed| !changed.is_history_visible)
             .map_or(seq, |changed| changed.seq);
-        return each(view, conversation, |member| {
+        return select_members(view, conversation, |member| {
             member
                 .receives_both(earlier, seq)
                 .then(|| member.leaves_at(seq))
         });
     }
+
+    // The group is large, so only some system messages go to inboxes.
     let Some(system_message) = entry.filter(|entry| !entry.countable) else {
         return Vec::new();
     };
@@ -107,15 +111,16 @@ fn receiving_members(
     // joined after this system message do not.
     let counted = |member: &MemberRecord| member.is_current() && member.receives(seq);
     if system_message.reads.is_some() {
-        return each(view, conversation, |member| {
+        return select_members(view, conversation, |member| {
             counted(member).then_some(false)
         });
     }
     if let Some(deleted) = system_message.deletes {
-        return each(view, conversation, |member| {
+        return select_members(view, conversation, |member| {
             (counted(member) && member.receives(deleted)).then_some(false)
         });
     }
+
     let all = |users: Vec<UserId>, leaves| users.into_iter().map(|user| (user, leaves)).collect();
     match system_message::affected_users(&system_message.content) {
         AffectedUsers::Nobody => Vec::new(),
@@ -129,13 +134,14 @@ fn receiving_members(
         }
         AffectedUsers::Users(users) => all(users, false),
         AffectedUsers::Leaving(users) => all(users, true),
-        AffectedUsers::EveryoneLeaves => each(view, conversation, |member| {
+        AffectedUsers::EveryoneLeaves => select_members(view, conversation, |member| {
             member.is_current().then_some(true)
         }),
     }
 }
 
-fn each(
+/// The members for whom `chosen` returns a value, which says whether they leave with the entry.
+fn select_members(
     view: &impl ReadView,
     conversation: &ConversationId,
     chosen: impl Fn(&MemberRecord) -> Option<bool>,
@@ -188,6 +194,7 @@ pub fn large_group_summary(
         notifies_all: head.is_channel || head.is_broadcast,
         ..LargeGroupSummary::default()
     };
+
     let reader = keys.readers().get(view, user).unwrap_or_default();
     let read = read_seq.max(member.joined_seq).max(reader.hidden_through);
     let read = read.max(head.trimmed_through).max(head.imported_through);
@@ -206,6 +213,7 @@ pub fn large_group_summary(
             Seq(0)
         };
         large_group_summary.unread += unread.count_from(from);
+
         let mut named = SeqBlock::default();
         for user in [Some(user), None] {
             if let Some(naming) = keys.timeline_only_mentions(user).get(view, number) {
@@ -261,7 +269,7 @@ pub fn large_rows(
     Ok(rows.collect())
 }
 
-/// Reads all groups of a table, or fails: a group that was left out would fall silent.
+/// Reads all groups of a table, or fails: a group that was left out would show no new messages.
 pub(super) fn all_groups(
     view: &impl ReadView,
     table: Table<ConversationId, ()>,

@@ -131,12 +131,14 @@ pub fn sent_since(
     if first > last || head.last_at < since {
         return (found, next);
     }
+
     let is_theirs = |record: &MessageRecord| {
         record.sender == *user && record.countable && record.changes().deleted.is_none()
     };
     let has_request_text = |record: MessageRecord| {
         without_request_text(&record.content).is_some_and(|cleared| cleared != record.content)
     };
+
     let (mut changed, mut entries, mut bytes) = (Vec::new(), 0, 0);
     keys.messages()
         .between(first, last)
@@ -164,6 +166,8 @@ pub fn sent_since(
             }
             ControlFlow::Continue(())
         });
+
+    // An edited message may be older than `since`. The system message of its edit leads to it.
     for seq in changed {
         if message(view, conversation, seq).is_some_and(|record| is_theirs(&record)) {
             found.insert(seq);

@@ -1,5 +1,7 @@
-//! What a conversation's shard knows about notifications: the entry that a user's targets should
-//! show.
+//! Finds the message or request that a push notification shows, in the conversation's shard.
+//!
+//! The user's shard sends a [`SourceQuery`] with the unread range, the open request and the blocked users.
+//! The answer is the newest entry that may notify the user: the *candidate*.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -53,6 +55,7 @@ pub fn notification_source(
     })
 }
 
+/// The newest unread message that notifies the user.
 fn newest_message(reader: &Reader<'_, impl ReadView>, query: &SourceQuery) -> Option<Found> {
     let view = reader.view();
     let (first, last) = query.unread?;
@@ -61,6 +64,8 @@ fn newest_message(reader: &Reader<'_, impl ReadView>, query: &SourceQuery) -> Op
     let access = reader.access().ok()?;
     let range = (first.max(access.member.joined_seq), last);
     let mut timeline = reader.timeline_with(access);
+
+    // The user's shard knows the mentions in the inbox, and this shard those of a large group.
     let seqs = if query.only_mentions {
         let mut seqs = BTreeSet::from_iter(query.mentioned.iter().copied());
         for named in [Some(user), None] {
@@ -72,12 +77,14 @@ fn newest_message(reader: &Reader<'_, impl ReadView>, query: &SourceQuery) -> Op
     } else {
         timeline.newest_messages(range, CHECKED_MAX)
     };
+
     seqs.into_iter().find_map(|seq| {
         let message = timeline.entry(seq)?;
         let sender = &message.sender;
         if sender == user || message.changes().deleted.is_some() || query.blocked.contains(sender) {
             return None;
         }
+
         let names = |named: Option<&UserId>| {
             let blocks = keys.timeline_only_mentions(named);
             let block = blocks.get(view, SeqBlock::of(seq));
@@ -99,6 +106,7 @@ fn newest_message(reader: &Reader<'_, impl ReadView>, query: &SourceQuery) -> Op
     })
 }
 
+/// The request of the query, if it still waits for the user's answer.
 fn open_request(reader: &mut Reader<'_, impl ReadView>, query: &SourceQuery) -> Option<Found> {
     let view = reader.view();
     let request = query.request?;
@@ -142,6 +150,7 @@ fn open_request(reader: &mut Reader<'_, impl ReadView>, query: &SourceQuery) -> 
             (NotificationKind::JoinRequest, entry.sender, None)
         }
     };
+
     if sender == *user || query.blocked.contains(&sender) {
         return None;
     }

@@ -1,4 +1,7 @@
-//! What a user's shard knows about notifications: targets, the rules, and the badge.
+//! The part of a push notification that the user's shard decides.
+//!
+//! It knows the user's *targets* (devices with a push token), read positions, settings and blocks, and
+//! computes the badge. It does not have the messages: a [`SourceQuery`] asks the conversation's shard.
 
 use super::conversation_rows::{badge_of, completed};
 use super::notification_sources::newest_in_blocks;
@@ -95,10 +98,13 @@ impl Recipient<'_> {
         if span.is_none() && request.is_none() {
             return None;
         }
+
         let unread = span.map(|span| (span.first.max(self.row.read_seq.next()), span.last));
         let mentioned = unread
             .filter(|_| self.row.mentions > 0)
             .map(|range| newest_in_blocks(view, keys.mentioned(self.conversation), range));
+
+        // The short record of blocks has all of them only if they are few.
         let blocked = keys.blocked().get(view).unwrap_or_default();
         let blocked = if blocked.all().is_some() {
             blocked.named
@@ -140,6 +146,7 @@ pub(crate) fn holds(
     if super::user(view, user).account.check(now).is_err() {
         return false;
     }
+    // Without a candidate, the attempts only clear a notification.
     let Some(candidate) = &step.candidate else {
         return true;
     };
@@ -148,6 +155,7 @@ pub(crate) fn holds(
         let number = record.custom.as_ref().map(|(number, _)| *number);
         return number.is_some_and(|number| number >= seq);
     };
+
     let recipient = Recipient {
         user,
         conversation,
@@ -173,6 +181,7 @@ pub(crate) fn holds(
         }
         NotificationKind::Custom => false,
     };
+
     let sender = candidate.sender.as_ref();
     notifies && !sender.is_some_and(|sender| is_blocked(view, user, sender))
 }
@@ -211,6 +220,7 @@ pub fn pending_notification(
         }
         _ => None,
     };
+
     let nodes = devices(view, user).into_iter();
     let nodes = nodes.map(|(device, record)| (device, record.node));
     Some(Pending {

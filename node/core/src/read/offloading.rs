@@ -209,6 +209,7 @@ pub fn next_offload_timer(
     {
         return None;
     }
+
     let done = offloaded_through(view, &timer.conversation).max(head.trimmed_through);
     let whole = done.0 + which.range_entries_min;
     let awaited = [
@@ -248,9 +249,11 @@ pub fn next_offloadable(
         Seq(0) => end,
         seq => end.min(seq.previous()),
     };
+
     let mut next = after.max(head.trimmed_through).next();
     loop {
-        let run_in = |bounds: (Seq, Seq)| run(view, &keys, bounds, which, head.imported_through);
+        let run_in =
+            |bounds: (Seq, Seq)| old_messages(view, &keys, bounds, which, head.imported_through);
         let (first, mut last, mut is_whole) = run_in((next, end))?;
         // Expiring messages stayed when the range around them was offloaded. They belong to no other.
         match next_offloaded_range(view, conversation, first) {
@@ -276,7 +279,7 @@ pub fn next_offloadable(
 
 /// The first consecutive old messages of a range, up to the size limits of an offloaded range, and
 /// whether they are enough for one.
-fn run(
+fn old_messages(
     view: &impl ReadView,
     keys: &ConversationKeys<'_>,
     (from, end): (Seq, Seq),
@@ -297,12 +300,14 @@ fn run(
         if !follows || bytes >= MESSAGE_RANGE_BYTES_MAX || message.at >= which.before {
             return ControlFlow::Break(());
         }
+
         let first = found.map_or(seq, |(first, ..)| first);
         if let Some(last) = full_at.filter(|last| seq.0 - last.0 >= which.range_entries_min) {
             // The rest is enough for a range of its own.
             found = Some((first, last, true));
             return ControlFlow::Break(());
         }
+
         bytes += entry.value.len();
         for edit in 0..message.changes().edits {
             let key = keys.edit_records().key((seq, edit));
@@ -453,12 +458,12 @@ pub fn next_offloaded_range(
     conversation: &ConversationId,
     first: Seq,
 ) -> Option<OffloadedRange> {
-    let (last, record) = one_of(view, conversation, (first, Seq(u64::MAX)), false)?;
+    let (last, record) = overlapping_range(view, conversation, (first, Seq(u64::MAX)), false)?;
     Some(offloaded(conversation.clone(), last, record))
 }
 
 /// The first or last offloaded range that overlaps the given range, with its last entry.
-fn one_of(
+fn overlapping_range(
     view: &impl ReadView,
     conversation: &ConversationId,
     (first, last): (Seq, Seq),
@@ -565,7 +570,7 @@ impl<'a, V: ReadView> TieredView<'a, V> {
     #[cold]
     fn cold(&self, key: &[u8]) -> Option<Bytes> {
         let (conversation, seq, part) = position(key)?;
-        match one_of(self.hot, &conversation, (seq, seq), false) {
+        match overlapping_range(self.hot, &conversation, (seq, seq), false) {
             Some(range) => self.open(&conversation, range)(seq, part),
             // The range may have been rehydrated into the state since.
             None => self.hot.get(key),
@@ -583,7 +588,9 @@ impl<'a, V: ReadView> TieredView<'a, V> {
         let keys = ConversationKeys::new(conversation);
         let mut is_any = false;
         while first <= last {
-            let Some((end, record)) = one_of(self.hot, conversation, (first, last), reverse) else {
+            let Some((end, record)) =
+                overlapping_range(self.hot, conversation, (first, last), reverse)
+            else {
                 break;
             };
             is_any = true;
@@ -620,6 +627,7 @@ impl<'a, V: ReadView> TieredView<'a, V> {
         let keys = ConversationKeys::new(conversation);
         let mut last_empty_gap = None;
         while first <= last {
+            // Pass on the messages in the state up to the first gap. `beyond` is the one after the gap.
             let range = keys.messages().between(first, last);
             let (mut beyond, mut flow) = (None, ControlFlow::Continue(()));
             range.reversed(reverse).scan(self.hot, |entry| {
@@ -640,6 +648,8 @@ impl<'a, V: ReadView> TieredView<'a, V> {
             if first > last {
                 break;
             }
+
+            // Fill the gap from the cold tier.
             let gap = match (beyond, reverse) {
                 (None, _) => (first, last),
                 (Some(seq), false) => (first, seq.previous()),
@@ -654,6 +664,7 @@ impl<'a, V: ReadView> TieredView<'a, V> {
                 last_empty_gap = Some(gap);
                 continue;
             }
+
             match (reverse, gap.1.0.checked_add(1)) {
                 (true, _) => last = gap.0.previous(),
                 (false, Some(next)) => first = Seq(next),

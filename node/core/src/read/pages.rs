@@ -92,8 +92,9 @@ pub struct VisibleTimeline<'a, V> {
     /// It is read before all messages, so they have all changes through its revision.
     head: ConversationHead,
     hidden: HiddenMessages<'a, V>,
-    /// The first entry that the user may fetch, and the first of these that pages show.
+    /// The first entry that the user may fetch.
     first_allowed: Seq,
+    /// The first entry that pages show: it also follows the hidden history and the trimmed entries.
     first: Seq,
 }
 
@@ -163,6 +164,7 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
             let from = seq.min(last).next().max(first);
             self.walk((from, last), Direction::Forward, skipped, limit)
         };
+
         match query.start {
             PageStart::Before(seq) => through(Seq(seq.0.saturating_sub(1)), query.limit),
             PageStart::After(seq) => after(seq, query.limit),
@@ -327,6 +329,8 @@ fn entries(
             messages.push((seq, intact(key, MessageRecord::decode_slice(value))));
             ControlFlow::Continue(())
         };
+
+        // A run of consecutive positions may ascend or descend.
         let (one, other) = (run[0], run[run.len() - 1]);
         if run.len() >= SCAN_ENTRIES_MIN {
             let range = keys.messages().between(one.min(other), one.max(other));
@@ -343,6 +347,7 @@ fn entries(
             break;
         }
     }
+
     let passed = seqs.iter().take_while(|seq| Some(**seq) != next).count();
     (messages, passed)
 }
@@ -361,6 +366,7 @@ pub fn changes(
     if !(before.evicted_revision..=last).contains(&after) {
         return None;
     }
+
     // One scan sees one state of the index. It does not end at `last`, because a message that
     // changes meanwhile moves beyond it.
     let (mut seqs, mut revisions) = (Vec::new(), Vec::new());
@@ -380,6 +386,7 @@ pub fn changes(
             }
         });
     }
+
     // The oldest records may have been deleted before the scan.
     if after < head(view, conversation).evicted_revision {
         return None;

@@ -62,7 +62,7 @@ pub fn source(query: &SourceQuery) -> Vec<Vec<u8>> {
     block.map_or_else(Vec::new, |block| reader(&keys, &query.user, block))
 }
 
-/// The same for [`super::large_group_summary`]. Reads the group's head.
+/// For [`super::large_group_summary`]: the keys that differ between members. Reads the head.
 pub fn summary(view: &impl ReadView, query: &SummaryQuery) -> Vec<Vec<u8>> {
     let (keys, user) = (ConversationKeys::new(&query.conversation), &query.user);
     let block = SeqBlock::of(keys.head().get(view).unwrap_or_default().last_seq);

@@ -9,6 +9,7 @@ use super::{annotations, own_reactions};
 use crate::annotations::Revision;
 use crate::ids::{ConversationId, Seq, Slot, SlotRange, UserId};
 use crate::keys::ConversationKeys;
+use crate::records::MessageRecord;
 use crate::system_message::without_texts;
 use crate::view::ReadView;
 
@@ -51,6 +52,7 @@ pub fn messages_by_sender(
     let resumed = from.map(|(conversation, _)| conversation);
     let others = conversations(view, slots, resumed, CONVERSATIONS_MAX);
     let is_all = others.len() < CONVERSATIONS_MAX;
+
     let mut page = MessagesBySenderPage::default();
     let (mut bytes, mut last) = (0, None);
     for conversation in resumed.cloned().into_iter().chain(others) {
@@ -58,19 +60,17 @@ pub fn messages_by_sender(
             Some((resumed, seq)) if *resumed == conversation => *seq,
             _ => Seq(1),
         };
-        let pair = conversation.direct_pair();
-        let may_write = |user: &&UserId| {
-            pair.as_ref()
-                .is_none_or(|(one, other)| one == *user || other == *user)
-        };
-        let mut senders: Vec<&UserId> = senders.iter().filter(may_write).collect();
+        let mut senders = possible_senders(&conversation, senders);
         let keys = ConversationKeys::new(&conversation);
         let head = keys.head().get(view).unwrap_or_default();
+
+        // Only the first page of a conversation reports its info and rating.
         if next == Seq(1) && !senders.is_empty() {
             let authors = authors_of_texts(view, &conversation, &senders);
             page.texts
                 .extend(authors.map(|user| (user.clone(), (conversation.clone(), None))));
         }
+
         senders.retain(|user| head.may_have_writer(user));
         if !senders.is_empty() && next <= head.last_seq {
             let range = keys.messages().between(next, head.last_seq);
@@ -88,23 +88,13 @@ pub fn messages_by_sender(
                 page.entries += 1;
                 bytes += entry.value.len();
                 next = seq.next();
+
                 let sender = entry.record_without_contents().sender;
                 if senders.contains(&&sender) {
-                    let (message, of) = (entry.record(), conversation.clone());
-                    if message.countable && message.changes().deleted.is_none() {
-                        page.messages.push((sender, (of, seq)));
-                    } else if !message.countable && without_texts(&message.content).is_some() {
-                        page.texts.push((sender, (of, Some(seq))));
-                    }
-                } else if head.revision > Revision(0)
-                    && annotations(view, &conversation, seq).is_some()
-                {
-                    for &user in &senders {
-                        if !own_reactions(view, &conversation, seq, user).is_empty() {
-                            page.reacted
-                                .push((user.clone(), (conversation.clone(), seq)));
-                        }
-                    }
+                    page.add_entry(sender, (conversation.clone(), seq), &entry.record());
+                } else if head.revision > Revision(0) {
+                    // Without a revision, the conversation has no reaction.
+                    page.add_reactions(view, &conversation, seq, &senders);
                 }
                 ControlFlow::Continue(())
             });
@@ -115,6 +105,52 @@ pub fn messages_by_sender(
         }
         last = Some((conversation, next));
     }
+
     page.next = last.filter(|_| !is_all);
     page
+}
+
+/// Those of `senders` who may have written in a conversation. A direct one names its two users.
+fn possible_senders<'a>(conversation: &ConversationId, senders: &'a [UserId]) -> Vec<&'a UserId> {
+    let pair = conversation.direct_pair();
+    let may_write = |user: &&UserId| {
+        pair.as_ref()
+            .is_none_or(|(one, other)| one == *user || other == *user)
+    };
+    senders.iter().filter(may_write).collect()
+}
+
+impl MessagesBySenderPage {
+    /// Adds an entry of a sender, unless it has nothing left to erase.
+    fn add_entry(
+        &mut self,
+        sender: UserId,
+        (conversation, seq): (ConversationId, Seq),
+        message: &MessageRecord,
+    ) {
+        if message.countable && message.changes().deleted.is_none() {
+            self.messages.push((sender, (conversation, seq)));
+        } else if !message.countable && without_texts(&message.content).is_some() {
+            self.texts.push((sender, (conversation, Some(seq))));
+        }
+    }
+
+    /// Adds a message of another user for each of `senders` who has reacted to it.
+    fn add_reactions(
+        &mut self,
+        view: &impl ReadView,
+        conversation: &ConversationId,
+        seq: Seq,
+        senders: &[&UserId],
+    ) {
+        if annotations(view, conversation, seq).is_none() {
+            return;
+        }
+        for &user in senders {
+            if !own_reactions(view, conversation, seq, user).is_empty() {
+                let message = (conversation.clone(), seq);
+                self.reacted.push((user.clone(), message));
+            }
+        }
+    }
 }

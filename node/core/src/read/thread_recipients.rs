@@ -1,4 +1,4 @@
-//! Who gets the entries of a thread.
+//! Decides into which inboxes an entry of a thread goes.
 
 use super::Reader;
 use crate::ids::{ConversationId, Seq, UserId};
@@ -21,6 +21,7 @@ pub(super) fn recipients(
     let (users, leaves) = match affected {
         Some(AffectedUsers::Users(users)) => (users, false),
         Some(AffectedUsers::Leaving(users)) => (users, true),
+        // An imported reply goes to no inbox.
         None if entry.reads.is_some() => (Vec::new(), false),
         _ => {
             let members = ConversationKeys::new(thread).members().all();

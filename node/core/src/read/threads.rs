@@ -1,4 +1,7 @@
-//! What a thread takes from its parent.
+//! Reads a thread together with what it inherits: rules, name, picture and notification setting.
+//!
+//! A thread is a conversation under one message (its *root*) of another conversation (its *parent*). It
+//! may have no records yet, so these functions supply defaults.
 
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, UserId};

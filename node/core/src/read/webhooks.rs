@@ -114,6 +114,7 @@ pub fn missed(
     let record = keys.webhook().get(view)?;
     let after = devices_have(view, user).max(InboxSeq(record.sent_through));
     let page = inbox_page(view, user, after, entries_max);
+
     let mut missed = MissedMessagesPage {
         messages: Vec::new(),
         through: page
@@ -127,6 +128,7 @@ pub fn missed(
     if super::user(view, user).account.check(now).is_err() {
         return Some(missed);
     }
+
     let mut rows: HashMap<ConversationId, ConversationRow> = HashMap::new();
     for (inbox_seq, entry) in page.entries {
         let InboxEntry::Message(entry) = entry else {
@@ -135,6 +137,7 @@ pub fn missed(
         if !entry.countable || entry.sender_is_self {
             continue;
         }
+
         let (conversation, seq) = (entry.conversation, entry.seq);
         let read_row = || keys.rows().get(view, &conversation).unwrap_or_default();
         let row = rows.entry(conversation.clone()).or_insert_with(read_row);
@@ -147,6 +150,7 @@ pub fn missed(
         if !is_unread {
             continue;
         }
+
         let mentions_user = row.mentions > 0 && is_among(BlockKind::Mentioned);
         let needed = if mentions_user {
             NotificationLevel::Mentions
@@ -157,6 +161,7 @@ pub fn missed(
         if row.notification_level(parent, &missed.settings, NotificationLevel::All, now) < needed {
             continue;
         }
+
         missed.messages.push(MissedMessage {
             inbox_seq,
             conversation,

@@ -7,7 +7,8 @@ use crate::ids::{Slot, TimestampMs};
 /// The slot of the cluster's only [`ErasureRecord`].
 pub const ERASURE_SLOT: Slot = Slot(0);
 
-/// The last erasure of users. A backup adds no deltas to one that has another record.
+/// The last erasure of users. A new backup does not build on one from before it, which may still have
+/// the erased data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct ErasureRecord {
     /// When the erasure ended.

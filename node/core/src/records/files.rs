@@ -1,4 +1,7 @@
-//! The records of an uploaded file.
+//! The records of an uploaded file, and of the references that keep it.
+//!
+//! A *holder* is a conversation or a user that may use the file, and has one *reference* to it. A *check*
+//! asks the holder's shard whether a use exists. If not, the reference is *released*.
 
 use carillon_codec::{Decode, Encode};
 

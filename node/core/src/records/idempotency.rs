@@ -1,4 +1,7 @@
-//! A record of [idempotency keys](crate::idempotency).
+//! The record that tells which [idempotency keys](crate::idempotency) a slot must reject as expired.
+//!
+//! A slot stores the reply to each command (*step*) of a call with a key. Once it has deleted these
+//! replies, it can no longer recognise a retry of that call.
 
 use carillon_codec::{Decode, Encode};
 

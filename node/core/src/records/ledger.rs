@@ -1,4 +1,7 @@
 //! The record that tells which entries of the ledger a state has.
+//!
+//! The ledger lists changes of accounts, such as bans, in an object store. After a restore, the cluster
+//! applies the entries that are later than the user's position.
 
 use carillon_codec::{Decode, Encode};
 

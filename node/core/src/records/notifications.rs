@@ -1,4 +1,7 @@
 //! The records of pending notifications, and of the news that large groups tell their members.
+//!
+//! A *target* is a device with a push token. *News* are unread messages, a request, or a custom
+//! notification. [`crate::notifications`] has the steps of a send.
 
 use carillon_codec::{Decode, Encode};
 

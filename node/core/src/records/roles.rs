@@ -1,4 +1,6 @@
 //! Whether a shard accepts writes, and what a shard of a standby knows about its source.
+//!
+//! A *standby* is a cluster that replays the log of another cluster, its *source*.
 
 use carillon_codec::{Decode, Encode};
 

@@ -1,4 +1,6 @@
 //! The records that a conversation has of its threads.
+//!
+//! A thread has the replies to one message, its *root*. The root's conversation is the thread's *parent*.
 
 use carillon_codec::{Decode, Encode};
 
