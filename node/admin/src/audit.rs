@@ -32,6 +32,7 @@ impl AdminService {
             0 => (TimestampMs(i64::MAX), 0),
             until_ms => (TimestampMs(until_ms), 0),
         };
+
         let deadline = Instant::now() + PAGE_TIMEOUT;
         let ask = |slots| {
             let query = query::AuditRecords {
@@ -44,6 +45,8 @@ impl AdminService {
             };
             self.gateway.query(query, deadline)
         };
+
+        // The records of one target are in one slot, so only its shard is asked.
         let slots = target
             .as_ref()
             .map_or(SlotRange::ALL, |target| target.slot().into());
@@ -70,8 +73,10 @@ fn id_of(record: &AuditRecord) -> AuditId {
     (TimestampMs(record.first_at_ms), record.id)
 }
 
-/// Merges the shards' pages, newest record first. The result ends where the first shard has stopped
-/// reading. Also returns where the next page continues, if there is one.
+/// Merges the shards' pages, newest record first. Also returns where the next page continues.
+///
+/// A shard with more pages may have records below its last one. So the result ends at the newest such
+/// position: older records of other shards would make the next page skip them.
 fn merge(
     parts: Vec<Page<AuditRecord, AuditId>>,
     limit: usize,

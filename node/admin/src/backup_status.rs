@@ -1,6 +1,6 @@
 //! `GetBackupStatus`: reads the object stores that the cluster knows.
 //!
-//! Owner of the state: the last result, which keeps viewers from loading the stores.
+//! Owner of the state: the last result. It is reused, so that callers who poll cause few requests to stores.
 
 use std::time::Duration;
 
@@ -33,10 +33,10 @@ impl AdminService {
         _: GetBackupStatusRequest,
     ) -> Result<GetBackupStatusResponse, Status> {
         let (meta, statuses) = self.observed().await;
-        let silent = statuses
+        let unreachable = statuses
             .iter()
             .filter(|(node, status)| status.is_none() && !meta.is_superseded(**node));
-        let gaps: Vec<String> = silent
+        let gaps: Vec<String> = unreachable
             .map(|(node, _)| {
                 format!(
                     "node {} does not answer, and may know a newer backup",
@@ -44,6 +44,7 @@ impl AdminService {
                 )
             })
             .collect();
+
         let last_created = statuses
             .into_values()
             .filter_map(|status| status?.last_backup)
@@ -55,6 +56,7 @@ impl AdminService {
         Ok(status)
     }
 
+    /// Reads the stores of the log archive and of the last requested backup, unless a recent result exists.
     async fn read_stores(
         &self,
         cluster: &str,
@@ -67,6 +69,7 @@ impl AdminService {
         {
             return checked.status.clone();
         }
+
         let archive = self.context.archive.store();
         let mut status = GetBackupStatusResponse {
             log_archive_configured: archive.is_some(),
@@ -79,8 +82,8 @@ impl AdminService {
             let Some(store) = store else {
                 continue;
             };
-            match read(store, cluster).await {
-                Ok((backup, window)) => add(&mut status, cluster, backup, window),
+            match read_store(store, cluster).await {
+                Ok((backup, window)) => add_to_status(&mut status, cluster, backup, window),
                 Err(error) => {
                     // The error may have the URL, which viewers must not get.
                     let error = format!("{error:#}");
@@ -92,6 +95,7 @@ impl AdminService {
                 }
             }
         }
+
         *checked = Some(CheckedBackups {
             at: Instant::now(),
             last_created,
@@ -101,7 +105,7 @@ impl AdminService {
     }
 }
 
-async fn read(
+async fn read_store(
     store: &str,
     cluster: &str,
 ) -> anyhow::Result<(Option<BackupInfo>, Option<RecoveryWindow>)> {
@@ -112,7 +116,7 @@ async fn read(
 }
 
 /// Adds what one store has. The newest backup and the first log archive count.
-fn add(
+fn add_to_status(
     status: &mut GetBackupStatusResponse,
     cluster: &str,
     backup: Option<BackupInfo>,

@@ -31,7 +31,7 @@ use tonic::Status;
 use crate::AdminService;
 use crate::errors::check_cluster_exists;
 use crate::roles::check_primary;
-use crate::tiers::COUNT_LIMIT;
+use crate::tiers::COUNT_TIMEOUT;
 
 /// Maximum length of a backup's name, in bytes.
 const NAME_BYTES_MAX: usize = 200;
@@ -41,6 +41,7 @@ const ANSWERS_AHEAD: usize = 16;
 /// Progress reports of a long call, followed by its result.
 pub type Answers<T> = ReceiverStream<Result<T, Status>>;
 
+/// Logs an error of a backup operation, and converts it for the client.
 fn interrupted(error: &anyhow::Error) -> Status {
     let text = format!("{error:#}");
     tracing::warn!(error = text, "backup operation interrupted");
@@ -119,10 +120,11 @@ impl AdminService {
         };
         check_name(&name)?;
         check_cluster_exists(&self.context.cluster.meta())?;
-        // The shards of a standby reach a checkpoint one after the other.
+        // A standby cannot be backed up, because its shards reach a checkpoint one after the other.
         if self.context.cluster.meta().is_standby() {
             check_primary(&self.context.cluster.meta())?;
         }
+
         let cluster = backup_store.begin_use(&self.context, &request.store).await;
         let cluster = cluster.map_err(|error| interrupted(&error))?;
         let known = backup_store.is_name_used(&cluster, &name).await;
@@ -131,6 +133,7 @@ impl AdminService {
             let failure = Failure::new(Reason::BackupExists, text);
             return Err(failure.into_status());
         }
+
         let request = BackupRequest {
             store: request.store,
             directory: cluster.clone(),
@@ -142,7 +145,7 @@ impl AdminService {
             is_automatic: false,
         };
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
-        task::spawn(created(
+        task::spawn(run_backup(
             self.context.clone(),
             self.node.clone(),
             backup_store,
@@ -194,8 +197,10 @@ impl AdminService {
             let text = format!("there is no backup {name} of cluster {cluster}");
             Failure::new(Reason::BackupNotFound, text).into_status()
         })?;
+
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
         task::spawn(async move {
+            // A slow client misses progress reports, but no problems: they wait for the next report.
             let mut problems = Vec::new();
             let report = &mut |files, files_total, problem: Option<String>| {
                 problems.extend(problem);
@@ -208,6 +213,7 @@ impl AdminService {
                     }));
                 }
             };
+
             let verifying = async {
                 let files = backup_store.verify(&manifest, &name, report).await?;
                 let report = &mut |done, total| report(files + done, files + total, None);
@@ -218,6 +224,7 @@ impl AdminService {
                 verified = verifying => verified,
                 () = answers.closed() => return,
             };
+
             let last = match verified {
                 Ok((files, gap)) => Ok(VerifyBackupResponse {
                     archive_problem: gap.unwrap_or_default(),
@@ -240,8 +247,9 @@ impl AdminService {
         let backup_store = self.backup_store(&request.store)?;
         let cluster = self.cluster_of(String::new())?;
         let cold = self.cold_tier()?.clone();
-        let deadline = Instant::now() + COUNT_LIMIT;
+        let deadline = Instant::now() + COUNT_TIMEOUT;
         let needed = referred_to(&self.context.router, deadline).await?;
+
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
         task::spawn(async move {
             let mut now = RepairSegmentsResponse {
@@ -260,6 +268,7 @@ impl AdminService {
                     (now.repaired, now.lost) = Default::default();
                 }
             };
+
             let needed = needed.into_iter().collect();
             let repaired = tokio::select! {
                 repaired = repair(&cold, &backup_store, &cluster, needed, report) => repaired,
@@ -304,6 +313,7 @@ impl AdminService {
             DeletionError::Store(_) => interrupted(&error.into()),
         })?;
         used.map_err(|error| interrupted(&error))?;
+
         let deleted = backup_store.delete(&cluster, &request.names).await;
         let DeletionResult {
             files,
@@ -317,7 +327,7 @@ impl AdminService {
 }
 
 /// Creates a backup, and cancels it if the client disconnects.
-async fn created(
+async fn run_backup(
     context: NodeContext,
     node: Arc<dyn NodeControl>,
     backup_store: BackupStore,
@@ -334,11 +344,13 @@ async fn created(
         new_bytes: progress.new_bytes,
         done: None,
     };
+
     let mut last = BackupCreation::default();
-    let mut progress = Box::pin(make(&context, &request, &report));
+    let mut making = Box::pin(make(&context, &request, &report));
+    // `None`: the client has disconnected.
     let result = loop {
         tokio::select! {
-            result = &mut progress => break Some(result),
+            result = &mut making => break Some(result),
             Some(now) = reports.recv() => {
                 last = now;
                 // If the client is slow, drop this progress report.
@@ -347,7 +359,8 @@ async fn created(
             () = answers.closed() => break None,
         }
     };
-    drop(progress);
+    drop(making);
+
     if let Some(Ok(manifest)) = &result {
         let location = BackupLocation {
             store: request.store.clone(),
@@ -357,6 +370,7 @@ async fn created(
             tracing::warn!(name, %error, "cannot record the backup; the backup status may lack it");
         }
     }
+
     let end = match result {
         Some(Ok(manifest)) => Ok(CreateBackupResponse {
             done: Some(backup_to_proto(BackupInfo {

@@ -48,13 +48,13 @@ use crate::roles::check_primary;
 /// Maximum number of users of one call. The audit log names no more targets.
 pub(super) const ERASED_USERS_MAX: usize = 100;
 /// Timeout for one page, including reads from the cold tier.
-const PAGE_LIMIT: Duration = Duration::from_secs(30);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of slots that are scanned at the same time.
 const SLOTS_CONCURRENT_MAX: usize = 4;
 /// Maximum number of messages of a slot that are erased at the same time.
 const ERASED_CONCURRENT_MAX: usize = 16;
 /// How long a standby waits for the entries that its source has written before the call.
-const REPLAY_LIMIT: Duration = Duration::from_secs(120);
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Interval between two progress reports while the nodes rewrite their files.
 const REWRITE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of attempts to reach a node, one after each [`REWRITE_CHECK_INTERVAL`].
@@ -70,7 +70,7 @@ pub(super) struct Erasure {
     cluster: Arc<Cluster>,
     calls: Arc<PeerCalls>,
     users: Vec<UserId>,
-    /// The passes only count.
+    /// The passes only count the data, and erase nothing.
     is_dry: bool,
     skips_compaction: bool,
 }
@@ -113,6 +113,7 @@ impl AdminService {
             check_primary(&self.context.cluster.meta())?;
         }
         let follows_source = is_standby && !request.dry_run;
+
         let ids = BTreeSet::from_iter(request.user_ids);
         Failure::check_list("user_ids", ids.len(), "erased_users_max", ERASED_USERS_MAX)?;
         let users: Result<_, _> = ids.into_iter().map(UserId::parse).collect();
@@ -121,6 +122,7 @@ impl AdminService {
             skips_compaction: request.skip_compaction,
             ..self.erasure(users.map_err(Failure::from)?)
         };
+
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
         task::spawn(async move {
             let done = tokio::select! {
@@ -136,6 +138,7 @@ impl AdminService {
 }
 
 impl Erasure {
+    /// Runs passes until one finds no new message, and then erases the rest. A dry run makes one pass.
     async fn run(
         &self,
         answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
@@ -146,70 +149,97 @@ impl Erasure {
             // Until this time a node that was unreachable may still accept the users' messages.
             quiet_from = Instant::now() + ACCOUNT_CACHE_TTL;
         }
+
         while all.pass_number < PASSES_MAX {
             if all.pass_number > 0 {
                 sleep_until(quiet_from).await;
             }
             // The first pass may overtake deliveries and reports that were still in flight.
             let (before, is_quiet) = (all.messages, all.pass_number > 0);
-            let used = self
-                .ask_all(|slots| query::UsedSlots { slots })
-                .await?
-                .concat();
-            all = EraseUserResponse {
-                pass_number: all.pass_number + 1,
-                slots: u32::from(SLOTS) - used.len() as u32,
-                entries: 0,
-                ranges_lost: 0,
-                ..all
-            };
-            let slots = stream::iter(used).map(|slot| self.slot(slot));
-            let mut slots = std::pin::pin!(slots.buffer_unordered(SLOTS_CONCURRENT_MAX));
-            while let Some(result) = slots.try_next().await? {
-                all.slots += 1;
-                all.entries += result.entries;
-                all.messages += result.messages;
-                all.ranges_lost += result.ranges_lost;
-                // If the client is slow, drop this progress report.
-                let _ = answers.try_send(Ok(all));
+            self.run_pass(&mut all, answers).await?;
+
+            if self.is_dry {
+                all.files += self.count_uploads().await?;
+                return Ok(EraseUserResponse { done: true, ..all });
             }
-            if self.is_dry || (is_quiet && all.messages == before) {
-                if self.is_dry {
-                    for user in &self.users {
-                        let count = |slots| query::UploadCount {
-                            slots,
-                            user: user.clone(),
-                        };
-                        all.files += self.ask_all(count).await?.iter().sum::<u64>();
-                    }
-                } else {
-                    // A node that was unreachable may have changed the users' own records.
-                    self.erase_accounts().await?;
-                    // A failure of one store must not keep the users' data in the others.
-                    let deleted = self.delete_uploads(&mut all, answers).await;
-                    let rewritten = self.rewrite_segments(&mut all, answers).await;
-                    // The state is clean now, and the last step can take hours.
-                    let recorded = self.record_for_backups().await;
-                    let compacted = self.erase_from_disks(&mut all, answers).await;
-                    deleted.and(rewritten).and(compacted).and(recorded)?;
-                }
-                all.done = true;
+            if is_quiet && all.messages == before {
+                self.erase_remains(&mut all, answers).await?;
                 let (users, messages, files) = (self.ids().join(","), all.messages, all.files);
-                if !self.is_dry {
-                    tracing::info!(users, messages, files, "users erased");
-                }
-                return Ok(all);
+                tracing::info!(users, messages, files, "users erased");
+                return Ok(EraseUserResponse { done: true, ..all });
             }
         }
         let message = "an erased user still sends messages; run the erasure again";
         Err(Failure::new(Reason::StillWrites, message))
     }
 
+    /// Scans all used slots once. `all.messages` adds up over the passes; the other counts start again.
+    async fn run_pass(
+        &self,
+        all: &mut EraseUserResponse,
+        answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
+    ) -> Result<(), Failure> {
+        let used = self
+            .ask_all(|slots| query::UsedSlots { slots })
+            .await?
+            .concat();
+        *all = EraseUserResponse {
+            pass_number: all.pass_number + 1,
+            // Unused slots count as done.
+            slots: u32::from(SLOTS) - used.len() as u32,
+            entries: 0,
+            ranges_lost: 0,
+            ..*all
+        };
+
+        let slots = stream::iter(used).map(|slot| self.erase_in_slot(slot));
+        let mut slots = std::pin::pin!(slots.buffer_unordered(SLOTS_CONCURRENT_MAX));
+        while let Some(result) = slots.try_next().await? {
+            all.slots += 1;
+            all.entries += result.entries;
+            all.messages += result.messages;
+            all.ranges_lost += result.ranges_lost;
+            // If the client is slow, drop this progress report.
+            let _ = answers.try_send(Ok(*all));
+        }
+        Ok(())
+    }
+
+    async fn count_uploads(&self) -> Result<u64, Failure> {
+        let mut files = 0;
+        for user in &self.users {
+            let count = |slots| query::UploadCount {
+                slots,
+                user: user.clone(),
+            };
+            files += self.ask_all(count).await?.iter().sum::<u64>();
+        }
+        Ok(files)
+    }
+
+    /// Erases what is left after the last pass: uploads, and old bytes in the cold tier and on the disks.
+    async fn erase_remains(
+        &self,
+        all: &mut EraseUserResponse,
+        answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
+    ) -> Result<(), Failure> {
+        // A node that was unreachable may have changed the users' own records.
+        self.erase_accounts().await?;
+
+        // A failure of one store must not keep the users' data in the others, so all steps run.
+        let deleted = self.delete_uploads(all, answers).await;
+        let rewritten = self.rewrite_segments(all, answers).await;
+        // The state is clean now, and the last step can take hours.
+        let recorded = self.record_for_backups().await;
+        let compacted = self.erase_from_disks(all, answers).await;
+        deleted.and(rewritten).and(compacted).and(recorded)
+    }
+
     /// Erases what the users have in conversations, and deletes their files, in a restored cluster that
     /// does not serve yet. Nothing else writes there, so one pass is enough.
     pub(super) async fn hide_restored_data(&self) -> Result<(), Failure> {
         let used = self.ask_all(|slots| query::UsedSlots { slots }).await?;
-        let slots = stream::iter(used.concat()).map(|slot| self.slot(slot));
+        let slots = stream::iter(used.concat()).map(|slot| self.erase_in_slot(slot));
         let _: Vec<SlotResult> = slots
             .buffer_unordered(SLOTS_CONCURRENT_MAX)
             .try_collect()
@@ -224,7 +254,7 @@ impl Erasure {
             while let files = self.ask_all(uploads).await?.concat()
                 && !files.is_empty()
             {
-                self.erase_each(files, Instant::now() + PAGE_LIMIT, |file| ChangeFile {
+                self.erase_each(files, Instant::now() + PAGE_TIMEOUT, |file| ChangeFile {
                     file,
                     change: FileChange::Delete,
                 })
@@ -251,7 +281,7 @@ impl Erasure {
     async fn erase_accounts(&self) -> Result<bool, Failure> {
         let (accounts, mut is_everywhere) = (self.gateway.accounts(), true);
         for user in &self.users {
-            let deadline = Instant::now() + PAGE_LIMIT;
+            let deadline = Instant::now() + PAGE_TIMEOUT;
             is_everywhere &= accounts.erase_account(user, deadline).await?;
         }
         Ok(is_everywhere)
@@ -271,7 +301,7 @@ impl Erasure {
             let standby = meta.standby.as_ref();
             standby.is_some_and(|standby| standby.replayed_through >= Some(called_at))
         });
-        let is_current = timeout(REPLAY_LIMIT, replayed)
+        let is_current = timeout(REPLAY_TIMEOUT, replayed)
             .await
             .is_ok_and(|meta| meta.is_ok());
         if !is_current {
@@ -279,13 +309,15 @@ impl Erasure {
                 "it lags behind its source; see `carillon admin status`",
             ));
         }
-        let deadline = Instant::now() + PAGE_LIMIT;
+
+        let deadline = Instant::now() + PAGE_TIMEOUT;
         let accounts = self.gateway.accounts().users(&self.users, deadline).await?;
         let mut restrictions = accounts.into_iter().map(|account| account.restriction);
         let not_erased = || failed("erase the users in the primary cluster first");
         if !restrictions.all(|one| matches!(one, Some(Restriction::DeletedAtMs(_)))) {
             return Err(not_erased());
         }
+
         let mut all = self.run(answers).await?;
         if all.messages > 0 || all.files > 0 {
             return Err(not_erased());
@@ -297,7 +329,7 @@ impl Erasure {
 
     /// Tells the next backup that the files of earlier ones may have erased data.
     async fn record_for_backups(&self) -> Result<(), Failure> {
-        let (erasure, deadline) = (ErasureRecord { at: now() }, Instant::now() + PAGE_LIMIT);
+        let (erasure, deadline) = (ErasureRecord { at: now() }, Instant::now() + PAGE_TIMEOUT);
         let command = RecordErasure { erasure };
         self.gateway.execute(&command, deadline).await
     }
@@ -307,7 +339,7 @@ impl Erasure {
         &self,
         query: impl Fn(SlotRange) -> Q,
     ) -> Result<Vec<Q::Answer>, Failure> {
-        let deadline = Instant::now() + PAGE_LIMIT;
+        let deadline = Instant::now() + PAGE_TIMEOUT;
         let ask = |slots| self.gateway.query(query(slots), deadline);
         self.router.ask_range(SlotRange::ALL, deadline, ask).await
     }
@@ -413,7 +445,7 @@ impl Erasure {
     }
 
     /// Erases the users' messages in all conversations of a slot, and the slot's consent records.
-    async fn slot(&self, slot: Slot) -> Result<SlotResult, Failure> {
+    async fn erase_in_slot(&self, slot: Slot) -> Result<SlotResult, Failure> {
         let gateway = &self.gateway;
         let mut result = SlotResult::default();
         let mut request = query::MessagesBySender {
@@ -422,14 +454,16 @@ impl Erasure {
             from: None,
         };
         loop {
-            let deadline = Instant::now() + PAGE_LIMIT;
+            let deadline = Instant::now() + PAGE_TIMEOUT;
             let page = gateway.query(request.clone(), deadline).await?;
             result.entries += page.entries;
             result.ranges_lost += page.ranges_lost;
             result.messages += page.messages.len() as u64;
+
             if !self.is_dry {
                 let is_repeated = !page.reports.is_empty() || !page.record_owners.is_empty();
-                // This command needs no range of the cold tier, which may be lost.
+
+                // This removes a reaction. It needs no range of the cold tier, which may be lost.
                 self.erase_each(page.reacted, deadline, |(sender, (conversation, seq))| {
                     ModerateMessage {
                         conversation,
@@ -463,11 +497,13 @@ impl Erasure {
                     EraseConsentRecords { owner, user }
                 })
                 .await?;
+
                 if is_repeated {
-                    // The same page names the owners and reports that did not fit.
+                    // Read the same page again: it then names the owners and reports that did not fit.
                     continue;
                 }
             }
+
             if page.next.is_none() {
                 return Ok(result);
             }

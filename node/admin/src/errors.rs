@@ -38,6 +38,7 @@ pub(super) fn meta_error_to_status(error: OperationError) -> Status {
     }
 }
 
+/// The error of a command that the meta group has rejected.
 pub(super) fn command_error_to_status(error: &MetaCommandError) -> Status {
     let reason = match error {
         MetaCommandError::UnknownNode { .. } => Reason::NodeNotFound,
@@ -68,7 +69,7 @@ pub(super) fn command_error_to_status(error: &MetaCommandError) -> Status {
 }
 
 /// Reasons why the cluster cannot upgrade to the next cluster version.
-pub(super) fn blockers(
+pub(super) fn next_version_blockers(
     meta: &MetaState,
     statuses: &BTreeMap<NodeId, Option<StatusResponse>>,
 ) -> Vec<String> {

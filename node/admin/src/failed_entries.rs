@@ -1,4 +1,6 @@
-//! Log entries that replicas cannot apply: their problem, and `SkipEntry`. Has no state.
+//! Reports log entries that replicas cannot apply, and lets an operator skip them (`SkipEntry`).
+//!
+//! Has no state. A replica stops at an entry that it cannot apply, for example because of a bug.
 //!
 //! Invariants: an entry is skipped only if all replicas on nodes that are not lost have stopped at it,
 //! so they stay equal. Unless it was provably never acknowledged, an operator must accept its loss.
@@ -19,8 +21,8 @@ use crate::errors::map_peer_error;
 use crate::observation::Round;
 use crate::quorum::Statuses;
 
-/// Maximum number of entries behind one that no leader has applied: those that were in flight, and
-/// the first ones of later leaders.
+/// Maximum number of entries that follow an entry which no leader has applied: those that were in flight,
+/// and the first ones of later leaders. A longer log suggests that a leader has applied the entry.
 const ENTRIES_BEHIND_MAX: u64 = 64;
 
 /// The entries at which the replicas of a node have stopped.
@@ -53,11 +55,13 @@ enum Skip {
     Blocked(String),
 }
 
+/// Decides whether an entry may be skipped, from what each node reports about it.
 fn assess(entry: &FailedEntry, meta: &MetaState, statuses: &Statuses) -> Skip {
     // An earlier call has decided, and has missed some nodes.
     if skipped(statuses).any(|skipped| is_same_entry(skipped, entry)) {
         return Skip::Safe;
     }
+
     let shard = ShardId(entry.shard_id);
     let descriptor = meta.map.shard(shard);
     let (mut doubt, mut has_proposer) = (None, false);
@@ -73,6 +77,7 @@ fn assess(entry: &FailedEntry, meta: &MetaState, statuses: &Statuses) -> Skip {
             doubt = doubt.or(has_replica.then_some("a lost node has a replica"));
             continue;
         };
+
         let replica = status.replicas.iter().find(|of| of.shard_id == shard.0);
         let log = replica.and_then(|of| of.status).unwrap_or_default();
         if log.applied_index >= entry.index {
@@ -89,6 +94,8 @@ fn assess(entry: &FailedEntry, meta: &MetaState, statuses: &Statuses) -> Skip {
             None => {}
         }
     }
+
+    // Only the leader that proposed the entry knows that it has not acknowledged it.
     let restart = (!has_proposer).then_some("its leader has changed or restarted since");
     doubt.or(restart).map_or(Skip::Safe, Skip::MayLoseData)
 }
@@ -145,6 +152,7 @@ impl AdminService {
             let text = format!("cannot skip entry {index} of shard {shard_id}: {why}");
             Failure::new(Reason::PreconditionFailed, text).into_status()
         };
+
         let entry = find(&statuses, shard_id, index);
         let entry = entry.ok_or_else(|| rejection("no replica has stopped there".to_owned()))?;
         match assess(entry, &meta, &statuses) {
@@ -157,6 +165,7 @@ impl AdminService {
             }
             Skip::Safe | Skip::MayLoseData(_) => {}
         }
+
         // Nodes without a replica need the record, too: they may lead the shard later.
         let nodes = statuses.iter().filter(|(_, status)| status.is_some());
         let nodes = Vec::from_iter(nodes.map(|(node, _)| *node));

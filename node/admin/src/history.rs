@@ -40,6 +40,7 @@ impl AdminService {
         } else {
             Vec::new()
         };
+
         let answers = self.context.calls.ask(others, move |client| async move {
             let request = GetMetricSamplesRequest { since_ms };
             client.get_metric_samples(request).await
@@ -61,6 +62,7 @@ impl AdminService {
         &self,
         mut request: GetLoadRequest,
     ) -> Result<GetLoadResponse, Status> {
+        // A caller who may only read sees the load, but not the ids of conversations and senders.
         let ids_hidden = self.caller.may_administer(Access::Write).is_err();
         request.slots_per_cell = match request.slots_per_cell {
             0 => SLOTS_PER_CELL,
@@ -69,6 +71,7 @@ impl AdminService {
         if request.shard_id != 0 {
             self.descriptor(ShardId(request.shard_id)).await?;
         }
+
         let others = self.context.calls.others();
         let answers = self.context.calls.ask(others, move |client| async move {
             client.get_load(request).await
@@ -91,6 +94,7 @@ impl AdminService {
                 }
             }
         }
+
         let (meta, mut shards) = (self.context.cluster.meta(), combine(parts));
         for shard in &mut shards {
             let known = meta.map.shard(ShardId(shard.shard_id));

@@ -70,8 +70,8 @@ use crate::actor::actor_of;
 use crate::backup_status::CheckedBackups;
 use crate::convert::node_state_from_proto;
 use crate::errors::{
-    blockers, check_drain_safe, command_error_to_status, map_peer_error, meta_error_to_status,
-    no_such_node, status_with_reason,
+    check_drain_safe, command_error_to_status, map_peer_error, meta_error_to_status,
+    next_version_blockers, no_such_node, status_with_reason,
 };
 use crate::observation::{RecentStatuses, Round};
 pub use crate::placement::{plan_placement, remaining_work};
@@ -105,6 +105,7 @@ pub struct AdminService {
     node: Arc<dyn NodeControl>,
     mode: Mode,
     checked_backups: Arc<tokio::sync::Mutex<Option<CheckedBackups>>>,
+    /// Set by [`Self::for_polling`].
     recent_statuses: Option<Arc<RecentStatuses>>,
 }
 
@@ -167,10 +168,11 @@ impl AdminService {
         })
     }
 
+    /// The shard as the map describes it, or the error that it does not exist.
     async fn descriptor(&self, shard: ShardId) -> Result<ShardDescriptor, Status> {
         let meta = match self.context.cluster.meta() {
             known if known.map.shard(shard).is_some() => known,
-            // The shard may have been created a moment ago.
+            // The shard may be so new that this node does not know it yet.
             _ => self.current().await,
         };
         meta.map.shard(shard).cloned().ok_or_else(|| {
@@ -204,6 +206,7 @@ impl AdminService {
         let reply = reply.map_err(meta_error_to_status)?;
         let MetaStateUpdated { changed, epoch } =
             reply.map_err(|error| command_error_to_status(&error))?;
+
         let mut known = self.context.cluster.watch_meta();
         let applied = known.wait_for(|meta| meta.map.epoch >= epoch);
         // The command is committed, even if this node applies it later.
@@ -222,10 +225,12 @@ impl AdminService {
         answer.map_err(map_peer_error(leader))
     }
 
+    /// The node that leads a shard. If this node knows none, it asks all others.
     async fn leader(&self, shard: ShardId) -> Result<NodeId, Status> {
         if let Some(route) = self.context.cluster.leader(shard) {
             return Ok(route.node);
         }
+
         let has_leader = |status: &StatusResponse| {
             status.replicas.iter().any(|replica| {
                 replica.shard_id == shard.0
@@ -271,7 +276,8 @@ impl AdminService {
                 cluster_version: meta.cluster_version.0,
             });
         }
-        let blockers = blockers(&meta, &statuses);
+
+        let blockers = next_version_blockers(&meta, &statuses);
         if !blockers.is_empty() {
             let text = format!(
                 "cannot upgrade the cluster to version {to}: {}",
@@ -332,10 +338,13 @@ impl AdminService {
             standby_deleted,
             at: now(),
         };
+
         let mut deletion_error = String::new();
         if standby_deleted && let Err(error) = carillon_backup::delete_claims(&self.context).await {
             deletion_error = format!("{error:#}");
         }
+
+        // Try the safe way first, even with `force`.
         let changed = self.meta_as_caller(cancel(false)).await?;
         let mut claim_ignored = changed && standby_deleted;
         let awaits_store = self.context.archive.claim_error().is_some();

@@ -26,6 +26,7 @@ use crate::recovery::{position_from_proto, reason};
 const CONFIRMATION: &str = "meta group";
 
 impl AdminService {
+    /// Plans the recovery: chooses the surviving replica, and lists what prevents the recovery.
     pub(super) async fn meta_recovery(&self) -> PlanShardRecoveryResponse {
         let (meta, statuses) = self.observed_in(Round::Own).await;
         let replicas = meta.map.nodes.iter().map(async |node| {
@@ -44,6 +45,7 @@ impl AdminService {
             let own = status.iter().flat_map(|status| &status.replicas);
             let mut own = own.filter(|replica| replica.shard_id == META_SHARD.0);
             let own = own.find_map(|replica| replica.status).unwrap_or_default();
+
             RecoverableReplica {
                 node_id: node_id.0,
                 replica_id: replica_id.0,
@@ -59,6 +61,7 @@ impl AdminService {
             }
         });
         let mut replicas = join_all(replicas).await;
+
         let mut response = PlanShardRecoveryResponse {
             confirmation: CONFIRMATION.to_owned(),
             ..PlanShardRecoveryResponse::default()
@@ -72,6 +75,8 @@ impl AdminService {
         (response.survivor_node_id, response.survivor_replica_id) =
             (survivor.node_id, survivor.replica_id);
         response.reason = reason(&replicas, survivor);
+
+        // The survivor has the most recent log, so its list of voters counts.
         let status = statuses
             .get(&NodeId(survivor.node_id))
             .and_then(Option::as_ref);
@@ -79,6 +84,7 @@ impl AdminService {
         for replica in &mut replicas {
             replica.voter = voters.contains(&replica.node_id);
         }
+
         let answering = replicas
             .iter()
             .filter(|replica| replica.voter && replica.reachable);
@@ -96,6 +102,7 @@ impl AdminService {
                 "node {node} runs, and has newer data: it has joined while this node was away; set --endpoint to that node"
             )];
         }
+
         response.possible_data_loss = vec![
             "all nodes that do not answer are marked as lost, and can only return as new nodes with empty disks; make sure that they are off".to_owned(),
             "changes of nodes, placement and settings that only these nodes had".to_owned(),
@@ -112,6 +119,7 @@ impl AdminService {
             let text = format!("wrong confirmation: type {CONFIRMATION:?}");
             return Err(Failure::new(Reason::ConfirmationRequired, text).into_status());
         }
+
         let mut plan = self.meta_recovery().await;
         if plan.blockers.is_empty() && plan.survivor_replica_id != request.survivor_replica_id {
             plan.blockers.push(format!(
@@ -127,6 +135,7 @@ impl AdminService {
                 metadata,
             ));
         }
+
         let lost = plan.replicas.iter().filter(|replica| !replica.reachable);
         let request = RecoverMetaGroupRequest {
             lost_node_ids: lost.map(|replica| replica.node_id).collect(),

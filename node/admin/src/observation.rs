@@ -21,7 +21,8 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which [`RecentStatuses`] reuses a round.
 const REUSE_FOR: Duration = Duration::from_secs(1);
 
-/// The last round, with the time of its end. It bounds the cost of callers that poll.
+/// The answers of the last round of status requests, with the time of its end. Reusing them bounds the
+/// cost of callers that poll.
 #[derive(Default)]
 pub(super) struct RecentStatuses(Mutex<Option<(Instant, Statuses)>>);
 
@@ -69,12 +70,13 @@ impl AdminService {
         self.observed_in(Round::Shared).await
     }
 
-    /// The same, from this kind of round.
+    /// Like [`Self::observed`], with a choice of how the nodes are asked.
     pub(super) async fn observed_in(&self, round: Round) -> (Arc<MetaState>, Statuses) {
         let cluster = &self.context.cluster;
         let mut statuses = self.all_statuses(round).await;
         if self.catch_up(&statuses).await {
             let meta = cluster.meta();
+            // The newer state may have nodes that were not asked.
             let is_new = |node: &NodeId| !statuses.contains_key(node);
             let nodes = meta.map.nodes.iter().map(|node| node.node_id);
             if nodes.clone().any(|node| is_new(&node)) {
@@ -136,6 +138,7 @@ impl AdminService {
         else {
             return false;
         };
+
         let known = replica.group().status().applied;
         if known.is_some_and(|known| known.index >= newest) {
             return false;

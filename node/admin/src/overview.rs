@@ -21,13 +21,13 @@ use crate::AdminService;
 use crate::convert::{
     merge_to_proto, move_phase, move_reason, node_state_to_proto, split_to_proto,
 };
-use crate::errors::blockers;
+use crate::errors::next_version_blockers;
 use crate::placement::reported_work;
 use crate::quorum::{Quorum, Statuses, quorums};
 use crate::roles::{demotion_to_proto, promotion_to_proto, standby_to_proto};
 
 /// The actor of events that the cluster caused automatically.
-const BY_ITSELF: &str = "cluster";
+const AUTOMATIC_ACTOR: &str = "cluster";
 
 impl AdminService {
     /// The cluster as a whole.
@@ -42,6 +42,7 @@ impl AdminService {
         let available = shards.filter(|shard| quorums.contains_key(&shard.shard_id));
         let meta_leader = quorums.get(&META_SHARD).map(|quorum| quorum.leader);
         let of_leader = meta_leader.and_then(|leader| statuses.get(&leader)?.as_ref());
+
         Ok(GetClusterResponse {
             cluster_id: meta.cluster_id.clone(),
             fork_cluster_id: match meta.ownership.fork {
@@ -68,7 +69,7 @@ impl AdminService {
             cluster_version: meta.cluster_version.0,
             cluster_version_max: newest_version().0,
             upgrade_blockers: if meta.cluster_version < newest_version() {
-                blockers(&meta, &statuses)
+                next_version_blockers(&meta, &statuses)
             } else {
                 Vec::new()
             },
@@ -101,8 +102,9 @@ impl AdminService {
             .flatten()
             .flat_map(|status| &status.unreachable_nodes);
         let unreachable: BTreeMap<u64, u64> = heard
-            .map(|silence| (silence.node_id, silence.unreachable_ms))
+            .map(|node| (node.node_id, node.unreachable_ms))
             .collect();
+
         let nodes = meta.map.nodes.iter().map(|node| {
             let status = statuses.remove(&node.node_id).flatten();
             let round_trips_us = status
@@ -118,6 +120,7 @@ impl AdminService {
                 replicas_placed: meta.replicas_on(node.node_id) as u32,
                 left_out: meta.left_out.contains(&node.node_id),
                 zone: node.zone.0.clone(),
+                // "No limit" is `u64::MAX` in the map, and 0 in the API.
                 capacity_bytes: match node.capacity_bytes {
                     u64::MAX => 0,
                     bytes => bytes,
@@ -143,75 +146,13 @@ impl AdminService {
         {
             self.descriptor(ShardId(shard)).await?;
         }
-        let mut replicas: BTreeMap<u32, Vec<ReplicaStatus>> = BTreeMap::new();
-        replicas.insert(META_SHARD.0, meta_replicas(&meta, &statuses));
-        for descriptor in &meta.map.shards {
-            replicas.insert(
-                descriptor.shard_id.0,
-                descriptor
-                    .replicas
-                    .iter()
-                    .map(|replica| ReplicaStatus {
-                        node_id: replica.node_id.0,
-                        replica_id: replica.replica_id.0,
-                        role: Role::Unknown.into(),
-                        ..ReplicaStatus::default()
-                    })
-                    .collect(),
-            );
-        }
+
         let quorums = quorums(&statuses);
-        let reported = statuses.into_values().flatten();
-        for replica in reported.flat_map(|status| status.replicas) {
-            let Some(status) = replica.status else {
-                continue;
-            };
-            // Ignore replicas of shards that are not in the map: merged ones, and new ones of a
-            // split.
-            let Some(list) = replicas.get_mut(&replica.shard_id) else {
-                continue;
-            };
-            match list
-                .iter_mut()
-                .find(|known| known.node_id == status.node_id)
-            {
-                Some(known) => *known = status,
-                None => list.push(status),
-            }
-        }
-        let shards = replicas
+        let shards = replicas_by_shard(&meta, statuses)
             .into_iter()
             .filter(|(shard, _)| wanted.is_none_or(|wanted| wanted == *shard))
-            .map(|(shard_id, mut replicas)| {
-                replicas.sort_by_key(|replica| replica.node_id);
-                let descriptor = meta.map.shard(ShardId(shard_id));
-                let slots = descriptor.map(|shard| shard.slots);
-                // A node that was partitioned may still consider itself leader: the highest term
-                // wins.
-                let leader = replicas
-                    .iter()
-                    .filter(|replica| replica.role() == Role::Leader)
-                    .max_by_key(|replica| replica.term)
-                    .map_or(0, |replica| replica.node_id);
-                let leading = replicas.iter().find(|replica| replica.node_id == leader);
-                let largest = || replicas.iter().max_by_key(|replica| replica.state_bytes);
-                let rules = slots.into_iter().flat_map(|slots| meta.rules.of(slots));
-                let quorum = quorums.get(&ShardId(shard_id));
-                ShardStatus {
-                    placed_replicas: descriptor
-                        .map_or_else(Vec::new, |shard| placed_replicas(&meta, shard)),
-                    size_bytes: leading.or_else(largest).map_or(0, |one| one.state_bytes),
-                    state: shard_state(&meta, descriptor, quorum).into(),
-                    rules: rules.map(|rule| rule.name.clone()).collect(),
-                    shard_id,
-                    slot_first: slots.map_or(0, |slots| u32::from(slots.first.0)),
-                    slot_last: slots.map_or(0, |slots| u32::from(slots.last.0)),
-                    leader_node_id: leader,
-                    available: quorum.is_some(),
-                    preferred_leader_node_id: descriptor
-                        .map_or(0, |shard| shard.preferred_leader.0),
-                    replicas,
-                }
+            .map(|(shard_id, replicas)| {
+                shard_status(&meta, shard_id, replicas, quorums.get(&ShardId(shard_id)))
             });
         Ok(ListShardsResponse {
             shards: shards.collect(),
@@ -241,6 +182,7 @@ impl AdminService {
                 .find(of)
                 .map_or_else(SnapshotProgress::default, |progress| **progress)
         };
+
         let moves = meta.moves.values().map(|running| {
             let snapshot = sent(running.shard_id, node(running.add));
             Move {
@@ -256,6 +198,8 @@ impl AdminService {
                 snapshot_bytes_per_s: snapshot.bytes_per_s,
             }
         });
+
+        // Only the leader of the meta group runs the controller, and so knows the blockers.
         let blockers = match self.context.cluster.leader(META_SHARD) {
             Some(route) => {
                 let status = statuses.get(&route.node).and_then(Option::as_ref);
@@ -284,12 +228,88 @@ impl AdminService {
             message: event.kind.to_string(),
             actor: match &event.actor {
                 Some(by) => by.to_string(),
-                None => BY_ITSELF.to_owned(),
+                None => AUTOMATIC_ACTOR.to_owned(),
             },
         });
         Ok(ListEventsResponse {
             events: events.collect(),
         })
+    }
+}
+
+/// The replicas of each shard, the meta group included. One that no node reports has an unknown role.
+fn replicas_by_shard(meta: &MetaState, statuses: Statuses) -> BTreeMap<u32, Vec<ReplicaStatus>> {
+    let mut replicas: BTreeMap<u32, Vec<ReplicaStatus>> = BTreeMap::new();
+    replicas.insert(META_SHARD.0, meta_replicas(meta, &statuses));
+    for descriptor in &meta.map.shards {
+        replicas.insert(
+            descriptor.shard_id.0,
+            descriptor
+                .replicas
+                .iter()
+                .map(|replica| ReplicaStatus {
+                    node_id: replica.node_id.0,
+                    replica_id: replica.replica_id.0,
+                    role: Role::Unknown.into(),
+                    ..ReplicaStatus::default()
+                })
+                .collect(),
+        );
+    }
+
+    let reported = statuses.into_values().flatten();
+    for replica in reported.flat_map(|status| status.replicas) {
+        let Some(status) = replica.status else {
+            continue;
+        };
+        // Ignore replicas of shards that are not in the map: merged ones, and new ones of a
+        // split.
+        let Some(list) = replicas.get_mut(&replica.shard_id) else {
+            continue;
+        };
+        match list
+            .iter_mut()
+            .find(|known| known.node_id == status.node_id)
+        {
+            Some(known) => *known = status,
+            None => list.push(status),
+        }
+    }
+    replicas
+}
+
+fn shard_status(
+    meta: &MetaState,
+    shard_id: u32,
+    mut replicas: Vec<ReplicaStatus>,
+    quorum: Option<&Quorum>,
+) -> ShardStatus {
+    replicas.sort_by_key(|replica| replica.node_id);
+    let descriptor = meta.map.shard(ShardId(shard_id));
+    let slots = descriptor.map(|shard| shard.slots);
+
+    // A node that was partitioned may still consider itself leader: the highest term wins.
+    let leader = replicas
+        .iter()
+        .filter(|replica| replica.role() == Role::Leader)
+        .max_by_key(|replica| replica.term)
+        .map_or(0, |replica| replica.node_id);
+    let leading = replicas.iter().find(|replica| replica.node_id == leader);
+    let largest = || replicas.iter().max_by_key(|replica| replica.state_bytes);
+    let rules = slots.into_iter().flat_map(|slots| meta.rules.of(slots));
+
+    ShardStatus {
+        placed_replicas: descriptor.map_or_else(Vec::new, |shard| placed_replicas(meta, shard)),
+        size_bytes: leading.or_else(largest).map_or(0, |one| one.state_bytes),
+        state: shard_state(meta, descriptor, quorum).into(),
+        rules: rules.map(|rule| rule.name.clone()).collect(),
+        shard_id,
+        slot_first: slots.map_or(0, |slots| u32::from(slots.first.0)),
+        slot_last: slots.map_or(0, |slots| u32::from(slots.last.0)),
+        leader_node_id: leader,
+        available: quorum.is_some(),
+        preferred_leader_node_id: descriptor.map_or(0, |shard| shard.preferred_leader.0),
+        replicas,
     }
 }
 

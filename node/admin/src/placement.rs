@@ -48,6 +48,7 @@ impl AdminService {
         let not_possible = |why: String| status_with_reason(Reason::MoveNotPossible, why, []);
         let RequestedMove { shard_id, from, to } = requested_move(request);
         self.descriptor(shard_id).await?;
+
         let change = PlanPlacementRequest {
             replica_move: Some(request),
             ..PlanPlacementRequest::default()
@@ -59,6 +60,8 @@ impl AdminService {
         if let Some(warning) = planned.warnings.first().filter(|_| !request.force) {
             return Err(not_possible(format!("{warning}; or force the move")));
         }
+
+        // The command names the epoch of the map, so it is built again if the map changes meanwhile.
         let mut attempts = 1;
         loop {
             let command = OperatorCommand {
@@ -132,13 +135,13 @@ pub fn plan_placement(
     observed: &ClusterObservation,
     request: PlanPlacementRequest,
 ) -> PlanPlacementResponse {
-    planned(meta, observed, request).unwrap_or_else(|error| PlanPlacementResponse {
+    try_plan_placement(meta, observed, request).unwrap_or_else(|error| PlanPlacementResponse {
         rejection: error.to_string(),
         ..PlanPlacementResponse::default()
     })
 }
 
-fn planned(
+fn try_plan_placement(
     meta: &MetaState,
     observed: &ClusterObservation,
     request: PlanPlacementRequest,
@@ -152,6 +155,7 @@ fn planned(
         requested_move: request.replica_move.map(requested_move),
     };
     let result = dry_run(meta, observed, &change)?;
+
     let forecast = &result.forecast;
     let id = |node: Option<NodeId>| node.map_or(0, |node| node.0);
     let splits = forecast.splits.iter().map(|split| PlannedSplit {
@@ -175,6 +179,7 @@ fn planned(
         source_node_id: id(leader.from),
         target_node_id: leader.to.0,
     });
+
     let mut warnings = forced_warnings(meta, &change.settings);
     warnings.extend(result.undone.clone());
     Ok(PlanPlacementResponse {

@@ -1,7 +1,8 @@
 //! The diagnosis of a cluster, for `ListProblems`. Each problem says what is wrong, what the cluster
 //! does about it, and what operators can do. Nodes add the problems that only they know.
 //!
-//! Has no state, and [`diagnose`] is pure. Invariant: what no node has shown counts as a problem.
+//! Has no state, and [`diagnose`] is pure. Invariant: a node or a shard counts as healthy only if an
+//! answer shows that it is.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +19,7 @@ use carillon_proto::internal::StatusResponse;
 use crate::AdminService;
 use crate::failed_entries;
 use crate::placement::reported_work;
-use crate::quorum::{Statuses, quorums};
+use crate::quorum::{Quorum, Statuses, quorums};
 
 /// Percentage of a node's capacity from which it has a problem.
 const CAPACITY_WARNING_PERCENT: u64 = 80;
@@ -44,6 +45,7 @@ impl AdminService {
         {
             own.problems.push(no_map(self.context.cluster.me()));
         }
+
         // The meta group's first leader creates the cluster, so it knows what prevents that.
         if !meta.exists()
             && let Some(leader) = self
@@ -74,6 +76,7 @@ fn diagnose(meta: &MetaState, statuses: &Statuses, now: TimestampMs) -> ListProb
     } else {
         diagnosis.add_not_started();
     }
+
     let mut problems = diagnosis.problems;
     problems.sort_by_key(|problem| (Reverse(problem.severity), problem.kind));
     let is_outage = |problem: &Problem| {
@@ -159,10 +162,13 @@ impl<'a> Diagnosis<'a> {
     /// Adds the problems that nodes report, each once.
     fn add_reported(&mut self) {
         for problem in self.answers().flat_map(|(_, status)| &status.problems) {
-            let (mut known, words) = (self.problems.iter_mut(), timeless(&problem.message));
-            match known
-                .find(|known| known.kind == problem.kind && timeless(&known.message) == words)
-            {
+            let (mut known, words) = (
+                self.problems.iter_mut(),
+                words_without_durations(&problem.message),
+            );
+            match known.find(|known| {
+                known.kind == problem.kind && words_without_durations(&known.message) == words
+            }) {
                 Some(known) => known.node_ids.extend(&problem.node_ids),
                 None => self.problems.push(problem.clone()),
             }
@@ -201,7 +207,7 @@ impl<'a> Diagnosis<'a> {
             _ if matches!(standby.step, StandbyStep::Promoting { .. }) => return,
             Some(lag_ms) if lag_ms <= STANDBY_LAG_MS_MAX => return,
             Some(lag_ms) => (
-                format!("the standby is {} behind", span(lag_ms as u64)),
+                format!("the standby is {} behind", duration_text(lag_ms as u64)),
                 "check that the source is still the primary and writes its log archive, and: carillon admin moves",
             ),
             None if matches!(standby.step, StandbyStep::AwaitingBackup { .. }) => (
@@ -246,26 +252,28 @@ impl<'a> Diagnosis<'a> {
         self.check_shards(&work.unmet);
         let rules = work.unmet.iter().filter(|goal| !goal.rule.is_empty());
         self.problems.extend(rules.map(unmet_rule));
+
         for node in &self.meta.map.nodes {
             self.check_reachability(node.node_id);
             let status = self.statuses.get(&node.node_id).and_then(Option::as_ref);
             if let Some(status) = status.and_then(|status| status.node.as_ref()) {
                 let problems = [
-                    capacity(status, node.capacity_bytes),
-                    disk(status),
-                    clock(status),
+                    capacity_problem(status, node.capacity_bytes),
+                    disk_problem(status),
+                    clock_problem(status),
                 ];
                 for problem in problems.into_iter().flatten() {
                     self.add(node.node_id.0, problem);
                 }
             }
         }
+
         let nodes = self
             .answers()
             .filter_map(|(_, status)| status.node.as_ref());
         let nodes: Vec<&NodeStatus> = nodes.collect();
         self.problems.extend(clock_jump(&nodes));
-        self.problems.extend(releases(&nodes));
+        self.problems.extend(mixed_releases(&nodes));
         self.problems.extend(self.client_capacity());
         self.problems.extend(contest(self.meta));
         if !self.meta.settings.rebalance {
@@ -311,10 +319,13 @@ impl<'a> Diagnosis<'a> {
         Some(Problem::new(kind, Warning, message, action))
     }
 
-    fn check_shards(&mut self, unmet: &[UnmetGoal]) {
-        let (meta, quorums) = (self.meta, quorums(self.statuses));
-        let (mut unavailable, mut reduced) = (AffectedShards::default(), AffectedShards::default());
-        let (mut growing, factor) = (AffectedShards::default(), meta.settings.replication_factor);
+    /// Sorts the shards that lack working replicas by how serious that is.
+    fn unhealthy_shards(
+        &self,
+        quorums: &BTreeMap<ShardId, Quorum>,
+        unmet: &[UnmetGoal],
+    ) -> UnhealthyShards {
+        let (meta, factor) = (self.meta, self.meta.settings.replication_factor);
         // Missing replicas are normal while the factor rises, unless no node can take them.
         let is_stuck = |goal: &UnmetGoal| goal.rule.is_empty() && goal.shard_id != 0;
         let needed = if unmet.iter().any(is_stuck) {
@@ -322,12 +333,15 @@ impl<'a> Diagnosis<'a> {
         } else {
             meta.replicas_reached
         };
+
         // A shard that is absorbed stops having a leader, and nothing waits for one.
         let merges = meta
             .merges
             .values()
             .filter(|merge| merge.step == MergeStep::Committing);
         let absorbed: BTreeSet<ShardId> = merges.map(|merge| merge.absorbed_shard_id).collect();
+
+        let mut found = UnhealthyShards::default();
         for shard in meta
             .map
             .shards
@@ -336,7 +350,9 @@ impl<'a> Diagnosis<'a> {
         {
             let nodes = shard.replicas.iter().map(|replica| replica.node_id);
             let Some(quorum) = quorums.get(&shard.shard_id) else {
-                unavailable.add(shard.shard_id, nodes.filter(|node| !self.works(*node)));
+                found
+                    .unavailable
+                    .add(shard.shard_id, nodes.filter(|node| !self.works(*node)));
                 continue;
             };
             let counts = |node: &NodeId| quorum.current.contains(node) && self.works(*node);
@@ -345,12 +361,27 @@ impl<'a> Diagnosis<'a> {
                 continue;
             }
             if count < quorum.voters.max(needed as usize) {
-                reduced.add(shard.shard_id, nodes.filter(|node| !counts(node)));
+                found
+                    .reduced
+                    .add(shard.shard_id, nodes.filter(|node| !counts(node)));
             } else {
-                growing.add(shard.shard_id, std::iter::empty());
+                found.growing.add(shard.shard_id, std::iter::empty());
             }
         }
-        // A recovery would only meet the same entry again.
+        found
+    }
+
+    /// Adds one problem for each kind of unhealthy shard, and one if the meta group has no quorum.
+    fn check_shards(&mut self, unmet: &[UnmetGoal]) {
+        let (meta, quorums) = (self.meta, quorums(self.statuses));
+        let factor = meta.settings.replication_factor;
+        let UnhealthyShards {
+            unavailable,
+            reduced,
+            growing,
+        } = self.unhealthy_shards(&quorums, unmet);
+
+        // Advise no recovery for a shard that stopped at a failed entry: it would stop there again.
         let has_stopped = |shard: u32| {
             let mut problems = self.problems.iter();
             problems.any(|of| of.kind() == Kind::ApplyFailed && of.shard_ids == [shard])
@@ -372,6 +403,7 @@ impl<'a> Diagnosis<'a> {
             ),
             _ => recovery.to_owned(),
         };
+
         let mut problems = Vec::from_iter(unavailable.problem(Problem::new(
             Kind::ShardUnavailable,
             Critical,
@@ -390,6 +422,7 @@ impl<'a> Diagnosis<'a> {
             format!("not yet {factor} replicas, because the replication factor was raised"),
             "follow the progress with: carillon admin moves",
         )));
+
         if !quorums.contains_key(&META_SHARD) {
             let message = "the meta group has no quorum: the cluster cannot replace nodes or move replicas, and a node that restarts serves no shard";
             let down = meta.map.nodes.iter().map(|node| node.node_id);
@@ -415,13 +448,13 @@ impl<'a> Diagnosis<'a> {
         let (linked, unlinked): (Vec<_>, Vec<_>) =
             others.partition(|(_, status)| status.reachable_node_ids.contains(&node.0));
         let problem = if self.meta.left_out.contains(&node) && self.is_up(node) {
-            returned(node)
+            left_out_node_returned(node)
         } else if self.meta.node_state(node) == Some(NodeState::Lost) {
             lost(node, self.meta)
         } else if !self.is_up(node) && linked.is_empty() {
             self.down(node)
         } else if !unlinked.is_empty() {
-            let others = named("node", unlinked.iter().map(|(other, _)| other.0));
+            let others = id_list("node", unlinked.iter().map(|(other, _)| other.0));
             let message = format!("node {node} runs, but has no link to {others}");
             let action = "check the network and the firewall between the peer ports of these nodes";
             Problem::new(Kind::NodePartitioned, Warning, message, action)
@@ -447,8 +480,9 @@ impl<'a> Diagnosis<'a> {
         let silent_ms = silence.map_or(0, |silence| silence.unreachable_ms);
         let since = match silent_ms {
             ..1_000 => String::new(),
-            ms => format!(" for {}", span(ms)),
+            ms => format!(" for {}", duration_text(ms)),
         };
+
         let (meta, settings) = (self.meta, &self.meta.settings);
         let is_active = |other| meta.node_state(other) == Some(NodeState::Active);
         let others = self.answers().filter(|(other, _)| is_active(*other));
@@ -464,9 +498,10 @@ impl<'a> Diagnosis<'a> {
             }
             left_ms => format!(
                 "in {} it is marked as lost, and its replicas are rebuilt {target}",
-                span(left_ms)
+                duration_text(left_ms)
             ),
         };
+
         let message = format!("node {node} is unreachable{since}; {next}");
         let action = format!(
             "restart it, or read its log if it runs; if it is lost for good: carillon admin mark-lost {node}"
@@ -477,7 +512,7 @@ impl<'a> Diagnosis<'a> {
 
 /// The words of a message without durations such as `7s`, `7 s` and `2h`. Nodes notice the same
 /// cause at different times.
-fn timeless(message: &str) -> Vec<&str> {
+fn words_without_durations(message: &str) -> Vec<&str> {
     let mut words = Vec::new();
     for word in message.split([' ', ':', ',']) {
         match word.strip_suffix(['s', 'h']) {
@@ -487,6 +522,16 @@ fn timeless(message: &str) -> Vec<&str> {
         }
     }
     words
+}
+
+#[derive(Default)]
+struct UnhealthyShards {
+    /// Shards without a quorum.
+    unavailable: AffectedShards,
+    /// Shards with fewer working replicas than they have had, or whose missing replicas fit on no node.
+    reduced: AffectedShards,
+    /// Shards that have not yet reached a raised replication factor.
+    growing: AffectedShards,
 }
 
 /// Shards with the same problem, and the nodes whose replicas cause it.
@@ -510,10 +555,10 @@ impl AffectedShards {
         } else {
             format!(
                 "; the replicas on {} do not work",
-                named("node", self.nodes.iter().copied())
+                id_list("node", self.nodes.iter().copied())
             )
         };
-        let shards = named("shard", self.shards.iter().map(|shard| u64::from(*shard)));
+        let shards = id_list("shard", self.shards.iter().map(|shard| u64::from(*shard)));
         Some(Problem {
             message: format!("{shards}: {}{cause}", problem.message),
             shard_ids: self.shards.into_iter().collect(),
@@ -542,7 +587,7 @@ fn no_map(node: NodeId) -> Problem {
 }
 
 /// The problem of a node that runs after a recovery has left it out.
-fn returned(node: NodeId) -> Problem {
+fn left_out_node_returned(node: NodeId) -> Problem {
     let message = format!(
         "node {node} is back, and keeps the replicas that a recovery has left out: they may have acknowledged messages that the cluster lacks"
     );
@@ -574,7 +619,7 @@ fn percent(part: u64, whole: u64) -> u64 {
     part.saturating_mul(100).checked_div(whole).unwrap_or(0)
 }
 
-fn capacity(node: &NodeStatus, capacity_bytes: u64) -> Option<Problem> {
+fn capacity_problem(node: &NodeStatus, capacity_bytes: u64) -> Option<Problem> {
     let (id, percent) = (node.node_id, percent(node.state_bytes, capacity_bytes));
     let message = format!(
         "node {id} uses {percent} % of its capacity, {} MiB",
@@ -606,7 +651,7 @@ fn shortage(
     })
 }
 
-fn disk(node: &NodeStatus) -> Option<Problem> {
+fn disk_problem(node: &NodeStatus) -> Option<Problem> {
     let disks = [
         ("disk", node.disk_bytes, node.disk_free_bytes),
         (
@@ -634,10 +679,10 @@ fn disk(node: &NodeStatus) -> Option<Problem> {
     })
 }
 
-fn clock(node: &NodeStatus) -> Option<Problem> {
+fn clock_problem(node: &NodeStatus) -> Option<Problem> {
     let (id, offset_ms) = (node.node_id, node.clock_offset_ms);
     let side = if offset_ms < 0 { "behind" } else { "ahead of" };
-    let offset = span(offset_ms.unsigned_abs());
+    let offset = duration_text(offset_ms.unsigned_abs());
     let differs = format!("the clock of node {id} is {offset} {side} the cluster time");
     let (kind, severity, message) = match node.clock_state() {
         ClockState::Unspecified | ClockState::Synchronized => return None,
@@ -669,7 +714,7 @@ fn clock_jump(nodes: &[&NodeStatus]) -> Option<Problem> {
         .then(|| Problem::new(Kind::ClockJump, Critical, message.to_owned(), action))
 }
 
-fn releases(nodes: &[&NodeStatus]) -> Option<Problem> {
+fn mixed_releases(nodes: &[&NodeStatus]) -> Option<Problem> {
     let mut releases: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     for node in nodes {
         releases
@@ -679,7 +724,7 @@ fn releases(nodes: &[&NodeStatus]) -> Option<Problem> {
     }
     let each = releases.into_iter();
     let each =
-        each.map(|(release, nodes)| format!("{release} on {}", named("node", nodes.into_iter())));
+        each.map(|(release, nodes)| format!("{release} on {}", id_list("node", nodes.into_iter())));
     let each: Vec<String> = each.collect();
     let message = format!("the nodes run different releases: {}", each.join(", "));
     let action = "install the same release on all nodes, then run: carillon admin rolling-restart";
@@ -687,7 +732,7 @@ fn releases(nodes: &[&NodeStatus]) -> Option<Problem> {
 }
 
 /// `shard 7`, `shards 1 2 3 4 5 6 7 8 and 2 more`.
-fn named(what: &str, ids: impl Iterator<Item = u64>) -> String {
+fn id_list(what: &str, ids: impl Iterator<Item = u64>) -> String {
     let ids: Vec<String> = ids.map(|id| id.to_string()).collect();
     match ids.len() {
         1 => format!("{what} {}", ids[0]),
@@ -701,7 +746,7 @@ fn named(what: &str, ids: impl Iterator<Item = u64>) -> String {
 }
 
 /// A duration for people: `700 ms`, `5 s`, `3 min 12 s`, `2 h 5 min`, `40 d`.
-fn span(ms: u64) -> String {
+fn duration_text(ms: u64) -> String {
     const MINUTE_S: u64 = 60;
     const HOUR_S: u64 = 60 * MINUTE_S;
     const DAY_S: u64 = 24 * HOUR_S;

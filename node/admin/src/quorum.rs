@@ -30,14 +30,19 @@ pub(super) fn quorums(statuses: &Statuses) -> BTreeMap<ShardId, Quorum> {
     let mut quorums = BTreeMap::new();
     for (node, status) in statuses {
         for replica in status.iter().flat_map(|status| &status.replicas) {
-            let quorum = replica.group.as_ref().and_then(|group| of(*node, group));
+            let quorum = replica
+                .group
+                .as_ref()
+                .and_then(|group| quorum_of(*node, group));
             quorums.extend(quorum.map(|quorum| (ShardId(replica.shard_id), quorum)));
         }
     }
     quorums
 }
 
-fn of(leader: NodeId, group: &GroupStatus) -> Option<Quorum> {
+/// The quorum of a group, if most voters answer its leader and the leader makes progress.
+fn quorum_of(leader: NodeId, group: &GroupStatus) -> Option<Quorum> {
+    // `None`: the voter has not answered recently.
     let lag = |voter: &RaftReplica| {
         if voter.node_id == leader.0 {
             return Some(0);
@@ -53,6 +58,7 @@ fn of(leader: NodeId, group: &GroupStatus) -> Option<Quorum> {
         };
         (follower.answered_ms_ago? <= ANSWERED_MS_MAX).then_some(lag_entries)
     };
+
     let answering = group.voters.iter().filter_map(lag).count();
     let current = group.voters.iter();
     let current = current.filter(|voter| lag(voter).is_some_and(|lag| lag <= LAG_ENTRIES_MAX));

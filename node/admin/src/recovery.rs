@@ -38,7 +38,8 @@ fn confirmation(shard: ShardId) -> String {
 }
 
 impl AdminService {
-    /// The plan, and the last slot of its survivor if the map has another one.
+    /// Plans the recovery of a shard. Also returns the last slot of the surviving replica if it differs
+    /// from the map, because that replica has missed a split or a merge.
     pub(super) async fn recovery(
         &self,
         shard_id: u32,
@@ -62,6 +63,7 @@ impl AdminService {
         });
         let (replicas, slots): (Vec<_>, BTreeMap<_, _>) =
             join_all(replicas).await.into_iter().unzip();
+
         let up = |node: NodeId| statuses.get(&node).is_some_and(Option::is_some);
         let answers = |id: u64| {
             let mut replicas = replicas.iter();
@@ -73,6 +75,7 @@ impl AdminService {
             let leader = of_shard.any(|replica| has_majority(replica, answers));
             leader.then_some(*node)
         });
+
         let mut plan = assess(&meta, &shard, replicas, leader, up);
         let other_last_slot = slots.get(&plan.survivor_replica_id).copied().flatten();
         if let Some(last) = other_last_slot.filter(|_| plan.blockers.is_empty()) {
@@ -119,6 +122,7 @@ impl AdminService {
         if let Some(running) = self.recovering(shard_id, survivor) {
             return Ok(running);
         }
+
         let (recovery, other_last_slot) = self.recovery(request.shard_id).await?;
         let not_possible = |text: String| {
             let metadata = [("shard_id", shard_id.to_string())];
@@ -136,6 +140,7 @@ impl AdminService {
                 recovery.survivor_replica_id, recovery.survivor_node_id
             )));
         };
+
         let command = RecoverShard {
             shard_id,
             survivor,
@@ -239,6 +244,7 @@ fn assess(
     leader: Option<NodeId>,
     up: impl Fn(NodeId) -> bool,
 ) -> PlanShardRecoveryResponse {
+    // The most recent log wins. Among equal ones: the leader, then a voter, then the smallest id.
     let last = |replica: &RecoverableReplica| replica.last.map(position_from_proto);
     let survivor = replicas
         .iter()
@@ -252,6 +258,7 @@ fn assess(
                 u64::MAX - replica.replica_id,
             )
         });
+
     let mut response = PlanShardRecoveryResponse {
         survivor_replica_id: survivor.map_or(0, |replica| replica.replica_id),
         survivor_node_id: survivor.map_or(0, |replica| replica.node_id),
@@ -300,6 +307,7 @@ fn blockers(
             "shard {shard_id} is led by node {node} and has a quorum: no recovery is necessary"
         )];
     }
+
     let mut blockers = Vec::new();
     for replica in replicas {
         let node = NodeId(replica.node_id);
@@ -323,6 +331,7 @@ fn blockers(
     blockers
 }
 
+/// Explains to the operator why this replica is the survivor.
 pub(super) fn reason(replicas: &[RecoverableReplica], survivor: &RecoverableReplica) -> String {
     let last = survivor.last.unwrap_or_default();
     let answering = replicas.iter().filter(|replica| replica.reachable).count();
@@ -351,6 +360,7 @@ fn possible_data_loss(
         .map(|replica| replica.node_id.to_string())
         .collect();
     let nodes = nodes.join(" and ");
+
     let mut losses = Vec::new();
     if lost.is_empty() {
         return losses;
@@ -376,6 +386,7 @@ fn possible_data_loss(
             "for users of this shard: deliveries, read positions and cursors that are not in its log; the conversations still have the messages".to_owned(),
         );
     }
+
     let committed = survivor.committed.map_or(0, |position| position.index);
     if last.index > committed {
         losses.push(format!(

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 /// Time for the archive's store to say whether a standby has taken over, before `force` applies.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The mode of a request. Only a request that names it may lose data.
+/// The mode of a promotion. A failover may lose data, so it is never the default.
 pub(super) fn mode_from_proto(mode: proto::PromotionMode) -> PromotionMode {
     match mode {
         proto::PromotionMode::Failover => PromotionMode::Failover,
@@ -52,8 +52,8 @@ pub(super) fn waive_claim(meta: &MetaState) -> Result<RecordClaim, Failure> {
     })
 }
 
-/// Waits for the claim of a cancelled demotion. Returns false if a standby has it, or if the
-/// archive's store does not answer in time.
+/// Waits until a cluster that cancels its demotion has claimed the role of the primary in the archive's
+/// store. Returns false if a standby has claimed it first, or if the store does not answer in time.
 pub(super) async fn gets_claim(cluster: &Cluster) -> bool {
     let step = |meta: &MetaState| meta.demotion.clone().map(|demotion| demotion.step);
     let mut changes = cluster.watch_meta();

@@ -28,14 +28,18 @@ impl AdminService {
         let change = change.map_err(|error| command_error_to_status(&error))?;
         let meta = self.current().await;
         let expected = try_change(&meta, change.clone());
-        // A manager repeats its call, which must not fill the log.
+
+        // A manager such as the Kubernetes operator repeats its call, which must not fill the log. So a
+        // change without an effect is not proposed, if this node provably has the newest state.
         let is_repeated = expected == Ok(false)
             && self.is_current().await
             && self.context.cluster.meta().map.epoch == meta.map.epoch;
+
         let rises = change.replication_factor > Some(meta.settings.replication_factor);
         if rises && expected.is_ok() && !change.forced {
             self.check_space(request).await?;
         }
+
         let warnings = forced_warnings(&meta, &change);
         let at = now();
         let command = UpdateClusterSettings { change, at };

@@ -34,6 +34,15 @@ const LEADER_POLL: Duration = Duration::from_millis(20);
 /// Timeout for the command of the next cluster version.
 const NEXT_VERSION_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The error for a node that cannot take the leadership of a shard.
+fn target_not_ready(shard: ShardId, target: NodeId, text: String) -> Status {
+    let metadata = [
+        ("shard_id", shard.0.to_string()),
+        ("node_id", target.0.to_string()),
+    ];
+    status_with_reason(Reason::TargetNotReady, text, metadata)
+}
+
 impl AdminService {
     /// In upgrade tests, proposes a command that exists only in the next cluster version. Does
     /// nothing without the failpoint `cluster.next_version`.
@@ -57,6 +66,7 @@ impl AdminService {
             shard_id,
             nonce: rand::random(),
         };
+
         // If the leader changes meanwhile, the router sends the command again.
         let command = Checksum {
             nonce: request.nonce,
@@ -69,6 +79,7 @@ impl AdminService {
             let metadata = [("shard_id", shard_id.to_string())];
             status_with_reason(Reason::NoLeader, error.to_string(), metadata)
         })?;
+
         let requests = descriptor.replicas.iter().map(|replica| async {
             let client = self.client(replica.node_id).ok()?;
             let answer = tokio::time::timeout(CHECKSUM_TIMEOUT, client.checksum(request))
@@ -77,6 +88,7 @@ impl AdminService {
             answer.ok()
         });
         let answers: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
+
         let log_index = answers.first().map_or(0, |answer| answer.log_index);
         let same_index = answers.iter().all(|answer| answer.log_index == log_index);
         let mut replicas: Vec<_> = answers
@@ -105,33 +117,9 @@ impl AdminService {
             target_node_id,
         } = request;
         let shard = ShardId(shard_id);
-        if shard != META_SHARD {
-            let descriptor = self.descriptor(shard).await?;
-            if !descriptor
-                .replicas
-                .iter()
-                .any(|replica| replica.node_id.0 == target_node_id)
-            {
-                let text = format!("node {target_node_id} has no replica of shard {shard_id}");
-                let metadata = [
-                    ("shard_id", shard_id.to_string()),
-                    ("node_id", target_node_id.to_string()),
-                ];
-                return Err(status_with_reason(Reason::TargetNotReady, text, metadata));
-            }
-        }
-        let target = self.context.calls.status_of(NodeId(target_node_id)).await;
-        if target.as_ref().is_some_and(carillon_peer::is_clock_skewed) {
-            let text = format!(
-                "node {target_node_id} cannot lead shard {shard_id}: its clock is skewed; \
-                 synchronize the clock first"
-            );
-            let metadata = [
-                ("shard_id", shard_id.to_string()),
-                ("node_id", target_node_id.to_string()),
-            ];
-            return Err(status_with_reason(Reason::TargetNotReady, text, metadata));
-        }
+        self.check_transfer_target(shard, NodeId(target_node_id))
+            .await?;
+
         let deadline = tokio::time::Instant::now() + LEADER_TIMEOUT;
         // The leader may change before it receives the request, especially after an outage: retry.
         while let Err(status) = self.transfer_once(shard, NodeId(target_node_id)).await {
@@ -145,6 +133,7 @@ impl AdminService {
             let leaders = vec![(shard, NodeId(target_node_id))];
             self.meta(SetPreferredLeaders { leaders }).await?;
         }
+
         let wait = async {
             while self
                 .context
@@ -161,6 +150,26 @@ impl AdminService {
         Ok(TransferLeaderResponse {
             leader_node_id: target_node_id,
         })
+    }
+
+    /// Checks that a node has a replica of the shard, and that its clock is not skewed.
+    async fn check_transfer_target(&self, shard: ShardId, target: NodeId) -> Result<(), Status> {
+        let (shard_id, node_id) = (shard.0, target.0);
+        // Each node has a replica of the meta group.
+        if shard != META_SHARD && self.descriptor(shard).await?.replica_on(target).is_none() {
+            let text = format!("node {node_id} has no replica of shard {shard_id}");
+            return Err(target_not_ready(shard, target, text));
+        }
+
+        let status = self.context.calls.status_of(target).await;
+        if status.as_ref().is_some_and(carillon_peer::is_clock_skewed) {
+            let text = format!(
+                "node {node_id} cannot lead shard {shard_id}: its clock is skewed; \
+                 synchronize the clock first"
+            );
+            return Err(target_not_ready(shard, target, text));
+        }
+        Ok(())
     }
 
     /// Makes node `to` the shard's leader. Returns `UNAVAILABLE` if the shard has no leader, if the
@@ -192,14 +201,7 @@ impl AdminService {
             })
             .await;
         transferred.map_err(|status| match status.code() {
-            Code::FailedPrecondition => {
-                let metadata = [
-                    ("shard_id", shard_id.to_string()),
-                    ("node_id", target_node_id.to_string()),
-                ];
-                let text = status.message().to_owned();
-                status_with_reason(Reason::TargetNotReady, text, metadata)
-            }
+            Code::FailedPrecondition => target_not_ready(shard, to, status.message().to_owned()),
             _ => map_peer_error(leader)(status),
         })?;
         Ok(())
@@ -228,6 +230,7 @@ impl AdminService {
             let metadata = [("shard_id", shard_id.to_string())];
             status_with_reason(Reason::SplitNotPossible, text, metadata)
         })?;
+
         let warnings = check_managed(self.current().await.check_requested_split(), force)?;
         let command = StartSplit {
             shard_id: shard.shard_id,
@@ -237,6 +240,8 @@ impl AdminService {
             at: now(),
         };
         self.meta_as_caller(command).await?;
+
+        // The split may have finished already; then the map has the new shard.
         let meta = self.context.cluster.meta();
         let running = meta.splits.get(&shard.shard_id);
         let new_shard_id = running

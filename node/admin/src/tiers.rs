@@ -22,9 +22,9 @@ use crate::errors::check_cluster_exists;
 use crate::roles::check_primary;
 
 /// Timeout for the sizes of all shards.
-pub(super) const COUNT_LIMIT: Duration = Duration::from_secs(30);
+pub(super) const COUNT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for offloading one conversation.
-const OFFLOAD_LIMIT: Duration = Duration::from_secs(120);
+const OFFLOAD_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum number of ranges of a lost segment that are handled at the same time.
 const RANGES_CONCURRENT_MAX: usize = 16;
 /// Maximum number of lost ranges in a response.
@@ -34,6 +34,7 @@ impl AdminService {
     /// The sizes of each shard in the hot and cold tier.
     pub(super) async fn get_tiers(&self, _: GetTiersRequest) -> Result<GetTiersResponse, Status> {
         let statuses = self.list_shards(Default::default()).await?.shards;
+        // By first slot.
         let mut shards: BTreeMap<u32, ShardTiers> = BTreeMap::new();
         for shard in statuses.iter().filter(|shard| shard.shard_id != 0) {
             let mut replicas = shard.replicas.iter();
@@ -45,8 +46,9 @@ impl AdminService {
             };
             shards.insert(shard.slot_first, tiers);
         }
+
         check_cluster_exists(&self.context.cluster.meta())?;
-        let deadline = Instant::now() + COUNT_LIMIT;
+        let deadline = Instant::now() + COUNT_TIMEOUT;
         for (first_slot, cold) in worker::shards(&self.context.router, None, deadline).await? {
             // A shard that was just split or merged counts for the shard that has its slots here.
             let shard = shards.range_mut(..=u32::from(first_slot.0)).next_back();
@@ -79,8 +81,9 @@ impl AdminService {
         self.cold_tier()?;
         check_cluster_exists(&self.context.cluster.meta())?;
         check_primary(&self.context.cluster.meta())?;
+
         let router = &self.context.router;
-        let deadline = Instant::now() + OFFLOAD_LIMIT;
+        let deadline = Instant::now() + OFFLOAD_TIMEOUT;
         let answer = router
             .query(query::Offload { conversation }, deadline)
             .await;
@@ -102,8 +105,9 @@ impl AdminService {
         self.cold_tier()?;
         check_cluster_exists(&self.context.cluster.meta())?;
         check_primary(&self.context.cluster.meta())?;
+
         let router = &self.context.router;
-        let shards = worker::shards(router, Some(segment), Instant::now() + COUNT_LIMIT).await?;
+        let shards = worker::shards(router, Some(segment), Instant::now() + COUNT_TIMEOUT).await?;
         let ranges: Vec<_> = shards
             .into_iter()
             .flat_map(|(_, shard)| shard.ranges)
@@ -115,10 +119,13 @@ impl AdminService {
                 abandon_if_lost: true,
                 dry_run: request.dry_run,
             };
-            let lost = router.query(query, Instant::now() + COUNT_LIMIT).await??;
+            let lost = router
+                .query(query, Instant::now() + COUNT_TIMEOUT)
+                .await??;
             Ok::<_, Failure>((range, lost))
         });
         let mut handled = std::pin::pin!(handled.buffered(RANGES_CONCURRENT_MAX));
+
         let mut response = AbandonSegmentResponse::default();
         while let Some((range, messages)) = handled.try_next().await? {
             response.messages += messages;

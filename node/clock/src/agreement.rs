@@ -4,6 +4,10 @@
 //! [`Agreement`] changes the offset. An answer only says that another clock lies in a span, which
 //! is as wide as the round trip. So a slow link proves less, but never that a right clock is wrong.
 //!
+//! For example, a request leaves at monotonic time 100, and the answer "5,000" arrives at 130. The offset
+//! of the other clock then lies in the span from 4,870 to 4,900. The **reference nodes** are the nodes
+//! whose clocks count.
+//!
 //! Invariant: while a majority of the reference nodes answers, a majority of their wall clocks may
 //! be at or after the cluster time, and a majority at or before it. The only exception is a jump
 //! beyond `clock.jump_max`, until `clock.jump_delay` has passed.
@@ -184,7 +188,9 @@ pub struct Agreement {
     estimate: Estimate,
     /// [`Reading::slept_ms`] as far as the offset includes it.
     slept_ms: i64,
+    /// Since when the majority has asked for a jump beyond `clock.jump_max`.
     large_jump_since_ms: Option<i64>,
+    /// Since when the wall clock has differed from the cluster time by more than `clock.offset_max`.
     large_offset_since_ms: Option<i64>,
 }
 
@@ -263,6 +269,8 @@ impl Agreement {
         self.estimate.at = now;
         self.samples
             .retain(|_, sample| now.monotonic_ms - sample.received_ms <= ANSWER_AGE_MS_MAX);
+
+        // Without a confirmed time, use that of a node which has one, or at first the own wall clock.
         if matches!(self.basis, Basis::Unknown { .. }) {
             self.estimate.offset_ms = now.wall_offset_ms();
         }
@@ -271,10 +279,13 @@ impl Agreement {
             self.estimate.offset_ms = cluster.nearest(self.estimate.offset_ms);
             self.basis = Basis::Confirmed;
         }
+
         let majority = self.majority(now);
         if let Some(majority) = majority {
             self.follow(majority, now);
         }
+
+        // The wait after a jump or a gap has a limit, so that a node without answers continues.
         if let Basis::Interrupted { since_ms } = self.basis
             && now.monotonic_ms - since_ms >= INTERRUPTION_MS_MAX
         {
@@ -287,6 +298,7 @@ impl Agreement {
         if self.basis == Basis::Confirmed {
             self.slept_ms = now.slept_ms;
         }
+
         self.estimate.is_trusted = matches!(self.basis, Basis::Confirmed | Basis::Assumed);
         self.estimate.state = self.state(majority, now);
     }
@@ -315,6 +327,8 @@ impl Agreement {
         let clocks: Vec<Span> = others.chain(own).collect();
         let quorum = self.references.len() / 2 + 1;
         let spare = clocks.len().checked_sub(quorum)?;
+
+        // A quorum of the clocks is surely at or after `lows[spare]`, and at or before `highs[quorum - 1]`.
         let mut lows: Vec<i64> = clocks.iter().map(|span| span.low_ms).collect();
         let mut highs: Vec<i64> = clocks.iter().map(|span| span.high_ms).collect();
         lows.sort_unstable();
@@ -323,6 +337,7 @@ impl Agreement {
             low_ms: lows[spare],
             high_ms: highs[quorum - 1],
         };
+
         let max_ms = millis(self.config.offset_max);
         let is_near = |span: &&Span| span.distance_ms(wall_ms) <= max_ms;
         let supports_wall = clocks.iter().filter(is_near).count() >= quorum;
@@ -343,6 +358,7 @@ impl Agreement {
             && ((wall_ms - offset_ms).abs() <= millis(self.config.offset_max)
                 || possible.distance_ms(offset_ms) > 0);
         let target_ms = possible.nearest(if prefers_wall { wall_ms } else { offset_ms });
+
         match &mut self.basis {
             Basis::Unknown { waiting_since_ms } if !majority.agrees => {
                 if lasted_ms(waiting_since_ms, true, now) >= Some(DISPUTE_MS_MAX) {
@@ -363,6 +379,7 @@ impl Agreement {
                 }
             }
         }
+
         if majority.agrees {
             self.basis = Basis::Confirmed;
         }

@@ -53,7 +53,7 @@ impl Clock {
         });
         drop(agreement);
         if before.state != after.state {
-            report(&after);
+            log_state(&after);
         }
         result
     }
@@ -68,7 +68,7 @@ impl Clock {
     }
 }
 
-fn report(estimate: &Estimate) {
+fn log_state(estimate: &Estimate) {
     let offset_ms = estimate.wall_ahead_ms();
     match estimate.state {
         ClockState::Unknown => {}

@@ -5,7 +5,7 @@ use std::time::Duration;
 use carillon_control::map::{NODE_TEXT_BYTES_MAX, SHARDS_MAX};
 use carillon_control::placement::{REPLICATION_FACTOR_MAX, WEIGHT_MAX};
 
-use crate::{Config, ConfigError, Mode};
+use crate::{Config, ConfigError, Join, Mode};
 
 /// A smaller memtable would be flushed continuously.
 const MEMTABLE_BYTES_MIN: u64 = 512 << 10;
@@ -13,8 +13,8 @@ const MEMTABLE_BYTES_MIN: u64 = 512 << 10;
 const COMPACTION_RATE_BYTES_PER_S_MIN: u64 = 8_000_000;
 /// With a smaller queue every large message would cause a `Resync`.
 const SESSION_QUEUE_BYTES_MIN: u64 = 64 << 10;
-/// Minimum of client timeouts: shorter heartbeats and answers are not possible.
-const HEARTBEAT_MIN: Duration = Duration::from_millis(100);
+/// Minimum of heartbeats and timeouts: shorter heartbeats and answers are not possible.
+const TIMEOUT_MIN: Duration = Duration::from_millis(100);
 /// Minimum of a caller's budget of bytes: the largest response must fit, also as JSON.
 const BUDGET_BYTES_MIN: u64 = 8 << 20;
 /// Minimum of `clients.inbox_ttl`, unless it is 0.
@@ -53,6 +53,7 @@ impl Config {
                 "has a node_id 0, but IDs begin at 1".into(),
             );
         }
+
         if let Some(shards) = self.cluster.shards
             && !(1..=SHARDS_MAX).contains(&shards)
         {
@@ -98,6 +99,7 @@ impl Config {
                 return invalid(field, problem.into());
             }
         }
+
         let unless_exposed =
             |address: Option<std::net::SocketAddr>| address.filter(|_| !self.listen.expose_dev);
         for (field, address) in [
@@ -225,6 +227,7 @@ impl Config {
             let problem = "is empty: remove the field to review messages, or the whole section";
             return invalid("webhooks.review.kinds", problem.into());
         }
+
         let urls = [
             ("webhooks.url", Some(&webhooks.url)),
             ("webhooks.review.url", review.map(|review| &review.url)),
@@ -241,6 +244,7 @@ impl Config {
                 return invalid(field, problem.into());
             }
         }
+
         let timeouts = [
             ("webhooks.timeout", Some(webhooks.timeout)),
             (
@@ -249,37 +253,37 @@ impl Config {
             ),
         ];
         for (field, timeout) in timeouts {
-            if let Some(timeout) = timeout.filter(|timeout| *timeout < HEARTBEAT_MIN) {
-                let problem = format!("is {timeout:?}, must be at least {HEARTBEAT_MIN:?}");
+            if let Some(timeout) = timeout.filter(|timeout| *timeout < TIMEOUT_MIN) {
+                let problem = format!("is {timeout:?}, must be at least {TIMEOUT_MIN:?}");
                 return invalid(field, problem);
             }
         }
         Ok(())
     }
 
-    /// Validates all fields. The error names the first invalid one.
-    pub(super) fn validate(&self, mode: Mode) -> Result<(), ConfigError> {
+    /// Checks the fields of a node that joins an existing cluster.
+    fn validate_joiner(&self, join: &Join) -> Result<(), ConfigError> {
         let invalid = |field, problem: String| Err(ConfigError::Invalid { field, problem });
-        if let Some(join) = &self.join {
-            if self.node_id != 0 || !self.initial_peers.is_empty() {
-                let problem = "cannot be used with node_id or initial_peers: the cluster \
+        if self.node_id != 0 || !self.initial_peers.is_empty() {
+            let problem = "cannot be used with node_id or initial_peers: the cluster \
                                assigns the ID of a node that joins";
-                return invalid("join", problem.into());
-            }
-            if join.peers.is_empty() {
-                return invalid(
-                    "join.peers",
-                    "is empty: set the peer address of a node of the cluster".into(),
-                );
-            }
-            if join.token.is_empty() {
-                let problem = "is empty: set it to the output of `carillon admin join-token`";
-                return invalid("join.token", problem.into());
-            }
-        } else {
-            self.validate_founder()?;
+            return invalid("join", problem.into());
         }
-        self.validate_tenants()?;
+        if join.peers.is_empty() {
+            return invalid(
+                "join.peers",
+                "is empty: set the peer address of a node of the cluster".into(),
+            );
+        }
+        if join.token.is_empty() {
+            let problem = "is empty: set it to the output of `carillon admin join-token`";
+            return invalid("join.token", problem.into());
+        }
+        Ok(())
+    }
+
+    fn validate_placement(&self) -> Result<(), ConfigError> {
+        let invalid = |field, problem: String| Err(ConfigError::Invalid { field, problem });
         if !(1..=WEIGHT_MAX).contains(&self.placement.weight) {
             return invalid(
                 "placement.weight",
@@ -292,16 +296,12 @@ impl Config {
                 format!("must have at most {NODE_TEXT_BYTES_MAX} bytes"),
             );
         }
-        if self.cluster_name.is_empty() || self.cluster_name.len() > 64 {
-            return invalid("cluster_name", "must have 1 to 64 bytes".into());
-        }
-        match mode {
-            Mode::Production => self.validate_production()?,
-            Mode::Development => self.validate_development()?,
-        }
-        if let Err(error) = self.raft.group_options().validate() {
-            return invalid("raft", error.to_string());
-        }
+        Ok(())
+    }
+
+    /// Checks the minimums of sizes and counts.
+    fn validate_sizes(&self) -> Result<(), ConfigError> {
+        let invalid = |field, problem: String| Err(ConfigError::Invalid { field, problem });
         for (field, value, min) in [
             (
                 "store.memtable_bytes",
@@ -343,27 +343,33 @@ impl Config {
                 return invalid(field, format!("is {value}, must be at least {min}"));
             }
         }
+        Ok(())
+    }
+
+    /// Checks the bounds of timeouts and intervals.
+    fn validate_durations(&self) -> Result<(), ConfigError> {
+        let invalid = |field, problem: String| Err(ConfigError::Invalid { field, problem });
         for (field, value, min) in [
-            ("clients.heartbeat", self.clients.heartbeat, HEARTBEAT_MIN),
+            ("clients.heartbeat", self.clients.heartbeat, TIMEOUT_MIN),
             (
                 "clients.hello_timeout",
                 self.clients.hello_timeout,
-                HEARTBEAT_MIN,
+                TIMEOUT_MIN,
             ),
             (
                 "clients.request_timeout",
                 self.clients.request_timeout,
-                HEARTBEAT_MIN,
+                TIMEOUT_MIN,
             ),
             (
                 "clients.web_idle_timeout",
                 self.clients.web_idle_timeout,
-                HEARTBEAT_MIN,
+                TIMEOUT_MIN,
             ),
             (
                 "clients.call_timeout",
                 self.clients.call_timeout,
-                HEARTBEAT_MIN,
+                TIMEOUT_MIN,
             ),
             (
                 "store.scrub_interval",
@@ -375,28 +381,16 @@ impl Config {
                 return invalid(field, format!("is {value:?}, must be at least {min:?}"));
             }
         }
+
         let ttl = self.clients.inbox_ttl;
         if ttl != Duration::ZERO && !(INBOX_TTL_MIN..=INBOX_TTL_MAX).contains(&ttl) {
             let text = format!("is {ttl:?}, must be 1s to 10 years, or 0s for no limit");
             return invalid("clients.inbox_ttl", text);
         }
-        if let Err(error) = self.log.options(&self.data_dir).validate() {
-            return invalid("log", error.to_string());
-        }
-        self.clock.validate()?;
-        self.audit.validate()?;
-        self.validate_tracing()?;
-        self.validate_public_addresses()?;
-        if let Some(auth) = &self.auth {
-            auth.validate()?;
-        }
-        self.validate_webhooks()?;
-        crate::push::validate(self.push.as_ref(), self.webhooks.as_ref())?;
-        self.clients.rate_limits()?;
-        self.clients.consent_rules()?;
-        self.clients.locked_fields()?;
-        self.web.validate(self.listen.web.is_some())?;
-        self.console.validate(self.listen.console.is_some(), mode)?;
+        Ok(())
+    }
+
+    fn validate_optional_sections(&self, mode: Mode) -> Result<(), ConfigError> {
         if let Some(media) = &self.media {
             media.validate(mode)?;
         }
@@ -415,10 +409,12 @@ impl Config {
         if let Some(cold) = &self.cold {
             cold.validate(mode, self.clients.inbox_ttl)?;
         }
-        self.validate_encryption()?;
-        if let Err(error) = self.logging.env_filter() {
-            return invalid("logging.filter", error.to_string());
-        }
+        Ok(())
+    }
+
+    /// Checks the fields of `[raft]` that decide how commands become log entries.
+    fn validate_batching(&self) -> Result<(), ConfigError> {
+        let invalid = |field, problem: String| Err(ConfigError::Invalid { field, problem });
         // A call on a conversation row waits only a second for its delivery.
         if self.raft.deferral_interval > Duration::from_millis(250) {
             return invalid("raft.deferral_interval", "must be at most 250ms".into());
@@ -433,5 +429,54 @@ impl Config {
             );
         }
         Ok(())
+    }
+
+    /// Validates all fields. The error names the first invalid one.
+    pub(super) fn validate(&self, mode: Mode) -> Result<(), ConfigError> {
+        let invalid = |field, problem: String| Err(ConfigError::Invalid { field, problem });
+        match &self.join {
+            Some(join) => self.validate_joiner(join)?,
+            None => self.validate_founder()?,
+        }
+        self.validate_tenants()?;
+        self.validate_placement()?;
+        if self.cluster_name.is_empty() || self.cluster_name.len() > 64 {
+            return invalid("cluster_name", "must have 1 to 64 bytes".into());
+        }
+        match mode {
+            Mode::Production => self.validate_production()?,
+            Mode::Development => self.validate_development()?,
+        }
+
+        if let Err(error) = self.raft.group_options().validate() {
+            return invalid("raft", error.to_string());
+        }
+        self.validate_sizes()?;
+        self.validate_durations()?;
+        if let Err(error) = self.log.options(&self.data_dir).validate() {
+            return invalid("log", error.to_string());
+        }
+
+        self.clock.validate()?;
+        self.audit.validate()?;
+        self.validate_tracing()?;
+        self.validate_public_addresses()?;
+        if let Some(auth) = &self.auth {
+            auth.validate()?;
+        }
+        self.validate_webhooks()?;
+        crate::push::validate(self.push.as_ref(), self.webhooks.as_ref())?;
+        self.clients.rate_limits()?;
+        self.clients.consent_rules()?;
+        self.clients.locked_fields()?;
+        self.web.validate(self.listen.web.is_some())?;
+        self.console.validate(self.listen.console.is_some(), mode)?;
+
+        self.validate_optional_sections(mode)?;
+        self.validate_encryption()?;
+        if let Err(error) = self.logging.env_filter() {
+            return invalid("logging.filter", error.to_string());
+        }
+        self.validate_batching()
     }
 }

@@ -181,6 +181,7 @@ impl ColdConfig {
         if let Some(problem) = address::problem(&self.store, mode) {
             return invalid("cold.store", problem);
         }
+
         let min = Self::offload_after_min(inbox_ttl);
         let ages = self
             .offload_after_by_kind
@@ -197,6 +198,7 @@ impl ColdConfig {
                 return invalid("cold.offload_after", problem);
             }
         }
+
         if self.hot_entries_min == 0 {
             return invalid("cold.hot_entries_min", "is 0, must be at least 1".into());
         }
@@ -211,6 +213,7 @@ impl ColdConfig {
         if self.scan_interval.is_zero() {
             return invalid("cold.scan_interval", "is 0s, must be more".into());
         }
+
         let min = match mode {
             Mode::Production => Duration::from_secs(60 * 60),
             Mode::Development => Duration::from_secs(1),

@@ -99,6 +99,7 @@ impl ConsentRules {
         Self::limit(caller, self.stored_bytes_per_day, STORED_BYTES_DEFAULT)
     }
 
+    /// The limit for a caller. The default `usual` holds only for users with a token, and 0 means no limit.
     fn limit<N: Copy + Into<u64>>(caller: &Caller, configured: Option<N>, usual: N) -> Option<N> {
         let limit = configured.or(matches!(caller, Caller::User(_)).then_some(usual));
         limit.filter(|max| Into::<u64>::into(*max) > 0 && Self::apply_to(caller))
@@ -163,7 +164,8 @@ impl ClientConfig {
                 problem: format!("must have at most {RESERVED_ATTRIBUTES_MAX} entries"),
             });
         }
-        // Clients learn from `GetServerInfo` what is reserved.
+
+        // `GetServerInfo` cannot be reserved, because clients learn from it which calls are.
         let can_reserve = |name: &str| {
             name != "GetServerInfo" && Method::at(&format!("/{CHAT}/{name}")).is_some()
         };
@@ -175,6 +177,7 @@ impl ClientConfig {
                 ),
             });
         }
+
         let invalid = |problem| ConfigError::Invalid {
             field: "clients.reserved_prefixes",
             problem,
@@ -194,6 +197,7 @@ impl ClientConfig {
                 "has {prefix:?}, with which no group id begins; use letters, digits, '.', '_' and '-'"
             )));
         }
+
         let kinds = self.reserved_kinds.iter().map(|kind| {
             twin!(kind, KindConfig => ConversationKind {
                 Group, Channel, Room, SupportTeam, Direct, Posts,

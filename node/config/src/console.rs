@@ -104,10 +104,12 @@ impl ConsoleConfig {
     pub(super) fn validate(&self, is_listening: bool, mode: Mode) -> Result<(), ConfigError> {
         let (oidc, url) = (self.oidc.as_ref(), self.url.as_deref());
         let has_login = self.session_keys.is_some() || url.is_some() || oidc.is_some();
-        let is_open = mode == Mode::Development;
+        let is_development = mode == Mode::Development;
         let is_value = |value: &String| !value.is_empty();
         let is_mapping =
             |one: &RoleMapping| !one.values.is_empty() && one.values.iter().all(is_value);
+
+        // Each rule is a condition that must hold, its field, and the error if it does not hold.
         let rules = [
             (
                 is_listening || !has_login,
@@ -115,13 +117,13 @@ impl ConsoleConfig {
                 "needs listen.console, where browsers connect",
             ),
             (
-                !is_open || !has_login,
+                !is_development || !has_login,
                 "console",
                 "has a login, but development mode has none: start the node without --dev, or \
                  remove the section",
             ),
             (
-                is_open || !is_listening || self.session_keys.is_some(),
+                is_development || !is_listening || self.session_keys.is_some(),
                 "console.session_keys",
                 "is missing: name a file with the output of `openssl rand -base64 32`, the same \
                  on all nodes",
@@ -163,6 +165,7 @@ impl ConsoleConfig {
                 "must have at least one value, and no empty one",
             ),
         ];
+
         match rules.into_iter().find(|(holds, ..)| !*holds) {
             None => Ok(()),
             Some((_, field, problem)) => {

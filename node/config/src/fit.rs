@@ -13,11 +13,11 @@ use crate::{ClientConfig, Config, LogConfig, StoreConfig};
 
 /// Maximum size of a log segment: the disk's size divided by this.
 const SEGMENT_PARTS: u64 = 64;
-/// The same for the memtable,
+/// Maximum size of the memtable, as such a part of the disk.
 const MEMTABLE_PARTS: u64 = 128;
-/// for the log between two purges,
+/// Maximum size of the log between two purges, as such a part.
 const FLUSH_PARTS: u64 = 16;
-/// and for the entries that the log retains for lagging replicas of one shard.
+/// Maximum size of the entries that the log retains for lagging replicas of one shard, as such a part.
 const KEPT_PARTS: u64 = 256;
 /// With a warm disk: maximum size of the state on the first disk. The log, compactions and new
 /// replicas need the rest.
@@ -54,6 +54,7 @@ pub fn fit_memory(config: &mut Config, memory_bytes: u64) {
     for (size, max) in sizes {
         *size = max.min(*size);
     }
+
     let streams = streams_in(memory_bytes) as usize;
     clients.connections_max = Some(clients.connections_max().min(streams));
     clients.sessions_max = Some(clients.sessions_max().min(streams));
@@ -63,6 +64,7 @@ pub fn fit_memory(config: &mut Config, memory_bytes: u64) {
     if let Some(cold) = &mut config.cold {
         cold.cache_bytes = cold.cache_bytes.min(small as u64);
     }
+
     tracing::info!(
         memory_bytes,
         store.block_cache_bytes,
@@ -82,6 +84,7 @@ pub fn fit(log: &mut LogConfig, store: &mut StoreConfig, disk_bytes: u64) {
     store.hot_bytes = store.hot_bytes.min(disk_bytes / HOT_PARTS);
     let memtable_bytes = usize::try_from(most(MEMTABLE_PARTS)).unwrap_or(usize::MAX);
     store.memtable_bytes = store.memtable_bytes.min(memtable_bytes);
+
     if before != (log.segment_bytes, store.memtable_bytes) {
         tracing::info!(
             disk_bytes,

@@ -93,7 +93,7 @@ impl IssuerConfig {
     }
 
     /// The first invalid field, and what is wrong with it.
-    fn mistake(&self, is_alone: bool) -> Option<(&'static str, &'static str)> {
+    fn first_violation(&self, is_only_issuer: bool) -> Option<(&'static str, &'static str)> {
         // The issuer is a label of metrics, which are not escaped.
         let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"\"\\".contains(&byte);
         let has_fetch_field =
@@ -101,6 +101,8 @@ impl IssuerConfig {
         let is_discovered = self.jwks.is_none() && self.jwks_url.is_none();
         let (url, prefix) = (self.jwks_url.as_deref(), self.user_prefix.as_deref());
         let intervals = FETCH_INTERVAL_MIN..=REFRESH_INTERVAL_MAX;
+
+        // Each rule is a condition that must hold, its field, and the error if it does not hold.
         let rules = [
             (
                 !self.issuer.is_empty() && self.issuer.bytes().all(is_plain),
@@ -118,7 +120,7 @@ impl IssuerConfig {
                 "must name the aud of the tokens, or tokens for other apps would be accepted",
             ),
             (
-                is_alone || prefix.is_some(),
+                is_only_issuer || prefix.is_some(),
                 "auth.issuers.user_prefix",
                 "is required with several issuers: set one like \"acme:\" to keep their users \
                  apart, or \"\" to share the users without a prefix",
@@ -145,6 +147,7 @@ impl IssuerConfig {
                 "must be 5s to 24h",
             ),
         ];
+
         let broken = rules.into_iter().find(|(holds, ..)| !*holds);
         broken.map(|(_, field, problem)| (field, problem))
     }
@@ -163,7 +166,7 @@ pub(crate) fn validate(
     }
     for (index, one) in all.iter().enumerate() {
         let entry = index + 1;
-        if let Some((field, problem)) = one.mistake(all.len() == 1 && !has_jwks) {
+        if let Some((field, problem)) = one.first_violation(all.len() == 1 && !has_jwks) {
             return invalid(field, format!("in entry {entry}, {problem}"));
         }
         let is_repeated = all[..index].iter().any(|other| other.issuer == one.issuer);

@@ -768,6 +768,7 @@ impl Config {
         let mut builder = config::Config::builder()
             .add_source(config::File::from(path).format(config::FileFormat::Toml))
             .add_source(environment);
+        // The library reads no lists from variables, so those that are lists in TOML are set again.
         for (key, value) in variables {
             if let Some(list) = parse_list(&value.to_string()) {
                 builder = builder.set_override(key, list).map_err(read)?;

@@ -119,6 +119,7 @@ impl MediaConfig {
                 }
             }
         }
+
         if !(1..=UPLOAD_BYTES_MAX).contains(&self.upload_bytes_max) {
             let problem = format!(
                 "is {}, must be 1 to {UPLOAD_BYTES_MAX}",
@@ -138,6 +139,7 @@ impl MediaConfig {
             let problem = format!("has {wrong:?}, must be like image/png or image/*");
             return invalid("media.types", problem);
         }
+
         if !(URL_TTL_MIN..=URL_TTL_MAX).contains(&self.url_ttl) {
             let problem = format!(
                 "is {:?}, must be {URL_TTL_MIN:?} to {URL_TTL_MAX:?}",

@@ -188,6 +188,7 @@ impl PushConfig {
             let problem = "is 0, must be at least 1: remove [push] to send no notifications";
             return invalid("push.sends_per_s", problem);
         }
+
         let allowed = self.allowed_hosts()?;
         if let Some(WebPushConfig { subject, .. }) = &self.web {
             let mail = subject.strip_prefix("mailto:");
@@ -202,6 +203,7 @@ impl PushConfig {
                 return invalid("push.web.subject", problem);
             }
         }
+
         for (index, app) in self.apps.iter().enumerate() {
             app.validate(&allowed)?;
             if self.apps[..index].iter().any(|other| other.id == app.id) {
@@ -223,6 +225,7 @@ impl PushAppConfig {
             );
             return invalid("push.apps.id", problem);
         }
+
         let mut urls = Vec::new();
         if let Some(apns) = &self.apns {
             for (field, value) in [
@@ -245,6 +248,7 @@ impl PushAppConfig {
             let problem = format!("has no key for {id}: add [push.apps.apns] or [push.apps.fcm]");
             return invalid("push.apps", problem);
         }
+
         for (field, url) in urls {
             let is_valid = url.parse::<Uri>().is_ok_and(|uri| {
                 let is_listed = uri.host().is_some_and(|host| allowed.has_host(host));

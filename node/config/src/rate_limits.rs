@@ -148,7 +148,9 @@ impl RateLimits {
             Caller::Anyone => false,
             Caller::Backend(_) | Caller::Operator(_) | Caller::Local => return None,
         };
-        let own = self.own(id);
+
+        // `usual` is the default for users with a token. In both values, 0 means no limit.
+        let own = self.user_overrides(id);
         let (configured, usual) = match what {
             RateLimitKey::Send => (own.sends_per_s.or(self.sends_per_s), SENDS_DEFAULT),
             RateLimitKey::Call => (own.calls_per_s.or(self.calls_per_s), CALLS_DEFAULT),
@@ -181,12 +183,13 @@ impl RateLimits {
                 (Some(frames.saturating_add(FRAMES_BASE)), 0)
             }
         };
+
         let per_second = configured.unwrap_or(if is_user { usual } else { 0 });
         (per_second > 0).then(|| Rate::of(per_second))
     }
 
     /// The overrides of the user to which the key `id` belongs, also if it is a device's key.
-    fn own(&self, id: &[u8]) -> UserRateLimits {
+    fn user_overrides(&self, id: &[u8]) -> UserRateLimits {
         if self.users.is_empty() {
             return UserRateLimits::default();
         }

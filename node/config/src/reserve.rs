@@ -2,14 +2,14 @@
 
 use crate::{DiskConfig, LogConfig, StoreConfig};
 
-/// Default reserve: the disk's size divided by this,
+/// The default reserve is the disk's size divided by this.
 const RESERVE_PARTS: u64 = 50;
-/// at most this many bytes,
+/// Upper bound of that share of the disk.
 const RESERVE_BYTES_MAX: u64 = 4 << 30;
-/// and at least this many log segments
+/// The default reserve holds at least this many log segments, and [`RESERVE_FLUSHES`] flushes.
 const RESERVE_SEGMENTS: u64 = 2;
-/// plus this many flushes of the state. Three may be in memory when the node rejects all commands,
-/// at half of the reserve.
+/// The number of flushes of the state that the default reserve holds. Three may be in memory when the node
+/// rejects all commands, at half of the reserve.
 const RESERVE_FLUSHES: u64 = 8;
 
 /// Computes the reserve of a node.

@@ -61,6 +61,7 @@ impl RestoreConfig {
                 "cannot be used with restore.standby: a standby replicates the newest state";
             return invalid("restore.target_time", problem.to_owned());
         }
+
         let is_id = |id: &str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_hexdigit());
         let problem = match &self.replaces_cluster {
             Some(_) if self.standby => {

@@ -19,6 +19,8 @@
 //! - `settings`: the cluster settings, and their manager.
 //! - `rules`: the placement rules.
 //! - `stores`: the stores of the cold tier and of uploaded files.
+//! - `ownership`: detects a copy of the cluster that uses the same stores.
+//! - `filters`: the copy of the content filters.
 //! - `ledger`: the ledger that a restore applies.
 //! - `canary`: the node that chosen clients connect to.
 //! - `events`: the cluster events.

@@ -265,7 +265,7 @@ impl Scheduler {
             && !is_for(canary, client)
             && self.targets().next().is_some();
         if is_rejected {
-            self.depart(client, attempts, now_s);
+            self.record_departure(client, attempts, now_s);
         }
         !is_rejected
     }
@@ -281,7 +281,7 @@ impl Scheduler {
         self.streams.insert(number, stream);
     }
 
-    /// Removes a stream, unless a plan has.
+    /// Removes a stream. Does nothing if a plan has redirected it.
     pub fn close(&mut self, number: u64) {
         self.streams.remove(&number);
     }
@@ -300,7 +300,7 @@ impl Scheduler {
         departure.map_or(0, |departure| departure.attempts)
     }
 
-    fn depart(&mut self, client: &Client, earlier_attempts: usize, at_s: u64) {
+    fn record_departure(&mut self, client: &Client, earlier_attempts: usize, at_s: u64) {
         if self.departures.len() >= DEVICES_MAX {
             self.departures.clear();
         }
@@ -328,6 +328,7 @@ impl Scheduler {
         if self.redirects_per_s == 0 || readiness == Readiness::Unavailable {
             return Vec::new();
         }
+
         let mut found = self.find_candidates(now_s, random);
         self.own.bound_streams = found.bound_streams;
         let allowed = self.pace.allowance(self.own.streams, found.lightest, now_s);
@@ -336,20 +337,23 @@ impl Scheduler {
         redirects.append(&mut found.crowded);
         redirects.sort_unstable_by_key(|redirect| redirect.stream);
         redirects.truncate(self.redirects_per_s as usize);
+
         for redirect in &redirects {
             if redirect.reason == RedirectReason::Balance {
                 self.pace.count_redirect();
             }
             if let Some(stream) = self.streams.remove(&redirect.stream) {
-                self.depart(&stream.client, stream.attempts, now_s);
+                self.record_departure(&stream.client, stream.attempts, now_s);
             }
         }
         redirects
     }
 
+    /// Finds the streams that are on the wrong node, and those that may leave because this node is crowded.
     fn find_candidates(&self, now_s: u64, random: &mut dyn FnMut() -> f64) -> Candidates {
         let mut nodes = vec![(self.me, &self.own)];
         nodes.extend(self.ready());
+        // The canary counts only while it and another node are available. It is in no group.
         let canary = self.canary.as_ref().map(|canary| canary.node_id);
         let canary =
             canary.filter(|id| nodes.len() > 1 && nodes.iter().any(|(node, _)| node == id));
@@ -364,6 +368,7 @@ impl Scheduler {
         let mut groups: BTreeMap<&Proximity, Group> = BTreeMap::new();
         let mut found = Candidates::default();
         for (number, stream) in &self.streams {
+            // A stream stays if its client is pinned, or has returned too often.
             let rest_s = REST_S.get(stream.attempts);
             let Some(rest_s) = rest_s.filter(|_| !stream.client.is_pinned) else {
                 found.bound_streams += 1;
@@ -375,6 +380,7 @@ impl Scheduler {
                 target,
                 reason,
             };
+
             if let Some(canary) = canary.filter(|_| stream.is_for_canary) {
                 if canary == self.me {
                     found.bound_streams += 1;
@@ -384,6 +390,7 @@ impl Scheduler {
                 }
                 continue;
             }
+
             let proximity = &stream.client.proximity;
             let group = groups
                 .entry(proximity)

@@ -30,7 +30,7 @@ use tokio::sync::watch;
 pub const RESERVE_LIMIT: &str = "disk_reserve_bytes";
 /// Interval between checks. What a fast disk writes in this time fits into a part of the reserve.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// A level ends when its threshold plus the threshold divided by this is free.
+/// A level ends only when the free space exceeds its threshold by this fraction (1/4).
 const MARGIN_PARTS: u64 = 4;
 
 /// Size and free space of a file system.
@@ -43,7 +43,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Reads them for the file system of a directory.
+    /// Reads the size and the free space of the file system that holds a directory.
     ///
     /// # Errors
     /// When the operating system reports an error.
@@ -123,7 +123,7 @@ impl ObservedDisk {
         })
     }
 
-    fn note(&self, disk: Disk) {
+    fn record(&self, disk: Disk) {
         self.bytes.store(disk.bytes, Ordering::Relaxed);
         self.free_bytes.store(disk.free_bytes, Ordering::Relaxed);
     }
@@ -160,7 +160,7 @@ impl DiskMonitor {
             level: watch::Sender::new(DiskPressure::None),
             known_level: AtomicU64::default(),
         };
-        monitor.decide();
+        monitor.update_level();
         Ok(Arc::new(monitor))
     }
 
@@ -215,8 +215,8 @@ impl DiskMonitor {
             let directory = observed.directory.clone();
             match tokio::task::spawn_blocking(move || Disk::of(&directory)).await {
                 Ok(Ok(disk)) => {
-                    observed.note(disk);
-                    self.decide();
+                    observed.record(disk);
+                    self.update_level();
                 }
                 Ok(Err(error)) => {
                     let directory = observed.directory.display();
@@ -228,7 +228,7 @@ impl DiskMonitor {
     }
 
     /// Sets the level to that of the fuller disk.
-    fn decide(&self) {
+    fn update_level(&self) {
         let before = *self.level.borrow();
         let assess = |observed: &ObservedDisk| {
             let (disk, directory) = (observed.disk(), observed.directory.clone());
@@ -246,6 +246,7 @@ impl DiskMonitor {
         if now == before {
             return;
         }
+
         let directory = directory.display();
         match now {
             DiskPressure::None => tracing::info!(free_bytes, "disk pressure resolved"),
@@ -262,6 +263,7 @@ impl DiskMonitor {
                 "disk almost full: also rejecting log entries from leaders until there is free space"
             ),
         }
+
         self.known_level.store(now as u64, Ordering::Relaxed);
         self.level.send_replace(now);
     }

@@ -52,6 +52,7 @@ pub fn die(reason: &dyn std::fmt::Display) -> ! {
     report_disks();
     stderr::print(format!("carillon-node: {reason}"));
     stderr::flush();
+    // The code 70 is `EX_SOFTWARE` of sysexits.
     // SAFETY: _exit has no preconditions.
     unsafe { libc::_exit(70) }
 }

@@ -48,8 +48,10 @@ enum Progress {
     WithoutPeers(String),
 }
 
-/// Drains the node and waits, at most for `timeout` and the time that the streams which have left may
-/// take. So a drain that makes no progress leaves the time for its streams to the stop.
+/// Drains the node, and waits until it may stop.
+///
+/// The time limit is `timeout`, and grows with each stream that has left the node. So a drain that makes no
+/// progress ends early, and the graceful stop still has time to move the streams.
 ///
 /// # Errors
 /// When the node may not stop in time (the error lists the blockers), or does not answer.
@@ -61,13 +63,14 @@ pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
         println!("the cluster has a single node: nothing to drain");
         return Ok(());
     }
+
     let node_id = cluster.answering_node_id;
     let mut reported = String::new();
     let mut peers_seen = Instant::now();
     let (mut streams_most, mut streams_gone) = (0, 0);
     loop {
-        // The node that must answer may be unavailable for a moment: retry.
-        let progress = step(&admin, node_id).await;
+        // The node that must answer may be briefly unavailable: retry.
+        let progress = advance_drain(&admin, node_id).await;
         let progress =
             progress.unwrap_or_else(|status| Progress::WithoutPeers(status.message().to_owned()));
         let blockers = match progress {
@@ -92,10 +95,12 @@ pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
             }
             Progress::WithoutPeers(blockers) => blockers,
         };
+
         if blockers != reported {
             println!("node {node_id}: {blockers}");
             reported = blockers;
         }
+
         let limit = timeout + disconnect_time_max(streams_gone);
         if began.elapsed() + POLL_INTERVAL >= limit {
             bail!("node {node_id} is not drained after {limit:?}; last state: {reported}");
@@ -104,16 +109,17 @@ pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
     }
 }
 
-/// Requests the drain unless it was requested before.
-async fn step(admin: &Channel, node_id: u64) -> Result<Progress, tonic::Status> {
+/// Requests the drain unless it was requested before, and reads its progress.
+async fn advance_drain(admin: &Channel, node_id: u64) -> Result<Progress, tonic::Status> {
     let nodes = call(admin, ListNodesRequest {}).await?;
     let own = nodes.nodes.iter().find(|node| node.node_id == node_id);
     let state = own.map_or(NodeState::Unspecified, |own| own.state());
-    let is_drained = matches!(
+    let is_requested = matches!(
         state,
         NodeState::Draining | NodeState::Decommissioning | NodeState::Lost
     );
-    if !is_drained {
+
+    if !is_requested {
         let request = SetNodeStateRequest {
             node_id,
             state: NodeState::Draining.into(),
@@ -132,12 +138,14 @@ async fn step(admin: &Channel, node_id: u64) -> Result<Progress, tonic::Status> 
             Err(status) => return Err(status),
         }
     }
-    // All nodes are being stopped. None can take the leaderships and the clients.
+
+    // If all nodes are being stopped, waiting is useless: none can take the leaderships and the clients.
     let mut others = nodes.nodes.iter().filter(|node| node.node_id != node_id);
     let serves = |state| matches!(state, NodeState::Active | NodeState::Cordoned);
-    if is_drained && !others.any(|node| node.up && serves(node.state())) {
+    if is_requested && !others.any(|node| node.up && serves(node.state())) {
         return Ok(Progress::Done);
     }
+
     let request = GetDrainRequest {
         node_id,
         target_state: NodeState::Draining.into(),
@@ -148,6 +156,7 @@ async fn step(admin: &Channel, node_id: u64) -> Result<Progress, tonic::Status> 
     if may_stop {
         return Ok(Progress::Done);
     }
+
     let mut state = drain.phase().to_string();
     if !drain.blockers.is_empty() {
         state = format!("{state}: {}", drain.blockers.join("; "));

@@ -106,53 +106,17 @@ fn main() -> anyhow::Result<ExitCode> {
         Mode::Production
     };
     // The variable of a Pod is empty until the operator knows the ID.
-    let known = match arguments.existing_cluster {
+    let known = match arguments.existing_cluster.clone() {
         None => KnownCluster::Unknown,
         Some(id) if id.is_empty() => KnownCluster::New,
         Some(id) => KnownCluster::Existing(id),
     };
+
     if arguments.check || arguments.check_stores || arguments.check_restore {
-        let config = Config::load(&arguments.config, mode)?;
-        carillon_objects::set_encryption(&config);
-        let security = carillon_ports::security::Security::load(&config)?;
-        let key_problems = check_issuers(&security)?;
-        carillon_console::check_files(&config)?;
-        // An unusable `ca_file` stops a node, so it must stop a rollout before that.
-        if let Some(webhooks) = &config.webhooks {
-            carillon_http::trusted_cas("webhooks", webhooks.ca_file.as_deref())?;
-        }
-        let load = |push| carillon_push::Providers::load(push, None, security.clone());
-        let providers = config.push.as_ref().map(load).transpose();
-        let providers = providers.context("configuration section [push]")?;
-        let condition = match config.validate_new_cluster() {
-            Ok(()) => String::new(),
-            Err(error)
-                if !matches!(known, KnownCluster::Existing(_)) && is_new_data_dir(&config) =>
-            {
-                return Err(error.into());
-            }
-            // A start that has failed leaves files, too.
-            Err(error) => format!(", but only for a cluster that exists: {error}"),
-        };
-        if arguments.check_stores {
-            until_terminated(carillon_objects::check_stores(&config))?;
-        }
-        if arguments.check_restore {
-            check_restore(&config, arguments.disk_bytes)?;
-        }
-        // Last, so that the log of a failed check has only its error.
-        for problem in providers.iter().flat_map(|providers| providers.problems()) {
-            stderr::print(format!(
-                "warning: {problem}; notifications that need this key wait until it is usable"
-            ));
-        }
-        for problem in key_problems {
-            stderr::print(format!("warning: {problem}"));
-        }
-        stderr::flush();
-        println!("{} is valid{condition}", arguments.config.display());
+        check(&arguments, mode, &known)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let config = match arguments.command {
         Some(_) => Config::load_without_zone(&arguments.config, mode)?,
         None => load_when_zone_is_known(&arguments.config, mode)?,
@@ -194,6 +158,52 @@ fn main() -> anyhow::Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
     }
+}
+
+/// Runs the checks of `--check`, `--check-stores` and `--check-restore`, and prints the result.
+fn check(arguments: &Arguments, mode: Mode, known: &KnownCluster) -> anyhow::Result<()> {
+    let config = Config::load(&arguments.config, mode)?;
+    carillon_objects::set_encryption(&config);
+    let security = carillon_ports::security::Security::load(&config)?;
+    let key_problems = check_issuers(&security)?;
+    carillon_console::check_files(&config)?;
+    // An unusable `ca_file` stops a node, so it must stop a rollout before that.
+    if let Some(webhooks) = &config.webhooks {
+        carillon_http::trusted_cas("webhooks", webhooks.ca_file.as_deref())?;
+    }
+    let load = |push| carillon_push::Providers::load(push, None, security.clone());
+    let providers = config.push.as_ref().map(load).transpose();
+    let providers = providers.context("configuration section [push]")?;
+
+    // Some rules hold only for a new cluster. They are errors only if this node would create one.
+    let condition = match config.validate_new_cluster() {
+        Ok(()) => String::new(),
+        Err(error) if !matches!(known, KnownCluster::Existing(_)) && is_new_data_dir(&config) => {
+            return Err(error.into());
+        }
+        // The files may be those of a failed first start, so the output keeps the condition.
+        Err(error) => format!(", but only for a cluster that exists: {error}"),
+    };
+
+    if arguments.check_stores {
+        until_terminated(carillon_objects::check_stores(&config))?;
+    }
+    if arguments.check_restore {
+        check_restore(&config, arguments.disk_bytes)?;
+    }
+
+    // Last, so that the log of a failed check has only its error.
+    for problem in providers.iter().flat_map(|providers| providers.problems()) {
+        stderr::print(format!(
+            "warning: {problem}; notifications that need this key wait until it is usable"
+        ));
+    }
+    for problem in key_problems {
+        stderr::print(format!("warning: {problem}"));
+    }
+    stderr::flush();
+    println!("{} is valid{condition}", arguments.config.display());
+    Ok(())
 }
 
 /// Runs work before the node's start, until SIGTERM. The first process of a container ignores
@@ -250,6 +260,7 @@ fn run(config: Config, policy: DamagePolicy, known: KnownCluster) -> anyhow::Res
     start_logging(&config.logging)?;
     carillon_node::permissions::set_umask();
     carillon_node::os_limits::raise()?;
+
     // A task that panics would leave the other tasks running with inconsistent state: end the
     // process.
     std::panic::set_hook(Box::new(|panic| {
@@ -262,6 +273,7 @@ fn run(config: Config, policy: DamagePolicy, known: KnownCluster) -> anyhow::Res
     if carillon_log::failpoint::init()? {
         tracing::warn!("failpoints are on: this node will fail on purpose");
     }
+
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     if config.worker_threads > 0 {
         runtime.worker_threads(config.worker_threads);
@@ -270,6 +282,7 @@ fn run(config: Config, policy: DamagePolicy, known: KnownCluster) -> anyhow::Res
         .enable_all()
         .build()
         .context("cannot start the async runtime")?;
+
     tracing::info!(
         version = carillon_gateway::version(),
         node = config.node_id,
@@ -277,7 +290,7 @@ fn run(config: Config, policy: DamagePolicy, known: KnownCluster) -> anyhow::Res
         clients = %config.listen.client,
         "starting carillon-node"
     );
-    let ended = runtime.block_on(async {
+    let reason = runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
         let stop = async move {
@@ -288,9 +301,10 @@ fn run(config: Config, policy: DamagePolicy, known: KnownCluster) -> anyhow::Res
         };
         carillon_node::node::run(config, policy, known, Box::pin(stop)).await
     })?;
+
     // All acknowledged writes are durable, so remaining tasks can be dropped.
     runtime.shutdown_background();
-    Ok(match ended {
+    Ok(match reason {
         ExitReason::Stopped => ExitCode::SUCCESS,
         ExitReason::RestartRequested => ExitCode::from(EXIT_RESTART),
     })

@@ -68,6 +68,7 @@ pub fn raise() -> anyhow::Result<()> {
         };
         // A sandbox may forbid this. Then the old limit is checked.
         let _ = setrlimit(limit.resource, raised);
+
         let current = getrlimit(limit.resource).current;
         let Some(current) = current.filter(|now| limit.min.is_none_or(|min| *now < min)) else {
             continue;
@@ -87,6 +88,7 @@ pub fn raise() -> anyhow::Result<()> {
              -{option}`, with Limit{setting}= in systemd, or with --ulimit in Docker"
         );
     }
+
     if let Some(threads) = cgroup::threads_limit().filter(|threads| *threads < THREADS_MIN) {
         bail!(
             "the cgroup's limit of threads is {threads}, but a node needs at least {THREADS_MIN}; \

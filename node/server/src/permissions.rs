@@ -59,6 +59,7 @@ pub(crate) fn create_private(directory: &Path) -> io::Result<()> {
             is_shared |= name != LOST_AND_FOUND;
         }
     }
+
     let metadata = fs::metadata(directory)?;
     if !is_shared {
         restrict(directory, &metadata)?;
@@ -69,6 +70,7 @@ pub(crate) fn create_private(directory: &Path) -> io::Result<()> {
              run chmod 700 on it, or give the node its own"
         );
     }
+
     let mut files = 0_u64;
     while let Some(path) = pending.pop() {
         let metadata = fs::symlink_metadata(&path)?;

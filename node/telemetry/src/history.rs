@@ -165,12 +165,16 @@ pub fn series(samples: &[MetricSample], through_ms: i64) -> GetMetricHistoryResp
             nodes.push(&sample.values);
         }
     }
+
+    // One point for each step, with the samples of all nodes. Without samples the range is empty.
     let first_at_ms = by_time.keys().next().copied().unwrap_or(0);
     let last_at_ms = by_time.keys().next_back().copied().unwrap_or(-1);
     let times = (first_at_ms..=last_at_ms).step_by(STEP_MS as usize);
     let points: Vec<Vec<&[u64]>> = times
         .map(|at_ms| by_time.remove(&at_ms).unwrap_or_default())
         .collect();
+
+    // `at` is the first column of the current series in a sample.
     let (mut series, mut at) = (Vec::new(), 0);
     for (name, kind) in SERIES {
         let mut add = |suffix: &str, value: &dyn Fn(&[&[u64]]) -> f64| {
@@ -193,6 +197,7 @@ pub fn series(samples: &[MetricSample], through_ms: i64) -> GetMetricHistoryResp
             _ => 1,
         };
     }
+
     GetMetricHistoryResponse {
         first_at_ms,
         step_ms: STEP_MS as u32,

@@ -60,14 +60,14 @@ metrics! {
 
 /// Selects the sampled messages and derives their trace ids, equally on all nodes.
 #[derive(Debug, Clone, Copy)]
-struct Choice {
+struct Sampler {
     /// Traces whose random part is below this are not sampled.
     threshold: u64,
     /// Derived from the cluster's name, so that traces of two clusters differ.
     seed: u64,
 }
 
-impl Choice {
+impl Sampler {
     fn new(cluster: &str, sample_ratio: f64) -> Self {
         let unsampled = (1.0 - sample_ratio.clamp(0.0, 1.0)) * (1u64 << RANDOM_BITS) as f64;
         Self {
@@ -153,7 +153,7 @@ struct Stage {
 /// Exports the path of a sample of messages as OpenTelemetry spans.
 #[derive(Debug)]
 pub struct Tracer {
-    choice: Choice,
+    sampler: Sampler,
     processor: BatchSpanProcessor,
     scope: InstrumentationScope,
     /// Number of spans that are neither exported nor lost.
@@ -174,6 +174,7 @@ impl Tracer {
         let Some(endpoint) = &config.tracing.otlp_endpoint else {
             return Ok(None);
         };
+
         let exporter = opentelemetry_otlp::SpanExporter::builder()
             .with_tonic()
             .with_endpoint(endpoint)
@@ -188,6 +189,7 @@ impl Tracer {
             exported: counter("exported"),
             failed: counter("failed"),
         };
+
         let batches = BatchConfigBuilder::default()
             .with_max_queue_size(QUEUE_SPANS_MAX)
             .with_max_export_batch_size(BATCH_SPANS_MAX)
@@ -207,13 +209,14 @@ impl Tracer {
                 ])
                 .build(),
         );
+
         tracing::info!(
             endpoint,
             sample_ratio = config.tracing.sample_ratio,
             "message tracing enabled"
         );
         Ok(Some(Arc::new(Self {
-            choice: Choice::new(&config.cluster_name, config.tracing.sample_ratio),
+            sampler: Sampler::new(&config.cluster_name, config.tracing.sample_ratio),
             processor,
             scope: InstrumentationScope::builder("carillon").build(),
             waiting,
@@ -232,7 +235,7 @@ impl Tracer {
     ) {
         let mut attributes = vec![KeyValue::new("carillon.request_id", request_id.to_owned())];
         attributes.extend(reason.map(|reason| KeyValue::new("error.type", reason.to_owned())));
-        self.ended(Stage {
+        self.queue_span(Stage {
             name: method,
             kind: SpanKind::Server,
             trace: call.trace,
@@ -246,16 +249,16 @@ impl Tracer {
 
     /// Records a successful send: the message is stored. A duplicate adds a span for the retry.
     pub fn sent(&self, message: MessageId, seq: Seq, began: Instant, duplicate: bool) {
-        let Some(trace) = self.choice.trace(message) else {
+        let Some(trace) = self.sampler.trace(message) else {
             return;
         };
-        let root = self.choice.root(message);
+        let root = self.sampler.root(message);
         let (span, parent) = if duplicate {
             (random_span(), root)
         } else {
             (root, SpanId::INVALID)
         };
-        self.ended(Stage {
+        self.queue_span(Stage {
             name: "send",
             kind: SpanKind::Server,
             trace,
@@ -274,14 +277,14 @@ impl Tracer {
     pub fn rejected(&self, began: Instant, reason: &str) {
         // The random id makes rejected sends as likely to be sampled as messages.
         let message = MessageId(rand::random());
-        let Some(trace) = self.choice.trace(message) else {
+        let Some(trace) = self.sampler.trace(message) else {
             return;
         };
-        self.ended(Stage {
+        self.queue_span(Stage {
             name: "send",
             kind: SpanKind::Server,
             trace,
-            span: self.choice.root(message),
+            span: self.sampler.root(message),
             parent: SpanId::INVALID,
             began,
             status: Status::error(reason.to_owned()),
@@ -329,15 +332,15 @@ impl Tracer {
         began: Instant,
         attributes: impl FnOnce() -> Vec<KeyValue>,
     ) {
-        let Some(trace) = self.choice.trace(message) else {
+        let Some(trace) = self.sampler.trace(message) else {
             return;
         };
-        self.ended(Stage {
+        self.queue_span(Stage {
             name,
             kind,
             trace,
             span: random_span(),
-            parent: self.choice.root(message),
+            parent: self.sampler.root(message),
             began,
             status: Status::Unset,
             attributes: attributes(),
@@ -348,12 +351,14 @@ impl Tracer {
         clippy::disallowed_methods,
         reason = "traces must match the machine's logs"
     )]
-    fn ended(&self, stage: Stage) {
+    fn queue_span(&self, stage: Stage) {
+        // Drop the span here if the queue is full, so that the loss is counted.
         if self.waiting.fetch_add(1, Ordering::Relaxed) >= QUEUE_SPANS_MAX {
             self.waiting.fetch_sub(1, Ordering::Relaxed);
             self.dropped.inc();
             return;
         }
+
         let end_time = SystemTime::now();
         let mut links = SpanLinks::default();
         let call = CALL.try_with(|call| Link::with_context(sampled(call.trace, call.span)));
@@ -423,9 +428,9 @@ mod tests {
 
     #[test]
     fn sampling_is_consistent_across_nodes_and_ratios() {
-        let all = Choice::new("prod", 1.0);
-        let (some, few) = (Choice::new("prod", 0.3), Choice::new("prod", 0.1));
-        let none = Choice::new("prod", 0.0);
+        let all = Sampler::new("prod", 1.0);
+        let (some, few) = (Sampler::new("prod", 0.3), Sampler::new("prod", 0.1));
+        let none = Sampler::new("prod", 0.0);
         let mut taken = 0;
         for id in (0..10_000).map(|number| MessageId(number << 10)) {
             let trace = all.trace(id).expect("all are taken");
@@ -437,8 +442,8 @@ mod tests {
             } else {
                 assert!(few.trace(id).is_none());
             }
-            assert_eq!(Choice::new("prod", 1.0).trace(id), Some(trace));
-            assert_ne!(Choice::new("test", 1.0).trace(id), Some(trace));
+            assert_eq!(Sampler::new("prod", 1.0).trace(id), Some(trace));
+            assert_ne!(Sampler::new("test", 1.0).trace(id), Some(trace));
             assert_eq!(some.root(id), all.root(id));
         }
         assert!((2_700..3_300).contains(&taken), "{taken} of 10000");
@@ -447,7 +452,7 @@ mod tests {
     #[test]
     fn trace_id_begins_with_message_id() {
         let id = MessageId(0x0123_4567_89ab_cdef);
-        let trace = Choice::new("prod", 1.0).trace(id).expect("taken");
+        let trace = Sampler::new("prod", 1.0).trace(id).expect("taken");
         assert!(trace.to_string().starts_with("0123456789abcdef"));
     }
 }

@@ -361,7 +361,7 @@ fn span_has_milliseconds_only_below_a_second() {
         (192_000, "3 min 12 s"),
         (7_530_000, "2 h 5 min"),
     ] {
-        assert_eq!(span(ms), text);
+        assert_eq!(duration_text(ms), text);
     }
 }
 

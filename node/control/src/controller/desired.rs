@@ -26,7 +26,9 @@ pub const LOAD_STEP_PER_SECOND: u64 = 1_000;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DesiredMove {
     pub(super) shard_id: ShardId,
+    /// The node that gets a replica. `None`: the shard only loses one.
     pub(super) to: Option<NodeId>,
+    /// The node that loses its replica. `None`: the shard only gains one.
     pub(super) from: Option<NodeId>,
     pub(super) reason: MoveReason,
 }
@@ -86,6 +88,7 @@ impl Planner<'_> {
         let Ok(solution) = solve(&self.problem(&BTreeMap::new()), &previous) else {
             return DesiredPlacement::default();
         };
+
         let (mut moves, mut later_moves) = (Vec::new(), Vec::new());
         for shard in &self.state.map.shards {
             let shard_id = shard.shard_id;
@@ -103,7 +106,8 @@ impl Planner<'_> {
                 moves.extend(changes);
             }
         }
-        self.displace(&mut moves);
+
+        self.inherit_urgent_reasons(&mut moves);
         DesiredPlacement {
             moves,
             later_moves,
@@ -112,14 +116,17 @@ impl Planner<'_> {
         }
     }
 
-    /// Gives a move that frees capacity for another move the reason of that move. It is then not
-    /// paused while the cluster is unhealthy, which would last until the other move is done.
-    fn displace(&self, moves: &mut [DesiredMove]) {
+    /// Gives a move that frees disk space for an urgent move the reason of the urgent move.
+    ///
+    /// For example, a repair needs space on node 2, and a rebalancing move takes a replica off node 2.
+    /// Rebalancing pauses while the cluster is unhealthy, so each move would wait for the other.
+    fn inherit_urgent_reasons(&self, moves: &mut [DesiredMove]) {
         let paused_source = |desired_move: &DesiredMove| {
             let may_pause = desired_move.reason > MoveReason::ReplicationFactor;
             desired_move.from.filter(|_| may_pause)
         };
         let sources: BTreeSet<NodeId> = moves.iter().filter_map(paused_source).collect();
+
         let blocked = |desired_move: &DesiredMove| {
             let to = desired_move.to.filter(|to| sources.contains(to))?;
             let blocked = desired_move.reason <= MoveReason::ReplicationFactor
@@ -129,6 +136,7 @@ impl Planner<'_> {
             blocked.then_some((to, desired_move.reason))
         };
         let blocked_moves: Vec<(NodeId, MoveReason)> = moves.iter().filter_map(blocked).collect();
+
         for desired_move in moves {
             let from = paused_source(desired_move);
             let served = blocked_moves.iter().filter(|(node, _)| Some(*node) == from);
@@ -154,9 +162,11 @@ impl Planner<'_> {
             let is_up = self.observed.is_up(*node);
             (reason != MoveReason::Repair, is_up, reason, *node)
         });
+
         let surplus = sources.len().saturating_sub(targets.len());
         let mut pairs: Vec<(Option<NodeId>, Option<NodeId>)> =
             sources.iter().map(|from| (Some(*from), None)).collect();
+
         // A replacement in the same zone keeps the spread after each single move.
         let zone = |node: NodeId| self.state.map.node(node).map(|node| &node.zone);
         for (from, to) in &mut pairs[surplus..] {
@@ -165,11 +175,14 @@ impl Planner<'_> {
                 .position(|to| zone(*to) == from.and_then(zone));
             *to = same_zone.map(|at| targets.remove(at));
         }
+
+        // The remaining sources take any target. Targets that are left over add replicas.
         let mut targets = targets.into_iter();
         for (_, to) in &mut pairs[surplus..] {
             *to = to.or_else(|| targets.next());
         }
         pairs.extend(targets.map(|to| (None, Some(to))));
+
         let has_lost_replicas = now.len() < self.state.replicas_reached as usize;
         let desired_move = |(from, to): (Option<NodeId>, Option<NodeId>)| {
             let reason = match (from, to) {
@@ -232,6 +245,7 @@ impl Planner<'_> {
             let other = node_states.get(&node.node_id).copied();
             other.or(state.node_state(node.node_id)).unwrap_or_default()
         };
+        // A lost node is part of the problem only while replicas or moves still name it.
         let counts = |node: &&NodeInfo| {
             node_state(node) != NodeState::Lost
                 || state.replicas_on(node.node_id) > 0
@@ -244,6 +258,7 @@ impl Planner<'_> {
                 .copied()
                 .unwrap_or_default()
         };
+
         let nodes = state.map.nodes.iter().filter(counts).map(|node| Node {
             node_id: node.node_id,
             zone: node.zone.clone(),
@@ -325,6 +340,7 @@ impl Planner<'_> {
     }
 }
 
+/// The size of a shard, rounded down; 0 if it has no leader that reports it.
 pub(super) fn size_bytes(observed: Option<&ShardObservation>) -> u64 {
     let size = observed.map_or(0, |observed| observed.size_bytes);
     size - size % SIZE_STEP_BYTES

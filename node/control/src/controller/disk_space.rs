@@ -78,6 +78,7 @@ impl Planner<'_> {
                 "node {node} has no capacity until other replicas have left it"
             ));
         }
+
         let replica_bytes = self.replica_bytes().get(&node).copied().unwrap_or_default();
         let fits =
             !self.disk_is_full(node) && all <= u128::from(self.capacity_bytes(info, replica_bytes));

@@ -91,6 +91,7 @@ pub fn drain_status(state: &MetaState, observed: &ClusterObservation, node: Node
     if observed.meta.leader == node {
         status.leaders_remaining += 1;
     }
+
     // An unreachable node has no clients, and the groups that it led have a new leader or wait for
     // one anyway.
     let known = observed.nodes.get(&node);
@@ -98,26 +99,28 @@ pub fn drain_status(state: &MetaState, observed: &ClusterObservation, node: Node
     if is_up {
         status.sessions_remaining = known.map_or(0, |known| known.sessions);
     }
-    let has_left = status.sessions_remaining == 0;
+
+    let clients_have_left = status.sessions_remaining == 0;
     status.done = match state.node_state(node) {
         Some(NodeState::Decommissioning) => {
-            has_left
+            clients_have_left
                 && status.replicas_remaining == 0
                 && (status.leaders_remaining == 0 || !is_up)
                 && !observed.meta.voters.contains(&node)
         }
         Some(NodeState::Lost) => status.replicas_remaining == 0,
-        Some(NodeState::Draining) => has_left && status.leaders_remaining == 0,
+        Some(NodeState::Draining) => clients_have_left && status.leaders_remaining == 0,
         None => true,
         Some(_) => false,
     };
+
     let start = state.drains.get(&node);
     status.started_at = start.map(|start| start.at);
     status.step = match (start, state.node_state(node)) {
         _ if status.done => DrainStep::Done,
         (None, node_state) if node_state != Some(NodeState::Lost) => DrainStep::NotDraining,
         (Some(_), _) if is_up && status.leaders_remaining > 0 => DrainStep::TransferringLeaders,
-        (Some(_), _) if !has_left => DrainStep::DisconnectingClients,
+        (Some(_), _) if !clients_have_left => DrainStep::DisconnectingClients,
         _ => DrainStep::MovingReplicas,
     };
     status.percent = match (state.node_state(node), start) {
@@ -128,7 +131,9 @@ pub fn drain_status(state: &MetaState, observed: &ClusterObservation, node: Node
         }
         _ => 0,
     };
+
     if !status.done {
+        // Show the blockers of this node, of its shards, and of the whole cluster.
         let about = |blocker: &super::Blocker| {
             blocker.node_id == Some(node)
                 || blocker
@@ -214,7 +219,7 @@ fn restart_violations(
     if meta.voters.contains(&node_id) {
         let others = meta.voters.iter().filter(|voter| **voter != node_id);
         let reachable = others.filter(|voter| meta.is_reachable(**voter)).count();
-        push_majority(
+        check_majority(
             &mut violations,
             crate::map::META_SHARD,
             node_id,
@@ -222,6 +227,7 @@ fn restart_violations(
             meta.voters.len(),
         );
     }
+
     for shard in &state.map.shards {
         let shard_id = shard.shard_id;
         let Some(group) = observed.shards.get(&shard_id) else {
@@ -237,7 +243,7 @@ fn restart_violations(
         let reachable =
             |voter: &&Replica| group.is_reachable(**voter) && observed.stays_up(voter.node_id);
         let reachable = others.filter(reachable).count();
-        push_majority(
+        check_majority(
             &mut violations,
             shard_id,
             node_id,
@@ -248,7 +254,8 @@ fn restart_violations(
     violations
 }
 
-fn push_majority(
+/// Adds a violation unless the reachable voters are a majority.
+fn check_majority(
     violations: &mut Vec<DrainViolation>,
     shard_id: ShardId,
     node_id: NodeId,
@@ -282,6 +289,7 @@ fn decommission_violations(
             replication_factor: state.settings.replication_factor,
         });
     }
+
     let planner = Planner::new(state, observed);
     let draining = BTreeMap::from([(node_id, NodeState::Decommissioning)]);
     let solution = planner.solution(&draining).unwrap_or_default();

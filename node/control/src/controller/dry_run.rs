@@ -90,6 +90,7 @@ pub fn dry_run(
             *node_state = NodeState::Active;
         }
     }
+
     let added_nodes = add_nodes(&mut state, &mut observed, change)?;
     let settings = UpdateClusterSettings {
         change: change.settings.clone(),
@@ -100,8 +101,11 @@ pub fn dry_run(
     if let Some(requested) = change.requested_move {
         start_move(&mut state, &observed, requested)?;
     }
+
     let settings = state.settings.clone();
     let forecast = Simulation::run(state, observed);
+
+    // Missing replicas reject only a change that needs space: a higher factor, or fewer nodes.
     let needs_more = settings.replication_factor > before.settings.replication_factor
         || !removed_nodes.is_empty();
     let mut unmet = forecast.unmet.iter();
@@ -153,6 +157,7 @@ fn add_nodes(
         let max = NODES_MAX;
         return Err(MapError::TooManyNodes { max, actual }.into());
     }
+
     let newest = state.map.nodes.last().cloned();
     let newest = newest.ok_or(MetaCommandError::NoCluster)?;
     let mut added = Vec::new();
@@ -199,7 +204,8 @@ fn remove_nodes(
             apply(state, decommission(*node))?;
         }
     }
-    // The meta group rejects the last nodes, so the loop ends early for a large number.
+
+    // A huge number cannot keep this loop running: the meta group rejects the removal of the last nodes.
     for _ in 0..change.more_removed_nodes {
         let counts = nodes_by_zone(state);
         let order = |node: &&NodeInfo| Reverse((counts.get(&node.zone).copied(), node.node_id));

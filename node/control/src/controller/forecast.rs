@@ -112,16 +112,21 @@ impl Forecast {
                 *moves_of.entry(node).or_default() += 1;
             }
         }
+
+        // Copying is limited by the node that sends most, and by the number of concurrent moves.
         let at_once = u64::from(settings.concurrent_moves_max);
         let busiest_bytes = sent_bytes.into_values().max().unwrap_or(0);
         let copying_s = busiest_bytes
             .max(self.bytes() / at_once)
             .div_ceil(settings.snapshot_bytes_per_s_max());
+
         let busiest_moves = moves_of.into_values().max().unwrap_or(0);
         let rounds = busiest_moves
             .div_ceil(u64::from(settings.concurrent_moves_per_node_max))
             .max((self.moves.len() as u64).div_ceil(at_once));
         let others = self.splits.len() + self.merges.len() + self.leaders.len().min(1);
+
+        // Splits for size or load have a pause between them.
         let overfull = self
             .splits
             .iter()

@@ -30,6 +30,7 @@ impl Planner<'_> {
         for shard in &state.map.shards {
             *leader_counts.entry(shard.preferred_leader).or_default() += 1;
         }
+
         let mut leaders: Vec<(ShardId, NodeId)> = Vec::new();
         for shard in &state.map.shards {
             let now = shard.preferred_leader;
@@ -45,7 +46,7 @@ impl Planner<'_> {
                 leaders.push((shard.shard_id, next));
             }
         }
-        self.prefer(leaders);
+        self.propose_preferred_leaders(leaders);
     }
 
     /// Balances the preferred leaders, once no replica moves and the cluster is healthy.
@@ -68,7 +69,7 @@ impl Planner<'_> {
                     .map(|node| (shard.shard_id, node)),
             );
         }
-        self.prefer(leaders);
+        self.propose_preferred_leaders(leaders);
     }
 
     fn starts_moves(&self) -> bool {
@@ -76,7 +77,7 @@ impl Planner<'_> {
         steps.any(|step| matches!(step, Step::Propose(MetaCommand::StartMove(_))))
     }
 
-    fn prefer(&mut self, mut leaders: Vec<(ShardId, NodeId)>) {
+    fn propose_preferred_leaders(&mut self, mut leaders: Vec<(ShardId, NodeId)>) {
         leaders.truncate(PREFERRED_LEADERS_MAX);
         if !leaders.is_empty() {
             let command = SetPreferredLeaders { leaders };
@@ -102,6 +103,7 @@ impl Planner<'_> {
         if constraints.preferred_leader_zones.is_empty() && !is_pinned {
             return None;
         }
+
         let running = self.state.moves.get(&shard_id);
         let leaving = running.and_then(|running| running.remove);
         let staying = shard.replicas.iter().filter(|old| Some(**old) != leaving);
@@ -128,20 +130,22 @@ impl Planner<'_> {
         let leaving = running.and_then(|running| running.remove);
         let nodes = shard.replicas.iter().map(|replica| replica.node_id);
         let may = nodes.filter(|node| self.node_state(*node).is_some_and(NodeState::may_lead));
+        // `false` sorts first, so each flag names a disadvantage, the worst first.
         let best = may.min_by_key(|node| {
-            let leaves = leaving.is_some_and(|replica| replica.node_id == *node);
+            let is_leaving = leaving.is_some_and(|replica| replica.node_id == *node);
             let count = leader_counts.get(node).copied().unwrap_or(0);
             let up = self.observed.stays_up(*node);
             let rank = self.leader_rank(shard.shard_id, *node);
             (
                 !up,
-                leaves,
+                is_leaving,
                 rank,
                 Some(*node) != desired_leader,
                 count,
                 *node,
             )
         });
+
         if best.is_none() {
             let shard_id = shard.shard_id;
             self.add_shard_blocker(
@@ -172,6 +176,7 @@ impl Planner<'_> {
             if changes_voters || shard.preferred_leader == from {
                 continue;
             }
+
             let may = |voter: &&Replica| {
                 self.node_state(voter.node_id)
                     .is_some_and(NodeState::may_lead)
@@ -194,6 +199,7 @@ impl Planner<'_> {
                 ),
             }
         }
+
         self.plan_meta_transfer();
     }
 

@@ -23,8 +23,8 @@ impl Loads {
     /// The smoothed load of a shard whose current load is `now`.
     pub fn smoothed(&mut self, shard: ShardId, now: u64) -> u64 {
         let smoothed = self.smoothed.entry(shard).or_insert(now);
-        let much = LOAD_STEP_PER_SECOND.max(*smoothed / LOAD_CHANGE_PART);
-        if smoothed.abs_diff(now) >= much {
+        let change_min = LOAD_STEP_PER_SECOND.max(*smoothed / LOAD_CHANGE_PART);
+        if smoothed.abs_diff(now) >= change_min {
             *smoothed = now;
         }
         *smoothed

@@ -36,6 +36,7 @@ enum Fitness {
 }
 
 impl Planner<'_> {
+    /// Plans at most one change: a new learner, else new voters, else the removal of a learner.
     pub(super) fn plan_members(&mut self) {
         let meta = &self.observed.meta;
         if meta.voters.is_empty() {
@@ -55,6 +56,7 @@ impl Planner<'_> {
             self.add_blocker(None, None, text.to_owned());
             return;
         }
+
         let config = meta.config;
         let member = |node: &NodeId| meta.voters.contains(node) || meta.learners.contains(node);
         let registered = self.state.node_states.iter();
@@ -67,8 +69,9 @@ impl Planner<'_> {
             self.plan.steps.push(step);
             return;
         }
+
         let voters = self.desired_voters();
-        if !voters.is_empty() && !same(&voters, &meta.voters) {
+        if !voters.is_empty() && !same_nodes(&voters, &meta.voters) {
             let reachable = voters.iter().filter(|node| meta.is_reachable(**node));
             if 2 * reachable.count() <= voters.len() {
                 let text = "most of the meta group's next voters are unreachable".to_owned();
@@ -85,6 +88,8 @@ impl Planner<'_> {
                 .push(Step::MetaChangeVoters { voters, config });
             return;
         }
+
+        // A learner whose node is no longer registered leaves the group.
         let mut learners = meta.learners.iter();
         if let Some(node_id) = learners.find(|node| self.node_state(**node).is_none()) {
             let node_id = *node_id;
@@ -108,19 +113,23 @@ impl Planner<'_> {
                 candidates.push((fitness, &node.zone, node.node_id));
             }
         }
+
+        // Choose the voters one by one: the fittest first, then the leader, then from the zone with the
+        // fewest voters so far.
         let mut zones: BTreeMap<&Zone, usize> = BTreeMap::new();
         let mut voters = Vec::new();
         while voters.len() < voter_count && !candidates.is_empty() {
             let order = |(fitness, zone, node): &(Fitness, &Zone, NodeId)| {
-                let crowd = zones.get(zone).copied().unwrap_or(0);
+                let zone_voters = zones.get(zone).copied().unwrap_or(0);
                 let is_leader = *node == self.observed.meta.leader;
-                (*fitness, !is_leader, crowd, *node)
+                (*fitness, !is_leader, zone_voters, *node)
             };
             let best = (0..candidates.len()).min_by_key(|at| order(&candidates[*at]));
             let (_, zone, node) = candidates.swap_remove(best.expect("there are candidates"));
             *zones.entry(zone).or_default() += 1;
             voters.push(node);
         }
+
         // Keep a lost voter only while the other voters are a majority.
         let meta = &self.observed.meta;
         let reachable = voters
@@ -131,12 +140,15 @@ impl Planner<'_> {
         while 2 * reachable <= voters.len() && voters.last().is_some_and(is_lost) {
             voters.pop();
         }
+
         // An even number of voters survives no more losses than one voter less.
         let votes_already = |node: &NodeId| meta.voters.contains(node);
         if voters.len().is_multiple_of(2) && !voters.last().is_none_or(votes_already) {
             voters.pop();
         }
-        if same(&voters, &meta.voters)
+
+        // Improve the spread over the zones only when nothing else changes.
+        if same_nodes(&voters, &meta.voters)
             && let Some((leaving, joining)) = self.swap_for_spread(&voters)
         {
             voters.retain(|node| *node != leaving);
@@ -157,17 +169,18 @@ impl Planner<'_> {
             return None;
         }
         let zone_of = |node: NodeId| self.state.map.node(node).map(|node| &node.zone);
-        let with_crowd = |node: &NodeId| {
+        let with_zone_voters = |node: &NodeId| {
             let zone = zone_of(*node);
-            let crowd = voters.iter().filter(|voter| zone_of(**voter) == zone);
-            (crowd.count(), *node)
+            let zone_voters = voters.iter().filter(|voter| zone_of(**voter) == zone);
+            (zone_voters.count(), *node)
         };
+
         let meta = &self.observed.meta;
         let followers = voters.iter().filter(|node| **node != meta.leader);
-        let (most, leaving) = followers.map(with_crowd).max()?;
+        let (most, leaving) = followers.map(with_zone_voters).max()?;
         let is_ready = |node: &&NodeId| self.fitness(**node) == Some(Fitness::Ready);
         let ready = meta.learners.iter().filter(is_ready);
-        let (fewest, joining) = ready.map(with_crowd).min()?;
+        let (fewest, joining) = ready.map(with_zone_voters).min()?;
         (most >= fewest + 2).then_some((leaving, joining))
     }
 
@@ -190,6 +203,6 @@ impl Planner<'_> {
     }
 }
 
-fn same(one: &[NodeId], other: &[NodeId]) -> bool {
+fn same_nodes(one: &[NodeId], other: &[NodeId]) -> bool {
     one.len() == other.len() && one.iter().all(|node| other.contains(node))
 }

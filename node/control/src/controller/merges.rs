@@ -1,5 +1,7 @@
 //! Advances running merges. Owns no state.
 //!
+//! The left shard of a merge survives, and absorbs the right one, which has the higher slots.
+//!
 //! A merge moves the right shard's replicas to the left shard's nodes, prepares the right shard,
 //! persists its state on all its nodes, and merges it into the left shard. Clients of the right
 //! shard wait from the preparation until the map names the new owner of its slots. So a shard is
@@ -37,6 +39,7 @@ impl Planner<'_> {
         }
     }
 
+    /// Moves the absorbed shard to the nodes of the surviving one, a replica at a time, and then prepares it.
     fn plan_colocating(
         &mut self,
         merge: &Merge,
@@ -67,6 +70,7 @@ impl Planner<'_> {
             self.add_shard_blocker(shard_id, text);
             return;
         }
+
         let (surviving_nodes, absorbed_nodes) = (surviving.nodes(), absorbed.nodes());
         if surviving_nodes == absorbed_nodes {
             // A proposal that fails in each plan would keep all moves and splits from starting.
@@ -84,6 +88,7 @@ impl Planner<'_> {
             }));
             return;
         }
+
         let to = surviving_nodes
             .iter()
             .find(|node| !absorbed_nodes.contains(node))
@@ -123,6 +128,7 @@ impl Planner<'_> {
             self.add_shard_blocker(shard_id, text);
             return;
         }
+
         let leader = absorbed.preferred_leader;
         let preferred_leader = to.filter(|_| from == Some(leader)).unwrap_or(leader);
         self.propose_change(MetaCommand::StartMove(StartMove {
@@ -153,9 +159,10 @@ impl Planner<'_> {
             return;
         }
         let Some(observed) = self.observed.shards.get(&absorbed.shard_id) else {
-            self.add_merge_blocker(merge, absorbed);
+            self.add_no_leader_blocker(merge, absorbed);
             return;
         };
+
         let is_persisted = |replica: &Replica| {
             self.observed.prepared_replicas.get(&replica.replica_id) == Some(&merge_id)
         };
@@ -164,6 +171,7 @@ impl Planner<'_> {
             self.propose_change(MetaCommand::CommitMerge(CommitMerge { merge_id, at }));
             return;
         }
+
         if observed.merge_state.prepared_by != Some(merge_id) {
             self.plan.steps.push(Step::PrepareMerge {
                 shard_id: absorbed.shard_id,
@@ -228,7 +236,7 @@ impl Planner<'_> {
         });
     }
 
-    fn add_merge_blocker(&mut self, merge: &Merge, shard: &ShardDescriptor) {
+    fn add_no_leader_blocker(&mut self, merge: &Merge, shard: &ShardDescriptor) {
         let text = format!(
             "the merge of shard {} into shard {} waits: shard {} has no leader; restart its \
              unreachable nodes",
@@ -266,6 +274,7 @@ impl Planner<'_> {
         if surviving.replicas.len() != absorbed.replicas.len() {
             return Some("the shards have different numbers of replicas".to_owned());
         }
+
         let nodes = surviving.nodes().into_iter().chain(absorbed.nodes());
         for node in nodes {
             match self.node_state(node) {

@@ -53,6 +53,7 @@ impl Planner<'_> {
             self.add_move_blocker(running, "the replicas of its Raft group are changing");
             return;
         }
+
         match running.step {
             MoveStep::CatchingUp => self.plan_catching_up(shard, running, observed),
             MoveStep::ChangingVoters { config } => {
@@ -95,6 +96,7 @@ impl Planner<'_> {
                 ));
             }
         }
+
         let shard_id = running.shard_id;
         let holds_up = |old: Replica| self.holds_up_merge(shard_id, old.node_id);
         if running.reason == MoveReason::Merge
@@ -108,6 +110,7 @@ impl Planner<'_> {
         if let Some(why) = self.obsolete_reason(shard, running) {
             return Some(format!("move {move_id} is cancelled: {why}"));
         }
+
         let node = running.remove?.node_id;
         let stays = !self.node_state(node).is_some_and(NodeState::is_leaving);
         let evacuates = matches!(running.reason, MoveReason::Repair | MoveReason::Drain);
@@ -147,6 +150,7 @@ impl Planner<'_> {
         if !observed.is_reachable(shard.replica_on(node)?) {
             return None;
         }
+
         let works = |replica: &Replica| {
             observed.is_caught_up(*replica)
                 && self.observed.stays_up(replica.node_id)
@@ -160,6 +164,7 @@ impl Planner<'_> {
         ))
     }
 
+    /// Adds the new replica as a learner, and begins the change of voters once it has caught up.
     fn plan_catching_up(
         &mut self,
         shard: &ShardDescriptor,
@@ -174,6 +179,7 @@ impl Planner<'_> {
             self.add_move_blocker(running, "most of the shard's replicas are unreachable");
             return;
         }
+
         if let Some(replica) = running.add {
             if !observed.learners.contains(&replica) {
                 self.add_learner(shard.shard_id, observed, replica);
@@ -192,12 +198,15 @@ impl Planner<'_> {
                 return;
             }
         }
+
         self.propose(MetaCommand::BeginVoterChange(BeginVoterChange {
             move_id: running.move_id,
             config: observed.config,
         }));
     }
 
+    /// Replaces the voters once that is safe, and finishes the move when the group has the new ones.
+    /// `config` is the group's configuration when this step began.
     fn plan_changing_voters(
         &mut self,
         shard: &ShardDescriptor,
@@ -212,6 +221,7 @@ impl Planner<'_> {
             self.propose_change(MetaCommand::FinishMove(FinishMove { move_id, at }));
             return;
         }
+
         if !same(&observed.voters, &shard.replicas) {
             self.add_move_blocker(
                 running,
@@ -233,12 +243,14 @@ impl Planner<'_> {
             self.add_move_blocker(running, "most of the shard's replicas are unreachable");
             return;
         }
+
         if running.add.is_none() && self.obsolete_reason(shard, running).is_some() {
             // A late step may still remove the replica. A new configuration with the same voters
             // excludes that, and then the move can be cancelled.
             self.change_voters(shard.shard_id, observed, shard.replicas.clone());
             return;
         }
+
         if let Some(replica) = running.add {
             let node = replica.node_id;
             // A node that is about to restart must not become a voter: as one of two, it would stop
@@ -265,6 +277,8 @@ impl Planner<'_> {
             self.add_move_blocker(running, "most of the shard's new replicas are unreachable");
             return;
         }
+
+        // A leader that leaves the group first transfers its leadership to a voter that stays.
         let stays = |voter: &&Replica| voters.contains(voter);
         let leader_leaves = !voters
             .iter()
@@ -277,6 +291,7 @@ impl Planner<'_> {
             }
             return;
         }
+
         self.change_voters(shard.shard_id, observed, voters);
     }
 
@@ -382,6 +397,7 @@ pub(super) struct NewMoves {
     pub(super) count: usize,
     /// The target of each shard.
     pub(super) shards: BTreeMap<ShardId, Option<NodeId>>,
+    /// The number of these moves in which each node takes part.
     pub(super) nodes: BTreeMap<NodeId, u32>,
 }
 

@@ -44,6 +44,7 @@ impl<'a> Planner<'a> {
                 Some(format!("the last merge was cancelled, {seconds} s remain"))
             });
         }
+
         if let Some(why) = blocker {
             let text = format!(
                 "the merge of shard {absorbed_shard_id} into shard {shard_id} waits: {why}"
@@ -77,6 +78,8 @@ impl<'a> Planner<'a> {
         {
             return Err("a shard was split for its size or load less than ten minutes ago");
         }
+
+        // A pair of neighbours is named by the index of its right shard.
         let neighbours = |right: usize| (&shards[right - 1], &shards[right]);
         let width = |right: usize| shards[right].slots.last.0 - shards[right - 1].slots.first.0;
         let obstacle = |right: usize| self.merge_obstacle(neighbours(right));
@@ -88,6 +91,7 @@ impl<'a> Planner<'a> {
                 .and_then(|right| obstacle(*right))
                 .map_or(Ok(None), Err);
         };
+
         let width_max = width(*narrowest) + ROUNDING_SLOTS;
         let leftmost = (1..shards.len())
             .find(|right| width(*right) <= width_max && obstacle(*right).is_none());
@@ -104,6 +108,7 @@ impl<'a> Planner<'a> {
                 load = load.saturating_add(observed.load_per_second);
             }
         }
+
         let is_large = |is: u64, max: u64| max > 0 && is.saturating_mul(SMALL_PART) >= max;
         if is_large(size_bytes, u64::from(settings.split_size_gib) << 30) {
             return Some("merged shards would have a quarter of split_size_gib or more");

@@ -31,6 +31,7 @@ impl Planner<'_> {
             // The epoch would be outdated when the moves are applied. The next plan starts them.
             return;
         }
+
         let (rebalance_blocker, preference_blocker) =
             (self.rebalance_blocker(), self.preference_blocker());
         let mut moves: Vec<&DesiredMove> = desired.moves.iter().collect();
@@ -48,13 +49,15 @@ impl Planner<'_> {
                 _ => None,
             };
             if let Some(text) = paused {
+                // The moves are sorted by their reason, so the remaining ones are no more urgent.
                 self.add_shard_blocker(desired_move.shard_id, text);
                 break;
             }
+
             match self.move_blocker(desired_move, &new_moves) {
                 None if desired_move.reason == MoveReason::Rebalance
                     && !self.converges(desired_move, &mut balance) => {}
-                None => self.start(desired_move, desired, &mut new_moves),
+                None => self.propose_move(desired_move, desired, &mut new_moves),
                 Some(blocker) if self.plan.blockers.len() < super::BLOCKERS_MAX => {
                     self.plan.blockers.push(blocker);
                 }
@@ -99,6 +102,7 @@ impl Planner<'_> {
                 .retain(|node| Some(*node) != desired_move.from);
             placement.replicas.extend(desired_move.to);
         }
+
         let Ok(solution) = solve(&self.problem(&BTreeMap::new()), &outlook) else {
             return false;
         };
@@ -141,6 +145,7 @@ impl Planner<'_> {
                 other => return Some(format!("node {node} is {other}")),
             }
         }
+
         if let Some(shard_id) = state.recoveries.keys().next() {
             return Some(format!("shard {shard_id} is being recovered"));
         }
@@ -176,6 +181,7 @@ impl Planner<'_> {
                 ),
             })
         };
+
         let settings = &self.state.settings;
         let running = self.state.moves.len() + new_moves.count;
         if running >= settings.concurrent_moves_max as usize {
@@ -194,6 +200,7 @@ impl Planner<'_> {
                 );
             }
         }
+
         if let Some(to) = desired_move.to {
             if self.node_state(to) != Some(NodeState::Active) || !self.observed.stays_up(to) {
                 return blocker(Some(to), format!("node {to} is unreachable or stopping"));
@@ -202,6 +209,7 @@ impl Planner<'_> {
                 return blocker(Some(to), why);
             }
         }
+
         let shard = self.state.map.shard(shard_id)?;
         let removed = desired_move.from.filter(|_| desired_move.to.is_none());
         let why = self.group_blocker(shard).map(str::to_owned);
@@ -229,7 +237,8 @@ impl Planner<'_> {
         (!observed.has_majority(&observed.voters)).then_some("most of its replicas are unreachable")
     }
 
-    pub(super) fn start(
+    /// Proposes a move, and counts it in `new_moves`.
+    pub(super) fn propose_move(
         &mut self,
         desired_move: &DesiredMove,
         desired: &DesiredPlacement,
@@ -252,6 +261,7 @@ impl Planner<'_> {
             epoch,
             at: self.observed.now,
         }));
+
         new_moves.count += 1;
         new_moves
             .shards

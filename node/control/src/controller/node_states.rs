@@ -10,7 +10,8 @@ use carillon_core::ids::NodeId;
 use super::{ClusterObservation, Planner, Step};
 use crate::map::{MetaCommand, MetaState, NodeState, RecordReachability, SetNodeState};
 
-/// Time without an answer from which a node gets an event. One missed check is none.
+/// Time without an answer after which the cluster records that a node is unreachable. It is longer than
+/// the interval of the checks, so one missed check causes no event.
 const UNREACHABLE_EVENT_MS_MIN: u64 = 1_500;
 
 /// The step that adds the next event about a node that has gone or returned. It is no part of a
@@ -72,7 +73,10 @@ impl Planner<'_> {
         let after_ms = state.settings.lost_after_ms();
         let due = |node: &NodeId| self.observed.unreachable_ms(*node) > after_ms;
         let mut due: Vec<NodeId> = expected.iter().copied().filter(due).collect();
+        // The node that has been unreachable longest comes first.
         due.sort_by_key(|node| (u64::MAX - self.observed.unreachable_ms(*node), *node));
+
+        // If half of the nodes are unreachable, the network is the more likely cause.
         let unreachable = expected.iter().filter(|node| !self.observed.is_up(**node));
         let unreachable = unreachable.count();
         if 2 * unreachable >= expected.len() {
@@ -88,6 +92,7 @@ impl Planner<'_> {
             }
             return;
         }
+
         let lost = state.lost_nodes_with_replicas();
         let max = state.settings.lost_nodes_max as usize;
         let mut marked_lost = false;

@@ -20,7 +20,8 @@ pub struct ClusterObservation {
     /// The replicas that are prepared for a merge and have persisted their state, each with its
     /// merge.
     pub prepared_replicas: BTreeMap<ReplicaId, MergeId>,
-    /// The replicas of data shards that run as voters, with or without a leader. An empty replica is none.
+    /// The replicas of data shards that run as voters, with or without a leader. A replica without
+    /// state is no voter.
     pub voters: BTreeSet<ReplicaId>,
     /// How long all nodes that are not lost have supported the next cluster version, in
     /// milliseconds, as far as this leader knows; 0 if one does not.
@@ -77,7 +78,7 @@ pub struct ShardObservation {
 /// The state of a follower, as reported by its leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FollowerObservation {
-    /// The number of log entries that the follower lacks.
+    /// The number of log entries that the follower lacks; `u64::MAX` if it may still need a snapshot.
     pub lag_entries: u64,
     /// The follower has answered recently.
     pub reachable: bool,

@@ -41,6 +41,7 @@ impl Planner<'_> {
         let mut moves = self.running_moves();
         let desired_moves = desired.later_moves.iter().chain(&desired.moves);
         moves.extend(desired_moves.filter(is_expected));
+
         let reshapes = !state.splits.is_empty()
             || !state.merges.is_empty()
             || self.next_split().is_some()
@@ -57,6 +58,7 @@ impl Planner<'_> {
                 ..Forecast::default()
             }
         };
+
         let after_moves = (!moves.is_empty()).then_some(&desired.assignment);
         forecast.leaders = self.leader_changes(after_moves);
         self.explain(desired, &mut forecast);
@@ -104,6 +106,7 @@ impl Planner<'_> {
                 ),
             });
         }
+
         let (shards, target) = (state.map.shards.len(), state.shards_target());
         if shards + state.splits.len() + state.shard_ids_left() < target {
             forecast.unmet.push(UnmetGoal {
@@ -112,6 +115,7 @@ impl Planner<'_> {
                 reason: format!("too few shard ids are left for {target} shards; lower shards_min"),
             });
         }
+
         for rule in state.rules.iter() {
             let reason = self.unmet_reason(rule, &desired.assignment);
             forecast.unmet.extend(reason.map(|reason| UnmetGoal {
@@ -171,6 +175,7 @@ impl Planner<'_> {
             let why = "its shard cannot be split, because no shard id is left";
             return (state.shard_ids_left() + state.splits.len() == 0).then(|| why.to_owned());
         }
+
         let replicas = &assignment.shards.get(&shard.shard_id)?.replicas;
         let holds = |node: &NodeId| {
             replicas.contains(node) && self.node_state(*node).is_some_and(|now| !now.is_leaving())
@@ -189,6 +194,7 @@ impl Planner<'_> {
                 Some(node_state) => format!("node {node} is {node_state}"),
             });
         }
+
         let mut exclusive = rule.nodes.iter().copied().filter(|_| rule.exclusive);
         exclusive.find_map(|node| {
             let others = assignment.shards.iter().filter(|(shard_id, placement)| {

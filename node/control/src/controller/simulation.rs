@@ -61,6 +61,8 @@ impl Simulation {
         let mut simulation = Simulation::new(state, observed);
         simulation.make_moves(&running);
         simulation.finish_running();
+
+        // As in a plan, splits come first, and optional moves wait until no merge remains.
         let mut desired = DesiredPlacement::default();
         for _ in 0..PLACEMENTS_MAX {
             simulation.make_splits();
@@ -81,6 +83,7 @@ impl Simulation {
                 break;
             }
         }
+
         let mut forecast = std::mem::take(&mut simulation.forecast);
         let planner = simulation.planner();
         forecast.leaders = planner.leader_changes(Some(&planner.even_leaders()));
@@ -123,6 +126,7 @@ impl Simulation {
         {
             shard.preferred_leader = newest.node_id;
         }
+
         let observed = self.observed.shards.get(&shard_id);
         let size_bytes = observed.map_or(0, |shard| shard.size_bytes);
         if let Some(free) = self.disk_free_bytes(from) {
@@ -210,6 +214,7 @@ impl Simulation {
             old.load_per_second -= new.load_per_second;
             self.observed.shards.insert(new_shard_id, new);
         }
+
         let at = self.observed.now;
         self.apply(FinishSplit { new_shard_id, at });
         self.forecast.splits.push(PlannedSplit {
@@ -263,11 +268,13 @@ impl Simulation {
                 reason: MoveReason::Merge,
             });
         self.make_moves(&Vec::from_iter(moves));
+
         let (merge_id, at) = (merge.merge_id, self.observed.now);
         // A running merge rejects the steps that it has taken already.
         self.apply(PrepareMerge { merge_id, at });
         self.apply(CommitMerge { merge_id, at });
         self.apply(FinishMerge { merge_id, at });
+
         let shards = &mut self.observed.shards;
         let absorbed = shards.remove(&absorbed_shard_id).unwrap_or_default();
         if let Some(merged) = shards.get_mut(&shard_id) {

@@ -1,9 +1,9 @@
-//! Splits and merges the shards of a standby as its source has. Owns no state.
+//! Splits and merges the shards of a standby, so that they match those of its source cluster. Owns no state.
 //!
-//! A merge comes first: the standby cannot replay the source's merge before it. A split only spreads
-//! the data, and follows the source's split.
+//! Merges come first, because the standby cannot replay the log of a merged shard before it has merged its
+//! own shards. A split is not urgent: it only spreads the data.
 //!
-//! A merge needs all replicas of both shards. So they first leave a node that stays unreachable.
+//! A merge needs all replicas of both shards. So replicas first move off a node that stays unreachable.
 
 use carillon_core::ids::{NodeId, ShardId};
 
@@ -18,15 +18,17 @@ use crate::map::{
 impl Planner<'_> {
     pub(super) fn plan_source_shards(&mut self) {
         let state = self.state;
-        let Some(wanted) = state.standby.as_ref().and_then(Standby::first_slots) else {
+        let Some(source_first_slots) = state.standby.as_ref().and_then(Standby::first_slots) else {
             return;
         };
         if !state.merges.is_empty() || !state.splits.is_empty() || self.epoch_changes {
             return;
         }
+
         let (epoch, at) = (Some(state.map.epoch), self.observed.now);
         let is_at_rest =
             |id: ShardId| !state.moves.contains_key(&id) && !state.recoveries.contains_key(&id);
+
         if let Some((left, right)) = state.source_merge() {
             let (shard_id, absorbed_shard_id) = (left.shard_id, right.shard_id);
             let is_moving = !is_at_rest(shard_id) || !is_at_rest(absorbed_shard_id);
@@ -36,6 +38,7 @@ impl Planner<'_> {
                 self.start_before_merge(&away);
                 return;
             }
+
             let moving = is_moving.then(|| "one of them is moving".to_owned());
             // A merge that is cancelled at once would start again at once.
             let blocker = moving
@@ -59,7 +62,9 @@ impl Planner<'_> {
             }
             return;
         }
-        let split = wanted.into_iter().find_map(|slot| {
+
+        // Split where a shard of the source begins, but none of the standby.
+        let split = source_first_slots.into_iter().find_map(|slot| {
             let shard = state.map.shard_of(slot)?;
             let is_due = shard.slots.first != slot && is_at_rest(shard.shard_id);
             (is_due && self.group_blocker(shard).is_none()).then_some((shard.shard_id, slot))
@@ -114,7 +119,7 @@ impl Planner<'_> {
         match self.move_blocker(away, &new_moves) {
             Some(blocker) => self.add_blocker(blocker.node_id, blocker.shard_id, blocker.text),
             None => {
-                self.start(away, &DesiredPlacement::default(), &mut new_moves);
+                self.propose_move(away, &DesiredPlacement::default(), &mut new_moves);
                 self.epoch_changes = true;
             }
         }

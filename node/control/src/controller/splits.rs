@@ -17,6 +17,8 @@ impl Planner<'_> {
         let state = self.state;
         for (shard_id, split) in &state.splits {
             let new_shard_id = split.new_shard_id;
+            // If the old shard was recovered during the split, the new one has a single survivor. That
+            // replica elects no leader before its own recovery, so it only has to run as a voter.
             let is_applied = match state.survivor_of(split) {
                 Some(_) if state.recoveries.contains_key(shard_id) => continue,
                 Some(survivor) => self.observed.voters.contains(&survivor.replica_id),
@@ -58,6 +60,7 @@ impl Planner<'_> {
         if !state.splits.is_empty() || self.epoch_changes {
             return;
         }
+
         if let Some(why) = self.split_blocker(shard_id, reason) {
             let text = format!("the split of shard {shard_id} ({reason}) waits: {why}");
             self.add_shard_blocker(shard_id, text);
@@ -89,6 +92,7 @@ impl Planner<'_> {
         if for_rule.is_some() {
             return for_rule;
         }
+
         let (shard, reason) = if state.map.shards.len() < state.shards_target() {
             // Halving the widest shard first gives even ranges when the number doubles.
             let shards = state.map.shards.iter();
@@ -119,6 +123,7 @@ impl Planner<'_> {
 
     /// The limit that the shard exceeds, and its usage in thousandths of that limit.
     fn overfull(&self, shard: &ShardDescriptor) -> Option<(SplitReason, u64)> {
+        // A shard with one slot cannot be split.
         shard.slots.middle()?;
         let observed = self.observed.shards.get(&shard.shard_id)?;
         let settings = &self.state.settings;

@@ -12,6 +12,7 @@ impl Planner<'_> {
         let to = self.state.cluster_version.next();
         let after_ms = u64::from(self.state.settings.finalize_upgrade_after_s) * 1_000;
         let supported_ms = self.observed.next_version_ms;
+        // A setting of 0 means "only on request". A time of 0 means that a node lacks the version.
         if after_ms == 0 || supported_ms == 0 {
             return;
         }
@@ -20,6 +21,7 @@ impl Planner<'_> {
         if left_ms > 0 {
             return;
         }
+
         let blockers = upgrade_blockers(self.state, |node| self.observed.supported(node));
         match blockers.into_iter().next() {
             None => {

@@ -34,6 +34,7 @@ use super::registry::{JOIN_TOKEN_BYTES_MAX, NODE_TEXT_BYTES_MAX, NodeState};
 use super::reply::{ClusterCreated, MetaReply, MetaStateUpdated};
 use super::rules::PlacementRules;
 use super::settings::ClusterSettings;
+use super::splits::SplitError;
 use super::state::MetaState;
 use super::stores::{RecordStore, STORE_TEXT_BYTES_MAX};
 use crate::map::ShardDescriptor;
@@ -44,6 +45,7 @@ impl MetaState {
         self.map.epoch
     }
 
+    /// Adds an event that operators see.
     fn record(&mut self, at: TimestampMs, kind: ClusterEventKind) {
         events::push(
             &mut self.events,
@@ -55,8 +57,8 @@ impl MetaState {
         );
     }
 
-    /// Follows the replicas of the shards up to the replication factor. A replica that a move may
-    /// still remove does not count.
+    /// Raises `replicas_reached` to the number of replicas that all shards have, and keeps it at or below
+    /// the replication factor. A replica that a move may still remove does not count.
     fn update_replicas_reached(&mut self) {
         let staying = |shard: &ShardDescriptor| {
             let running = self.moves.get(&shard.shard_id);
@@ -66,6 +68,45 @@ impl MetaState {
         let fewest = self.map.shards.iter().map(staying).min().unwrap_or(0);
         let reached = self.replicas_reached.max(fewest);
         self.replicas_reached = reached.min(self.settings.replication_factor);
+    }
+
+    fn check_not_moving(&self, shard_id: ShardId) -> Result<(), MetaCommandError> {
+        match self.moves.get(&shard_id) {
+            None => Ok(()),
+            Some(running) => Err(MetaCommandError::ShardIsMoving {
+                shard_id,
+                move_id: running.move_id,
+            }),
+        }
+    }
+
+    fn check_not_splitting(&self, shard_id: ShardId) -> Result<(), SplitError> {
+        match self.splits.get(&shard_id) {
+            None => Ok(()),
+            Some(running) => Err(SplitError::Running {
+                shard_id,
+                new_shard_id: running.new_shard_id,
+            }),
+        }
+    }
+
+    fn check_not_recovering(&self, shard_id: ShardId) -> Result<(), MetaCommandError> {
+        match self.recoveries.get(&shard_id) {
+            None => Ok(()),
+            Some(running) => Err(MetaCommandError::ShardIsRecovering {
+                shard_id,
+                node_id: running.to.node_id,
+            }),
+        }
+    }
+
+    /// Rejects a command that was planned for another epoch of the map.
+    fn check_epoch(&self, requested: Epoch) -> Result<(), MetaCommandError> {
+        let current = self.map.epoch;
+        if requested != current {
+            return Err(MetaCommandError::OtherEpoch { requested, current });
+        }
+        Ok(())
     }
 
     fn updated(&self, changed: bool) -> MetaStateUpdated {
@@ -90,7 +131,7 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
         MetaCommand::CreateCluster(command) => execute(state, command, create_cluster),
         MetaCommand::UpdateNode(command) => execute(state, command, registry::update),
         MetaCommand::JoinNode(command) => execute(state, command, registry::join),
-        MetaCommand::RotateJoinToken(command) => execute(state, command, rotate),
+        MetaCommand::RotateJoinToken(command) => execute(state, command, rotate_join_token),
         MetaCommand::UpdateClusterSettings(command) => execute(state, command, settings::update),
         MetaCommand::SetCanary(command) => execute(state, command, set_canary),
         MetaCommand::PublishFilters(command) => execute(state, command, publish_filters),
@@ -156,6 +197,7 @@ fn apply_with_actor(
     WithActor { actor, command }: WithActor,
 ) -> Result<MetaReply, MetaCommandError> {
     check_text(&actor.0, ACTOR_BYTES_MAX)?;
+    // The command runs with an empty list of events, so the list then has exactly its own.
     let before = std::mem::take(&mut state.events);
     let applied = apply(state, *command);
     let happened = std::mem::replace(&mut state.events, before);
@@ -174,8 +216,9 @@ fn create_cluster(
         return Err(MetaCommandError::EmptyClusterId);
     }
     if state.exists() {
-        return existing(state, &command.cluster_id);
+        return repeat_creation(state, &command.cluster_id);
     }
+
     let at = command.at;
     *state = initial_state(command)?;
     state.record(at, ClusterEventKind::ClusterCreated);
@@ -188,7 +231,11 @@ fn create_cluster(
     })
 }
 
-fn existing(state: &MetaState, cluster_id: &str) -> Result<ClusterCreated, MetaCommandError> {
+/// Answers `CreateCluster` in a cluster that exists: a repeated command succeeds, and another one fails.
+fn repeat_creation(
+    state: &MetaState,
+    cluster_id: &str,
+) -> Result<ClusterCreated, MetaCommandError> {
     if state.cluster_id == cluster_id {
         return Ok(ClusterCreated {
             existed: true,
@@ -200,8 +247,8 @@ fn existing(state: &MetaState, cluster_id: &str) -> Result<ClusterCreated, MetaC
     })
 }
 
-/// The state of a new cluster.
-fn initial_state(mut command: CreateCluster) -> Result<MetaState, MetaCommandError> {
+/// Checks the lengths of the texts that the state of a new cluster stores.
+fn check_texts(command: &CreateCluster) -> Result<(), MetaCommandError> {
     if let Some(backup) = &command.restored_from {
         check_text(&backup.store, NODE_TEXT_BYTES_MAX)?;
         check_text(&backup.backup, NODE_TEXT_BYTES_MAX)?;
@@ -212,16 +259,23 @@ fn initial_state(mut command: CreateCluster) -> Result<MetaState, MetaCommandErr
     }
     check_text(&command.cluster_id, NODE_TEXT_BYTES_MAX)?;
     check_text(&command.cluster_name, NODE_TEXT_BYTES_MAX)?;
-    check_text(&command.join_token.0, JOIN_TOKEN_BYTES_MAX)?;
+    check_text(&command.join_token.0, JOIN_TOKEN_BYTES_MAX)
+}
+
+/// The state of a new cluster.
+fn initial_state(mut command: CreateCluster) -> Result<MetaState, MetaCommandError> {
+    check_texts(&command)?;
     let map = checked_map(command.nodes, command.shards, command.replication_factor)?;
     let mut identities = BTreeSet::new();
     for node in &map.nodes {
         check_node(node)?;
         let node_id = node.node_id;
+        // The largest id is invalid, too: `next_node_id` must be above all ids.
         if !identities.insert(&node.identity) || node_id.0 == u64::MAX {
             return Err(MetaCommandError::IdentityTaken { node_id });
         }
     }
+
     let last_node = map.nodes.last().map_or(0, |node| node.node_id.0);
     let replicas = map.shards.iter().flat_map(|shard| &shard.replicas);
     let last_replica = replicas.map(|replica| replica.replica_id.0).max();
@@ -231,6 +285,7 @@ fn initial_state(mut command: CreateCluster) -> Result<MetaState, MetaCommandErr
         .map(|node| (node.node_id, NodeState::Active));
     let origin = command.restored_from.as_mut();
     let source_ledger = origin.and_then(|from| from.ledger.take());
+
     Ok(MetaState {
         cluster_version: command.version,
         cluster_id: command.cluster_id,
@@ -310,7 +365,7 @@ fn update_ownership(
     Ok(state.updated(state.ownership != before))
 }
 
-fn rotate(
+fn rotate_join_token(
     state: &mut MetaState,
     RotateJoinToken { token, at }: RotateJoinToken,
 ) -> Result<MetaStateUpdated, MetaCommandError> {

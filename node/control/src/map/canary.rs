@@ -46,7 +46,7 @@ impl Canary {
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '/']))
         };
         let is_named = |word: &str| self.app_versions.iter().any(|one| is_version(word, one));
-        // A range of slots would put all these users into the same shards.
+        // The remainder spreads the users. A range of slots would put all these users into the same shards.
         u32::from(user.slot().0) % 100 < self.percent
             || self.users.iter().any(|named| named == user.as_str())
             || app.split(' ').any(is_named)
@@ -72,6 +72,7 @@ impl Canary {
                 return Some(format!("{field} is {actual}; give at most {max}"));
             }
         }
+
         let is_word = |version: &String| {
             (1..=APP_VERSION_BYTES_MAX).contains(&version.len())
                 && version.bytes().all(|byte| byte.is_ascii_graphic())

@@ -300,6 +300,7 @@ impl ClusterEventKind {
 }
 
 impl fmt::Display for ClusterEventKind {
+    #[expect(clippy::too_many_lines, reason = "one text for each kind of event")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ClusterEventKind::ClusterCreated => f.write_str("the cluster was created"),

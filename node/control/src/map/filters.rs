@@ -1,4 +1,5 @@
-//! The copy of the filters that each node has.
+//! The command that copies the content filters into the meta group, from which the gateway of each node
+//! reads them.
 
 use carillon_codec::{Decode, Encode};
 use carillon_core::records::FiltersRecord;

@@ -132,6 +132,7 @@ pub fn initial_map(
     let mut nodes = nodes.to_vec();
     nodes.sort_by_key(|node| node.node_id);
     check(&nodes, shards, replication_factor)?;
+
     let mut next_replica_id = 1;
     let mut descriptors = Vec::with_capacity(shards as usize);
     for (shard_id, placement) in first_placement(&nodes, shards, replication_factor) {
@@ -204,6 +205,7 @@ pub(super) fn checked_map(
         shards,
         nodes,
     };
+
     let mut expected = ShardId(1);
     let mut next_slot = 0;
     let mut replica_ids = BTreeSet::new();
@@ -223,6 +225,7 @@ pub(super) fn checked_map(
         next_slot = last.0 + 1;
         expected = ShardId(shard_id.0 + 1);
     }
+
     if next_slot != SLOTS {
         let shard_id = ShardId(expected.0 - 1);
         return Err(MapError::SlotsNotCovered { shard_id });
@@ -244,6 +247,7 @@ fn check_replicas(
             actual: shard.replicas.len(),
         });
     }
+
     let mut used = BTreeSet::new();
     for Replica {
         replica_id,
@@ -261,6 +265,7 @@ fn check_replicas(
             });
         }
     }
+
     let node_id = shard.preferred_leader;
     if !used.contains(&node_id) {
         return Err(MapError::LeaderWithoutReplica { shard_id, node_id });
@@ -297,6 +302,7 @@ fn first_placement(
     solution.assignment.shards
 }
 
+/// The slots of the shard with this index, from 0, if all slots are divided evenly among `shards`.
 fn equal_range(index: u32, shards: u32) -> SlotRange {
     let start = |index: u32| (index * u32::from(SLOTS) / shards) as u16;
     SlotRange {

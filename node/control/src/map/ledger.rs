@@ -1,4 +1,7 @@
 //! The ledger that a restored cluster or a standby has taken over from its source (decision 0144).
+//!
+//! The ledger is a record in an object store of changes to accounts, such as erasures and bans. A restored
+//! cluster applies the entries that its backup lacks, so that an erased user does not return.
 
 use carillon_codec::{Decode, Encode};
 use carillon_core::ids::TimestampMs;

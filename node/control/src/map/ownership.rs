@@ -1,8 +1,12 @@
-//! Tells the cluster from a running copy of its disks (decision 0143). Pure.
+//! Detects that a copy of this cluster uses the same object stores (decision 0143). Pure.
 //!
-//! Identical disks have identical proofs, so only later writes can differ. The meta group records
-//! each marker and each checkpoint before its leader writes it to a store. An object that it has not
+//! A cluster that starts from snapshots of the disks has the same id and the same state, so only later
+//! writes differ. Each cluster regularly writes a **marker**, an empty object with a random name. The meta
+//! group records each marker and each checkpoint before its leader writes it. So an object that it has not
 //! recorded is from a copy.
+//!
+//! Such an object starts a **contest**, which lasts until an operator **takes the stores** for one of the
+//! clusters. A cluster that gives way **forks**: it writes its backups to a new directory.
 //!
 //! Invariants: a contested cluster deletes nothing, until an operator takes the stores; a checkpoint
 //! continues only one that the same cluster has reserved.
@@ -28,7 +32,7 @@ const CONTESTED: &str = "contested";
 /// What the cluster knows of its right to change its stores.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct Ownership {
-    /// Rises each time that an operator takes the stores, and to that of a new rival.
+    /// Rises each time that an operator takes the stores. A new contest raises it to the other cluster's.
     pub generation: u64,
     /// The number of the newest marker of this generation; 0 before the first.
     pub marker_number: u64,
@@ -296,19 +300,24 @@ impl Ownership {
         let is_own = match reserved.number.checked_sub(last.number) {
             None => false,
             Some(_) if last.hash.is_empty() || last.number == 0 => true,
+            // The reserved checkpoint itself, or the one before it.
             Some(0) => reserved.hashes.contains(&last.hash),
             Some(1) => reserved.previous_hash == last.hash,
             // The store has lost the later ones, or it is that of a copy which is behind. Then the
             // markers show that.
             Some(_) => self.contest.is_none() && last.generation == self.generation,
         };
+
+        // The checkpoint may also belong to the reservation that a lower number has replaced.
         let mut displaced = self
             .displaced
             .hashes
             .iter()
             .chain([&self.displaced.previous_hash]);
         let was_own = !last.hash.is_empty() && displaced.any(|hash| *hash == last.hash);
-        // Later, the nodes have got another store than the one that was taken.
+
+        // An older generation is harmless only shortly after the stores were taken. Later it means
+        // that the nodes were given another store.
         let has_just_taken =
             self.contest.is_none() && self.marker_number <= MARKERS_KEPT_MAX as u64;
         match last.generation {
@@ -369,6 +378,7 @@ impl Ownership {
                 may_fork,
             } => {
                 let verdict = self.judge_marker(marker);
+                // The copy has written at least as many markers, or an operator has chosen it.
                 let is_behind = match (verdict, marker) {
                     (Verdict::Foreign, Marker::Numbered { number, .. }) => {
                         number >= self.marker_number
@@ -378,6 +388,7 @@ impl Ownership {
                 if verdict > Verdict::Old {
                     self.record_contest(store, marker.generation(), at);
                 }
+
                 let is_lost = self.contest.as_ref().is_some_and(|it| it.lost_to.is_some());
                 let gives_way = is_lost || (is_behind && may_fork);
                 if gives_way && self.fork.is_none() {

@@ -1,5 +1,9 @@
 //! The role of a cluster: a standby of another one, primary, or demoted for a switchover.
 //!
+//! A **standby** replays the log archive of its **source**. A **promotion** makes it the primary. For a
+//! switchover, a **demotion** first stops the writes of the source. A **claim** is a file in the archive's
+//! store that says which cluster is the primary.
+//!
 //! The meta group stores the current step, and its leader executes it (`carillon-backup`). Every step
 //! may be repeated, and has its own [`RoleEpoch`], so shards ignore the commands of earlier steps.
 //!

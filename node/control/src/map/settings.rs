@@ -279,86 +279,71 @@ impl ClusterSettings {
     /// # Errors
     /// [`ClusterSettingsError`] names the first setting that is out of range.
     pub fn validate(&self) -> Result<(), ClusterSettingsError> {
+        use ClusterSetting as Setting;
         let check = |limit, actual: u32, min: u32, max: u32| {
             if (min..=max).contains(&actual) {
-                Ok(())
-            } else {
-                Err(ClusterSettingsError {
-                    limit,
-                    min,
-                    max,
-                    actual,
-                })
+                return Ok(());
             }
+            Err(ClusterSettingsError {
+                limit,
+                min,
+                max,
+                actual,
+            })
         };
+
+        let (unavailable, lost) = (self.unavailable_after_s, self.lost_after_s);
         check(
-            ClusterSetting::UnavailableAfter,
-            self.unavailable_after_s,
+            Setting::UnavailableAfter,
+            unavailable,
             1,
             UNAVAILABLE_AFTER_S_MAX,
         )?;
-        check(
-            ClusterSetting::LostAfter,
-            self.lost_after_s,
-            self.unavailable_after_s,
-            LOST_AFTER_S_MAX,
-        )?;
-        check(
-            ClusterSetting::Moves,
+        check(Setting::LostAfter, lost, unavailable, LOST_AFTER_S_MAX)?;
+
+        let (moves, per_node) = (
             self.concurrent_moves_max,
-            1,
-            MOVES_MAX,
-        )?;
-        check(
-            ClusterSetting::MovesPerNode,
             self.concurrent_moves_per_node_max,
-            1,
-            self.concurrent_moves_max,
-        )?;
+        );
+        check(Setting::Moves, moves, 1, MOVES_MAX)?;
+        check(Setting::MovesPerNode, per_node, 1, moves)?;
+        check(Setting::LostNodes, self.lost_nodes_max, 0, NODES_MAX as u32)?;
         check(
-            ClusterSetting::LostNodes,
-            self.lost_nodes_max,
-            0,
-            NODES_MAX as u32,
-        )?;
-        check(
-            ClusterSetting::SnapshotRate,
+            Setting::SnapshotRate,
             self.snapshot_kib_per_s_max,
             SNAPSHOT_KIB_PER_S_MIN,
             SNAPSHOT_KIB_PER_S_MAX,
         )?;
+
+        // A limit of 0 turns these splits off.
         if self.split_size_gib > 0 {
-            let actual = self.split_size_gib;
-            check(ClusterSetting::ShardSize, actual, 1, SHARD_GIB_MAX)?;
+            check(Setting::ShardSize, self.split_size_gib, 1, SHARD_GIB_MAX)?;
         }
         if self.split_load_commands_per_s > 0 {
             check(
-                ClusterSetting::ShardLoad,
+                Setting::ShardLoad,
                 self.split_load_commands_per_s,
                 SHARD_COMMANDS_PER_S_MIN,
                 SHARD_COMMANDS_PER_S_MAX,
             )?;
         }
+
+        let (factor, shards_min) = (self.replication_factor, self.shards_min);
         check(
-            ClusterSetting::ReplicationFactor,
-            self.replication_factor,
+            Setting::ReplicationFactor,
+            factor,
             1,
             REPLICATION_FACTOR_MAX,
         )?;
-        check(ClusterSetting::ShardsMin, self.shards_min, 1, SHARDS_MAX)?;
+        check(Setting::ShardsMin, shards_min, 1, SHARDS_MAX)?;
+        check(Setting::ShardsMax, self.shards_max, shards_min, SHARDS_MAX)?;
+
         check(
-            ClusterSetting::ShardsMax,
-            self.shards_max,
-            self.shards_min,
-            SHARDS_MAX,
-        )?;
-        check(
-            ClusterSetting::FinalizeUpgradeAfter,
+            Setting::FinalizeUpgradeAfter,
             self.finalize_upgrade_after_s,
             0,
             FINALIZE_UPGRADE_AFTER_S_MAX,
-        )?;
-        Ok(())
+        )
     }
 
     /// [`snapshot_kib_per_s_max`](Self::snapshot_kib_per_s_max) in bytes.

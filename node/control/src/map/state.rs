@@ -221,14 +221,14 @@ impl MetaState {
         pairs.find(|(_, right)| !wanted.contains(&right.slots.first))
     }
 
-    /// Whether a shard is one of those two.
+    /// Whether a shard is one of the two of [`Self::source_merge`].
     pub fn awaits_source_merge(&self, shard_id: ShardId) -> bool {
         let pair = self.source_merge();
         pair.is_some_and(|(left, right)| [left.shard_id, right.shard_id].contains(&shard_id))
     }
 
-    /// Whether a shard may lose a replica for that merge. It keeps a majority of the replication
-    /// factor.
+    /// Whether a shard may lose a replica for the merge of [`Self::source_merge`]. It keeps a majority
+    /// of the replication factor.
     pub fn may_shrink_for_merge(&self, shard: &ShardDescriptor) -> bool {
         let majority = self.settings.replication_factor as usize / 2 + 1;
         shard.replicas.len() > majority && self.awaits_source_merge(shard.shard_id)
@@ -510,6 +510,7 @@ impl MetaState {
         all.into_iter().map(replica).collect()
     }
 
+    /// Whether a node is marked lost, or no longer registered.
     pub(super) fn is_lost(&self, node: NodeId) -> bool {
         self.node_state(node)
             .is_none_or(|now| now == NodeState::Lost)

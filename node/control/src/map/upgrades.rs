@@ -26,7 +26,7 @@ impl VersionedRequest<'_> {
         self.version_with(ClusterVersion::MIN)
     }
 
-    /// The later of that version and a known one. This is cheap if the known one is the newest.
+    /// The later of [`Self::required_version`] and `known`. This is cheap if `known` is the newest version.
     pub fn version_with(self, known: ClusterVersion) -> ClusterVersion {
         match self {
             VersionedRequest::Command(command) => version_with(known, command),

@@ -1,6 +1,9 @@
 //! Lowers the objective by moving one replica at a time. Each move starts at the node with the
 //! highest pressure that has a beneficial one. If no move is beneficial, two replicas are swapped.
 //!
+//! The objective measures the imbalance and the cost of moves, and the pressure of a node is its weighted
+//! usage. A move is beneficial if it lowers the objective.
+//!
 //! This module owns no state beyond the run. Invariants: every move lowers the objective, so the
 //! run ends; a move keeps all goals with a higher priority; at the end, no examined move or swap
 //! is beneficial. A second run examines the same moves, each at the same or a higher cost, and
@@ -78,6 +81,8 @@ fn pass(layout: &mut Layout, scope: Scope, moves_left: &mut usize) -> bool {
         let Some(Step { away, to, back }) = best_step(layout, scope, from) else {
             continue;
         };
+
+        // The keys in `open` contain the pressure, which the move changes.
         let to_is_open = open.remove(&key(layout, to));
         relocate(layout, away, from, to);
         if let Some(back) = back {

@@ -81,6 +81,7 @@ pub(super) struct ValidProblem<'a> {
 
 pub(super) fn check(problem: &Problem) -> Result<ValidProblem<'_>, PlacementError> {
     check_limits(problem)?;
+
     let mut nodes: Vec<&Node> = problem.nodes.iter().collect();
     nodes.sort_by_key(|node| node.node_id);
     let mut pairs = nodes.windows(2);
@@ -96,6 +97,7 @@ pub(super) fn check(problem: &Problem) -> Result<ValidProblem<'_>, PlacementErro
             actual: node.weight,
         });
     }
+
     let mut shards = problem.shards.clone();
     shards.sort_by_key(|shard| shard.shard_id);
     let mut pairs = shards.windows(2);

@@ -16,7 +16,9 @@ const REPLICAS_EXAMINED_MAX: usize = 32;
 /// A target node for a replica, after a replica of another shard has moved away from it.
 pub(super) struct Displacement {
     pub(super) node: NodeAt,
+    /// The shard whose replica leaves `node`.
     other: ShardAt,
+    /// The node to which that replica moves.
     to: NodeAt,
 }
 
@@ -40,11 +42,11 @@ pub(super) fn find(
         (crowd, Reverse(free), *node)
     });
     let mut nodes = nodes.into_iter().take(NODES_EXAMINED_MAX);
-    nodes.find_map(|node| on(layout, shard, node))
+    nodes.find_map(|node| find_on_node(layout, shard, node))
 }
 
 /// Finds a replica on the node that can make way for the shard.
-fn on(layout: &Layout, shard: ShardAt, node: NodeAt) -> Option<Displacement> {
+fn find_on_node(layout: &Layout, shard: ShardAt, node: NodeAt) -> Option<Displacement> {
     let held = layout.nodes[node].held.iter().copied();
     let mut others: Vec<ShardAt> = held
         .filter(|other| layout.has_space_after(shard, node, *other))

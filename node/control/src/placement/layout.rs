@@ -4,6 +4,10 @@
 //! Every change uses [`Layout::add_replica`] or [`Layout::remove_replica`], which update the sums
 //! and indexes.
 //!
+//! The **pressure** of a node is its usage, divided by its weight. A **light** node has a low pressure, and
+//! is a likely target for a replica. The **objective** is the number that the solver lowers: it grows with
+//! the imbalance of the nodes, and with each replica that must be copied.
+//!
 //! Invariants: `usage`, `used_bytes`, `held` and `together` of the nodes are sums over the shards'
 //! `replicas`; a node is in `light` under its current pressure iff it is active.
 
@@ -144,6 +148,7 @@ impl Layout {
         let repair_only = !checked.constraints.rebalance || nodes.iter().any(is_lost);
         let leader_zone = nodes.iter().find(|node| node.zone_rank == 0);
         let leader_zone = leader_zone.map(|node| node.zone);
+
         let mut layout = Layout {
             shards: shard_uses(checked, active),
             replication_factor: checked.replication_factor,
@@ -157,8 +162,9 @@ impl Layout {
             together: vec![0; nodes.len() * nodes.len()],
             nodes,
         };
+
         for node in 0..layout.nodes.len() {
-            layout.list(node);
+            layout.add_to_light(node);
         }
         for shard in 0..layout.shards.len() {
             let pinned = &checked.constraints.pinned;
@@ -237,7 +243,7 @@ impl Layout {
     }
 
     pub(super) fn add_replica(&mut self, shard: ShardAt, node: NodeAt) {
-        self.unlist(node);
+        self.remove_from_light(node);
         let to = &mut self.nodes[node];
         to.used_bytes += u128::from(self.shards[shard].size_bytes);
         for (usage, demand) in to.usage.iter_mut().zip(self.shards[shard].price.demand) {
@@ -251,11 +257,11 @@ impl Layout {
         let replicas = &mut self.shards[shard].replicas;
         let at = replicas.partition_point(|other| *other < node);
         replicas.insert(at, node);
-        self.list(node);
+        self.add_to_light(node);
     }
 
     pub(super) fn remove_replica(&mut self, shard: ShardAt, node: NodeAt) {
-        self.unlist(node);
+        self.remove_from_light(node);
         let from = &mut self.nodes[node];
         from.used_bytes -= u128::from(self.shards[shard].size_bytes);
         for (usage, demand) in from.usage.iter_mut().zip(self.shards[shard].price.demand) {
@@ -267,7 +273,7 @@ impl Layout {
             self.together[node * self.nodes.len() + other] -= 1;
             self.together[other * self.nodes.len() + node] -= 1;
         }
-        self.list(node);
+        self.add_to_light(node);
     }
 
     /// True if the replica `comes` fits on the node once the replica `goes` has left it.
@@ -373,12 +379,13 @@ impl Layout {
             }
             lightest = lightest.or(Some(*pressure));
             zones += 1;
-            self.look_into(*zone, shard, search, &mut best);
+            self.search_zone(*zone, shard, search, &mut best);
         }
         best
     }
 
-    fn look_into(&self, zone: ZoneAt, shard: ShardAt, search: Search, best: &mut Option<Target>) {
+    /// Examines the lightest nodes of a zone, and replaces `best` if one of them is a better target.
+    fn search_zone(&self, zone: ZoneAt, shard: ShardAt, search: Search, best: &mut Option<Target>) {
         let mut lightest = None;
         let mut examined = 0;
         for (pressure, node) in &self.light[zone] {
@@ -404,7 +411,8 @@ impl Layout {
         }
     }
 
-    fn list(&mut self, node: NodeAt) {
+    /// Adds an active node to `light`. The key is its pressure, so remove it before its usage changes.
+    fn add_to_light(&mut self, node: NodeAt) {
         if self.eligibility(node) == PlacementEligibility::Active {
             let zone = self.nodes[node].zone;
             let key = (self.nodes[node].pressure(), node);
@@ -412,7 +420,7 @@ impl Layout {
         }
     }
 
-    fn unlist(&mut self, node: NodeAt) {
+    fn remove_from_light(&mut self, node: NodeAt) {
         if self.eligibility(node) == PlacementEligibility::Active {
             let zone = self.nodes[node].zone;
             let key = (self.nodes[node].pressure(), node);
@@ -420,6 +428,7 @@ impl Layout {
         }
     }
 
+    /// Changes the light nodes of a zone, and keeps `light_zones` in step.
     fn change_zone(
         &mut self,
         zone: ZoneAt,
@@ -448,6 +457,7 @@ fn node_uses(checked: &ValidProblem<'_>) -> Vec<NodeUse> {
     for (at, zone) in zones.values_mut().enumerate() {
         *zone = at;
     }
+
     let scale = scale(checked);
     let node_use = |node: &&super::Node| NodeUse {
         node_id: node.node_id,

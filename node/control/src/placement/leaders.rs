@@ -6,10 +6,13 @@
 //! the numbers at the ends of a chain change. New leaders may change along chains of any length.
 //! When no chain improves the result, no other choice of new leaders is more even.
 //!
+//! For example, node 1 leads three shards, node 2 two and node 3 one. If no shard of node 1 has a replica on
+//! node 3, node 1 hands one to node 2, which hands another one to node 3.
+//!
 //! Only the active replicas with the best rank may become a shard's leader: those on its pinned
 //! nodes, and in the best of the preferred zones. They are balanced among each other.
 //!
-//! Invariants: `leaders` are the sums over the shards' `leader`; every applied chain lowers the sum
+//! Invariants: `shards_of_leader` matches the shards' `leader`; every applied chain lowers the sum
 //! of squares.
 
 use std::collections::VecDeque;
@@ -56,6 +59,7 @@ pub(super) fn choose(layout: &mut Layout) {
 }
 
 impl Leaders<'_> {
+    /// Keeps each previous leader that is healthy, still has its replica, and has the best rank.
     fn retain_valid(&mut self) {
         for shard in 0..self.layout.shards.len() {
             let leader = self.layout.shards[shard].leader.take();
@@ -70,6 +74,7 @@ impl Leaders<'_> {
         }
     }
 
+    /// Gives each shard without a leader the candidate that raises the imbalance least.
     fn fill(&mut self) {
         for shard in 0..self.layout.shards.len() {
             if self.layout.shards[shard].leader.is_some() {
@@ -134,16 +139,16 @@ impl Leaders<'_> {
     fn set(&mut self, shard: ShardAt, node: NodeAt) {
         self.layout.shards[shard].leader = Some(node);
         self.shards_of_leader[node].push(shard);
-        self.count(shard, node, 1);
+        self.count_followers(shard, node, 1);
     }
 
     fn unset(&mut self, shard: ShardAt, node: NodeAt) {
         self.layout.shards[shard].leader = None;
         self.shards_of_leader[node].retain(|other| *other != shard);
-        self.count(shard, node, -1);
+        self.count_followers(shard, node, -1);
     }
 
-    fn count(&mut self, shard: ShardAt, node: NodeAt, by: i32) {
+    fn count_followers(&mut self, shard: ShardAt, node: NodeAt, by: i32) {
         let row = node * self.layout.nodes.len();
         for other in &self.layout.shards[shard].replicas {
             let count = &mut self.follows[row + other];
@@ -196,6 +201,7 @@ impl Leaders<'_> {
         if cheapest >= limit {
             return false;
         }
+
         let Some(chain) = self.chain(from, scope, cheapest..limit, length) else {
             return false;
         };
@@ -215,6 +221,7 @@ impl Leaders<'_> {
         prices: Range<u128>,
         length: usize,
     ) -> Option<Vec<(ShardAt, NodeAt, NodeAt)>> {
+        // A breadth-first search. `way` has, for each reached node, the shard that it takes and its giver.
         let mut way: Vec<Option<(ShardAt, NodeAt)>> = vec![None; self.shards_of_leader.len()];
         let mut queue = VecDeque::from([(from, 0)]);
         let mut best: Option<(u128, NodeAt)> = None;
@@ -233,12 +240,14 @@ impl Leaders<'_> {
                     if best.is_none_or(|(best, _)| price < best) {
                         best = Some((price, taker));
                     }
+                    // No node has a lower price.
                     if price == prices.start {
                         break 'search;
                     }
                 }
             }
         }
+
         let (_, to) = best.filter(|(price, _)| *price < prices.end)?;
         let mut chain = Vec::new();
         let mut taker = to;
@@ -249,6 +258,7 @@ impl Leaders<'_> {
         Some(chain)
     }
 
+    /// The nodes that may take over the leadership of a shard.
     fn takers(&self, shard: ShardAt, scope: Scope) -> Vec<NodeAt> {
         match scope {
             Scope::New if !self.new[shard] => Vec::new(),

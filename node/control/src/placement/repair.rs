@@ -67,6 +67,7 @@ fn order(layout: &Layout) -> Vec<ShardAt> {
     order
 }
 
+/// Adds replicas up to the replication factor, as far as there are targets.
 fn fill(layout: &mut Layout, shard: ShardAt) -> bool {
     let mut changed = false;
     while layout.shards[shard].replicas.len() < layout.replication_factor {
@@ -134,6 +135,7 @@ fn spread(layout: &mut Layout, shard: ShardAt) -> bool {
     changed
 }
 
+/// A replica in the zone with the most replicas, and a target in a zone with at least two fewer.
 fn spreading_move(layout: &Layout, shard: ShardAt) -> Option<(NodeAt, Target)> {
     let crowd = |zone| layout.in_zone(shard, zone, None);
     let crowd_of = |node: &NodeAt| crowd(layout.nodes[*node].zone);

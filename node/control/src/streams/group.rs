@@ -1,4 +1,5 @@
-//! The nodes that are equally good for a client, and whether this node is crowded among them.
+//! Finds the **group** of a client: the nodes that are equally near to it. Also decides whether this node is
+//! **crowded** in that group, which means that it has clearly more streams than the others.
 
 use carillon_core::ids::NodeId;
 
@@ -71,7 +72,7 @@ pub(super) struct Excess {
 /// The nodes that are equally good for a client, as one node sees them.
 #[derive(Debug)]
 pub(super) struct Group {
-    /// The group has this node, and lacks others.
+    /// This node is in the group, and some other nodes are not. So the stream cannot go to every node.
     pub is_bound: bool,
     /// Where streams go, with the share of each node. Empty if they stay.
     pub targets: Vec<(NodeId, f64)>,
@@ -87,6 +88,7 @@ impl Group {
         nodes: &[(NodeId, &NodeReport)],
         random: f64,
     ) -> Self {
+        // If no node is near the client, all nodes are equally good.
         let mut near = nodes.to_vec();
         if nodes.iter().any(|(_, one)| proximity.is_near(&one.zone)) {
             near.retain(|(_, one)| proximity.is_near(&one.zone));
@@ -99,6 +101,7 @@ impl Group {
                 excess: None,
             };
         };
+
         let mut group = Self {
             is_bound: near.len() < nodes.len(),
             targets: Vec::new(),
@@ -116,6 +119,7 @@ impl Group {
         if own < CROWDED_STREAMS_MIN || above <= 0.0 || is_balanced {
             return group;
         }
+
         // Each crowded node divides its excess by what the others lack, so together they overfill
         // none. A node with one stream less would only trade places with this one.
         let lacking = near.iter().filter(|(_, one)| one.streams < own - 1);

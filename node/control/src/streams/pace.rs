@@ -1,5 +1,5 @@
-//! Slows the balancing down while it has no effect: behind a sticky load balancer, or when clients
-//! cannot reach a node.
+//! Slows the balancing of streams down while it has no effect: behind a sticky load balancer, or when
+//! clients cannot reach a node.
 //!
 //! A node balances in **trials**. The first one is slow. After a trial that has changed the numbers
 //! of streams, the next one has the full rate. After any other, the node pauses, each time longer.
@@ -43,6 +43,7 @@ impl Pace {
             (self.trial, self.is_fast) = (None, false);
             return 0;
         };
+
         let is_complete = |trial: &mut Trial| {
             now_s >= trial.since_s + TRIAL_S_MIN && trial.redirects >= TRIAL_REDIRECTS_MIN
         };
@@ -59,6 +60,7 @@ impl Pace {
             }
             self.is_fast = has_succeeded;
         }
+
         if now_s < self.paused_until_s {
             return 0;
         }

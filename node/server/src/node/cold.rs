@@ -40,6 +40,7 @@ impl Node {
         task::spawn(self.clone().collect_segments(collector));
     }
 
+    /// Looks for missing and for damaged segments, while this node leads the meta group.
     async fn scrub_segments(self: Arc<Self>, cold: Arc<ColdTier>) {
         let (config, router) = (&self.config.store, &self.services.router);
         let (interval, rate) = (config.scrub_interval, config.scrub_bytes_per_s.get());
@@ -57,6 +58,7 @@ impl Node {
         );
     }
 
+    /// Deletes the segments that no shard refers to, while this node leads the meta group.
     async fn collect_segments(self: Arc<Self>, collector: SegmentCollector) {
         let interval = collector.interval();
         let mut ticks = interval_at(Instant::now() + interval, interval);

@@ -77,6 +77,7 @@ impl NodeControl for Node {
                 let end = carillon_raft::log_end(self.log.group(GroupId(shard.0)), None).await?;
                 return Ok(Some((replica.group().me().replica, end)));
             }
+
             let Some(local) = self.local.all().get(&shard).copied() else {
                 return Ok(None);
             };
@@ -102,6 +103,8 @@ impl NodeControl for Node {
             else {
                 return Ok(None);
             };
+
+            // The log may hold splits and merges that the state has not applied yet.
             carillon_raft::visit_unapplied(self.log.group(GroupId(shard.0)), applied, |payload| {
                 let batch = is_exclusive_batch(&payload).then(|| BatchReader::new(payload));
                 let command = batch.and_then(|batch| batch.ok()?.next_sized()?.0.ok());
@@ -130,6 +133,7 @@ impl NodeControl for Node {
     }
 
     fn request_restart(&self, boot_id: u64) -> bool {
+        // The id names one run of the process, so a repeated request does not restart the next one.
         let accepted = boot_id == self.watermarks.own().boot_id;
         if accepted {
             self.restart.notify_one();

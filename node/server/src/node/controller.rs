@@ -97,9 +97,9 @@ struct FailedCheckpoint {
 }
 
 impl NodeLiveness {
-    /// Updates the state of a node. A node that never answered this leader counts as unreachable
-    /// since its first check.
-    fn node(
+    /// Records the answer of a node, or its absence. A node that never answered this leader counts as
+    /// unreachable since its first check.
+    fn observe_node(
         &mut self,
         node: NodeId,
         now: Instant,
@@ -118,6 +118,7 @@ impl NodeLiveness {
                 supported: self.supported.get(&node).copied(),
             };
         };
+
         *heard = now;
         let supported = supported_by(status);
         self.supported.insert(node, supported);
@@ -169,17 +170,14 @@ impl Node {
             if self.stopping.load(Ordering::Acquire) {
                 return;
             }
+
             next_check = grid::after(CHECK_INTERVAL);
+            merge_in_progress = false;
             let Some(meta_group) = self.meta_group_if_leader().await else {
-                merge_in_progress = false;
-                *self.liveness.lock().await = NodeLiveness::default();
-                self.blockers.lock().clear();
-                *self.remaining_work.lock() = None;
-                *self.finalize_upgrade_at_ms.lock() = None;
-                self.unreachable.lock().clear();
+                self.clear_controller_state().await;
                 continue;
             };
-            merge_in_progress = false;
+
             changes.borrow_and_update();
             // The plan requires that this state is read before anything is observed.
             let meta = self.cluster().meta();
@@ -188,6 +186,7 @@ impl Node {
             *self.unreachable.lock() = unreachable
                 .map(|(id, node)| (*id, node.unreachable_ms))
                 .collect();
+
             let planned = plan(&meta, &observed);
             *self.remaining_work.lock() = Some(remaining_work(&meta, &planned));
             *self.finalize_upgrade_at_ms.lock() = planned.finalize_upgrade_at.map(|at| at.0);
@@ -195,31 +194,51 @@ impl Node {
             if !meta.moves.is_empty() || !meta.splits.is_empty() {
                 next_check = tokio::time::Instant::now() + CHECK_INTERVAL_MOVING;
             }
+
             let event = reachability_step(&meta, &observed);
             for step in planned.steps.into_iter().chain(event) {
-                let what = format!("{step:?}");
-                let (before, after) = points(&step);
-                let (limit, is_merge_step) = if step.is_merge_step() {
-                    (MERGE_STEP_TIMEOUT, true)
-                } else {
-                    (STEP_TIMEOUT, false)
-                };
-                failpoint::hit(before);
-                let done = tokio::time::timeout(limit, self.run_step(step, &meta_group));
-                let done = done.await;
-                failpoint::hit(after);
-                match done {
-                    Ok(Ok(())) => {
-                        merge_in_progress |= is_merge_step;
-                        tracing::info!(step = what, "controller step done");
-                    }
-                    Ok(Err(reason)) => {
-                        tracing::info!(step = what, error = reason, "controller step failed")
-                    }
-                    Err(_) => tracing::warn!(step = what, "controller step timed out; will retry"),
-                }
+                let is_merge_step = step.is_merge_step();
+                let succeeded = self.try_step(step, &meta_group).await;
+                merge_in_progress |= is_merge_step && succeeded;
             }
         }
+    }
+
+    /// Discards what this node has observed and planned, because it does not lead the meta group.
+    async fn clear_controller_state(&self) {
+        *self.liveness.lock().await = NodeLiveness::default();
+        self.blockers.lock().clear();
+        *self.remaining_work.lock() = None;
+        *self.finalize_upgrade_at_ms.lock() = None;
+        self.unreachable.lock().clear();
+    }
+
+    /// Runs a step within its time limit, and returns whether it succeeded. A failure is only logged,
+    /// because the next check plans again from what it observes.
+    async fn try_step(&self, step: Step, meta_group: &Replica) -> bool {
+        let what = format!("{step:?}");
+        let (before, after) = failpoints(&step);
+        let limit = if step.is_merge_step() {
+            MERGE_STEP_TIMEOUT
+        } else {
+            STEP_TIMEOUT
+        };
+
+        failpoint::hit(before);
+        let outcome = tokio::time::timeout(limit, self.run_step(step, meta_group)).await;
+        failpoint::hit(after);
+
+        match outcome {
+            Ok(Ok(())) => {
+                tracing::info!(step = what, "controller step done");
+                return true;
+            }
+            Ok(Err(reason)) => {
+                tracing::info!(step = what, error = reason, "controller step failed")
+            }
+            Err(_) => tracing::warn!(step = what, "controller step timed out; will retry"),
+        }
+        false
     }
 
     /// The blockers of the controller at its last check. Empty unless this node leads the meta
@@ -238,6 +257,7 @@ impl Node {
         let meta_group = self.meta_group_if_leader().await?;
         let (meta, node) = (self.cluster().meta(), NodeId(request.node_id));
         let observed = self.observe(&meta, &meta_group).await;
+
         let purpose = match request.target_state() {
             NodeState::Draining => Some(DrainPurpose::Restart),
             NodeState::Decommissioning => Some(DrainPurpose::Decommission),
@@ -245,6 +265,7 @@ impl Node {
         };
         let violations = purpose.map(|purpose| drain_violations(&meta, &observed, node, purpose));
         let violations = violations.unwrap_or_default();
+
         let status = drain_status(&meta, &observed, node);
         Some(GetDrainResponse {
             replicas_remaining: status.replicas_remaining,
@@ -287,57 +308,33 @@ impl Node {
         matches!(confirmed.await, Ok(Ok(()))).then_some(replica)
     }
 
+    /// Asks all nodes for their status, and combines the answers into the input of the plan.
     async fn observe(&self, meta: &MetaState, meta_group: &Replica) -> ClusterObservation {
         let mut statuses = self.calls.statuses().await;
         statuses.insert(self.config.node(), Some(self.status()));
         let now = Instant::now();
+
         let mut liveness = self.liveness.lock().await;
         let nodes = statuses
             .iter()
-            .map(|(node, status)| (*node, liveness.node(*node, now, status.as_ref())))
+            .map(|(node, status)| (*node, liveness.observe_node(*node, now, status.as_ref())))
             .collect();
         let next_version_ms = liveness.next_version_ms(meta, now);
-        let mut leader_reports: BTreeMap<ShardId, (u64, ShardObservation)> = BTreeMap::new();
-        for (node, status) in &statuses {
-            for replica in status.iter().flat_map(|status| &status.replicas) {
-                let shard = ShardId(replica.shard_id);
-                let Some((term, observed)) = observe_shard(*node, replica) else {
-                    continue;
-                };
-                // After a recovery, remaining replicas of the old Raft group may still consider
-                // themselves leader.
-                let recovery = meta.recoveries.get(&shard);
-                let new = recovery.map(|recovery| recovery.to.replica_id.0);
-                if new.is_some() && new != replica.status.map(|status| status.replica_id) {
-                    continue;
-                }
-                // A node that was partitioned may still consider itself leader: the highest term
-                // wins.
-                if shard != META_SHARD
-                    && leader_reports
-                        .get(&shard)
-                        .is_none_or(|known| known.0 < term)
-                {
-                    leader_reports.insert(shard, (term, observed));
-                }
-            }
-        }
+
+        let mut shards = observe_leaders(meta, &statuses);
         // A recently started leader has measured little load, so use the highest value of all
         // replicas.
-        let replicas = statuses
-            .values()
-            .flatten()
-            .flat_map(|status| &status.replicas);
-        for (shard_id, status) in
-            replicas.filter_map(|replica| Some((replica.shard_id, replica.status?)))
-        {
-            if let Some((_, observed)) = leader_reports.get_mut(&ShardId(shard_id)) {
+        for replica in all_replicas(&statuses) {
+            if let Some(status) = replica.status
+                && let Some(observed) = shards.get_mut(&ShardId(replica.shard_id))
+            {
                 observed.load_per_second = observed.load_per_second.max(status.commands_per_s);
             }
         }
-        for (shard, (_, observed)) in &mut leader_reports {
+        for (shard, observed) in &mut shards {
             observed.load_per_second = liveness.loads.smoothed(*shard, observed.load_per_second);
         }
+
         let failed = liveness.failed_checkpoint.as_ref();
         let failed = failed.filter(|failed| now < failed.at + failed.pause);
         let archive_blocker = if self.archive.is_failing() {
@@ -346,44 +343,20 @@ impl Node {
             failed.map(|failed| failed.error.clone())
         };
         drop(liveness);
-        let replicas = statuses
-            .values()
-            .flatten()
-            .flat_map(|status| &status.replicas);
-        let voters = replicas
-            .clone()
-            .filter(|replica| replica.shard_id != META_SHARD.0)
-            .filter_map(|replica| replica.status)
-            .filter(|status| {
-                matches!(
-                    status.role(),
-                    RoleStatus::Leader | RoleStatus::Follower | RoleStatus::Candidate
-                )
-            })
-            .map(|status| ReplicaId(status.replica_id))
-            .collect();
-        let prepared_replicas = replicas
-            .filter(|replica| replica.persisted_merge_id > 0)
-            .filter_map(|replica| {
-                let id = ReplicaId(replica.status?.replica_id);
-                Some((id, MergeId(replica.persisted_merge_id)))
-            })
-            .collect();
-        let shards = leader_reports
-            .into_iter()
-            .map(|(shard, (_, observed))| (shard, observed));
+
         ClusterObservation {
             now: clock::now(),
             nodes,
-            shards: shards.collect(),
-            prepared_replicas,
-            voters,
+            shards,
+            prepared_replicas: prepared_replicas(&statuses).collect(),
+            voters: running_voters(&statuses).collect(),
             next_version_ms,
             archive_blocker,
             meta: observe_meta(self.config.node(), meta_group),
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of step")]
     async fn run_step(&self, step: Step, meta_group: &Replica) -> Result<(), String> {
         match step {
             Step::Propose(mut command) => {
@@ -406,7 +379,8 @@ impl Node {
                 config,
             } => {
                 let change = Change::AddLearner(replica_to_proto(raft_replica(&replica)));
-                self.change(shard_id, leader, change, config).await
+                self.change_at_leader(shard_id, leader, change, config)
+                    .await
             }
             Step::RemoveLearner {
                 shard_id,
@@ -415,7 +389,8 @@ impl Node {
                 config,
             } => {
                 let change = Change::RemoveLearner(replica_to_proto(raft_replica(&replica)));
-                self.change(shard_id, leader, change, config).await
+                self.change_at_leader(shard_id, leader, change, config)
+                    .await
             }
             Step::ChangeVoters {
                 shard_id,
@@ -429,7 +404,8 @@ impl Node {
                     .map(replica_to_proto)
                     .collect();
                 let change = Change::Voters(RaftVoters { voters });
-                self.change(shard_id, leader, change, config).await
+                self.change_at_leader(shard_id, leader, change, config)
+                    .await
             }
             Step::Split {
                 shard_id,
@@ -442,7 +418,7 @@ impl Node {
                 };
                 let client = self.calls.client(leader);
                 let client = client.map_err(|error| error.to_string())?;
-                done(client.split_shard(request).await)
+                step_outcome(client.split_shard(request).await)
             }
             Step::PrepareMerge {
                 shard_id,
@@ -450,20 +426,19 @@ impl Node {
                 merge_id,
             } => {
                 let (client, request) = self.merge_call(leader, shard_id, merge_id)?;
-                done(client.prepare_merge(request).await)
+                step_outcome(client.prepare_merge(request).await)
             }
             Step::PersistPreparedMerge {
                 shard_id,
                 nodes,
                 merge_id,
             } => {
-                let keep = nodes.into_iter().map(async |node| {
+                let calls = nodes.into_iter().map(async |node| {
                     let (client, request) = self.merge_call(node, shard_id, merge_id)?;
-                    done(client.persist_prepared_merge(request).await)
+                    step_outcome(client.persist_prepared_merge(request).await)
                         .map_err(|why| format!("node {node}: {why}"))
                 });
-                let kept = join_all(keep).await;
-                kept.into_iter().collect()
+                join_all(calls).await.into_iter().collect()
             }
             Step::RollbackMerge {
                 shard_id,
@@ -471,7 +446,7 @@ impl Node {
                 merge_id,
             } => {
                 let (client, request) = self.merge_call(leader, shard_id, merge_id)?;
-                done(client.rollback_merge(request).await)
+                step_outcome(client.rollback_merge(request).await)
             }
             Step::CommitMerge {
                 shard_id,
@@ -479,7 +454,7 @@ impl Node {
                 merge_id,
             } => {
                 let (client, request) = self.merge_call(leader, shard_id, merge_id)?;
-                done(client.commit_merge(request).await)
+                step_outcome(client.commit_merge(request).await)
             }
             Step::TransferLeader { shard_id, from, to } => {
                 let (shard_id, target_node_id) = (shard_id.0, to.0);
@@ -488,7 +463,7 @@ impl Node {
                     target_node_id,
                 };
                 let client = self.calls.client(from).map_err(|error| error.to_string())?;
-                done(client.transfer_leader(request).await)
+                step_outcome(client.transfer_leader(request).await)
             }
             Step::MetaAddLearner { node_id, config } => {
                 let change = MembershipChange::AddLearner(meta_member(node_id));
@@ -508,9 +483,10 @@ impl Node {
         }
     }
 
-    /// Writes a checkpoint of the log archive if the command needs one. Before a merge is committed,
-    /// the archive needs the log of the absorbed shard. A checkpoint before its preparation shows
-    /// that this will be fast.
+    /// Writes a checkpoint of the log archive before `PrepareMerge` and before `CommitMerge`.
+    ///
+    /// The archive needs the log of the absorbed shard before the merge is committed, and clients wait
+    /// meanwhile. The checkpoint before the preparation shows that the second one will be fast.
     async fn archive_before_merge(&self, command: &mut MetaCommand) -> Result<(), String> {
         let prepared_at = match command {
             MetaCommand::PrepareMerge(prepare) => Some(&mut prepare.at),
@@ -530,6 +506,7 @@ impl Node {
             Ok(Err(error)) => format!("has failed: {error:#}"),
             Err(_) => format!("took over {MERGE_CHECKPOINT_TIMEOUT:?}"),
         };
+
         let error = format!("a checkpoint of the log archive {error}");
         let mut liveness = self.liveness.lock().await;
         let last = liveness.failed_checkpoint.as_ref();
@@ -557,7 +534,7 @@ impl Node {
     }
 
     /// Changes the replicas of a shard's Raft group through its leader.
-    async fn change(
+    async fn change_at_leader(
         &self,
         shard: ShardId,
         leader: NodeId,
@@ -573,7 +550,7 @@ impl Node {
             .calls
             .client(leader)
             .map_err(|error| error.to_string())?;
-        done(client.change_replicas(request).await)
+        step_outcome(client.change_replicas(request).await)
     }
 }
 
@@ -583,7 +560,8 @@ fn drain_phase(step: DrainStep) -> DrainPhase {
     })
 }
 
-fn done<T>(answer: Result<T, Status>) -> Result<(), String> {
+/// Reduces the answer of another node to success or the text of its error.
+fn step_outcome<T>(answer: Result<T, Status>) -> Result<(), String> {
     answer
         .map(drop)
         .map_err(|status| status.message().to_owned())
@@ -599,7 +577,7 @@ async fn change_meta(
 }
 
 /// The failpoints before and after each kind of step, for tests.
-fn points(step: &Step) -> (&'static str, &'static str) {
+fn failpoints(step: &Step) -> (&'static str, &'static str) {
     match step {
         Step::Propose(MetaCommand::StartMove(_)) => ("controller.start", "controller.started"),
         Step::AddLearner { .. } => ("controller.learner", "controller.learner_added"),
@@ -644,6 +622,69 @@ fn points(step: &Step) -> (&'static str, &'static str) {
     }
 }
 
+/// The status of each node. `None`: the node has not answered.
+type Statuses = BTreeMap<NodeId, Option<StatusResponse>>;
+
+fn all_replicas(statuses: &Statuses) -> impl Iterator<Item = &ShardReplica> {
+    let answers = statuses.values().flatten();
+    answers.flat_map(|status| &status.replicas)
+}
+
+/// The replicas that consider themselves voters, except those of the meta group.
+fn running_voters(statuses: &Statuses) -> impl Iterator<Item = ReplicaId> {
+    all_replicas(statuses)
+        .filter(|replica| replica.shard_id != META_SHARD.0)
+        .filter_map(|replica| replica.status)
+        .filter(|status| {
+            matches!(
+                status.role(),
+                RoleStatus::Leader | RoleStatus::Follower | RoleStatus::Candidate
+            )
+        })
+        .map(|status| ReplicaId(status.replica_id))
+}
+
+/// The replicas whose preparation for a merge is on disk, each with that merge.
+fn prepared_replicas(statuses: &Statuses) -> impl Iterator<Item = (ReplicaId, MergeId)> {
+    all_replicas(statuses)
+        .filter(|replica| replica.persisted_merge_id > 0)
+        .filter_map(|replica| {
+            let id = ReplicaId(replica.status?.replica_id);
+            Some((id, MergeId(replica.persisted_merge_id)))
+        })
+}
+
+/// Each shard as its current leader reports it. Shards without a leader, and the meta group, are missing.
+fn observe_leaders(meta: &MetaState, statuses: &Statuses) -> BTreeMap<ShardId, ShardObservation> {
+    let mut reports: BTreeMap<ShardId, (u64, ShardObservation)> = BTreeMap::new();
+    for (node, status) in statuses {
+        for replica in status.iter().flat_map(|status| &status.replicas) {
+            let shard = ShardId(replica.shard_id);
+            let Some((term, observed)) = observe_shard(*node, replica) else {
+                continue;
+            };
+
+            // After a recovery, remaining replicas of the old Raft group may still consider
+            // themselves leader.
+            let recovery = meta.recoveries.get(&shard);
+            let new = recovery.map(|recovery| recovery.to.replica_id.0);
+            if new.is_some() && new != replica.status.map(|status| status.replica_id) {
+                continue;
+            }
+
+            // A node that was partitioned may still consider itself leader: the highest term wins.
+            let is_newest = reports.get(&shard).is_none_or(|known| known.0 < term);
+            if shard != META_SHARD && is_newest {
+                reports.insert(shard, (term, observed));
+            }
+        }
+    }
+    let reports = reports.into_iter();
+    reports
+        .map(|(shard, (_, observed))| (shard, observed))
+        .collect()
+}
+
 /// The status that a leader reports about its Raft group, with its term.
 fn observe_shard(leader: NodeId, replica: &ShardReplica) -> Option<(u64, ShardObservation)> {
     let GroupStatus {
@@ -659,6 +700,7 @@ fn observe_shard(leader: NodeId, replica: &ShardReplica) -> Option<(u64, ShardOb
         let placed = replicas.iter().copied().map(replica_from_proto);
         placed.map(replica_of).collect()
     };
+
     let within = ANSWERS_WITHIN.as_millis() as u64;
     let followers = followers.iter().map(|follower| {
         let observed = FollowerObservation {
@@ -673,6 +715,7 @@ fn observe_shard(leader: NodeId, replica: &ShardReplica) -> Option<(u64, ShardOb
         };
         (ReplicaId(follower.replica_id), observed)
     });
+
     let observed = ShardObservation {
         leader,
         config: log_position_from_proto(*config),

@@ -135,6 +135,8 @@ pub(super) async fn open(
     let Some(damage) = damage_in(&error) else {
         return Err(error);
     };
+
+    // The failed attempt may have replaced the configured id.
     config.node_id = configured;
     let rebuilt = rebuild(config, dialer, &damage).await;
     rebuilt.with_context(|| {
@@ -197,6 +199,7 @@ pub(super) async fn exit_when_deleted(data_dir: PathBuf) {
     }
 }
 
+/// Opens the store, the log and the identity, and checks that they fit each other and the cluster.
 async fn open_checked(
     config: &mut Config,
     dialer: &Dialer,
@@ -216,6 +219,7 @@ async fn open_checked(
         anyhow::ensure!(accepts_data_loss, IdentityError::Revoked { node });
         files::set_revoked(&config.data_dir, false)?;
     }
+
     let store = open_store(config)?;
     let mut log_options = config.log.options(&config.data_dir);
     log_options.accepts_lost_end = accepts_data_loss;
@@ -224,6 +228,7 @@ async fn open_checked(
     let record = local::read(&store)?;
     let watermarks = Watermarks::open(log.clone(), &store, record.version, accepts_data_loss)?;
     let watermarks = Arc::new(watermarks);
+
     let node = match &config.join {
         Some(cluster) => join(&store, config, cluster, dialer).await?,
         None => successor(&store, config.node())?,
@@ -231,6 +236,7 @@ async fn open_checked(
     config.node_id = node.0;
     let identity = Identity::open(store.clone(), config, dialer.clone())?;
     identity.check_with_peers(config, &watermarks).await?;
+
     Ok(NodeData {
         local: Arc::new(LocalReplicas::new(
             store.clone(),
@@ -244,9 +250,12 @@ async fn open_checked(
     })
 }
 
+/// Joins the cluster under a new id, and sets the damaged data aside. The record of the damage stays until
+/// the end, so the next start repeats an interrupted rebuild.
 async fn rebuild(config: &Config, dialer: &Dialer, damage: &Damage) -> anyhow::Result<()> {
     tracing::error!(%damage, "the data of this node is damaged; asking the cluster to rebuild it");
     let admission = join_as_replacement(config, dialer, damage).await?;
+
     let data = &config.data_dir;
     damage.write(data).context("cannot record the damage")?;
     replaced::set_aside(config, admission.node())?;
@@ -279,9 +288,34 @@ fn empty_directories(paths: impl Iterator<Item = PathBuf>) -> anyhow::Result<()>
     Ok(())
 }
 
+/// Whether a directory has entries other than the data that a rebuild has set aside.
 fn has_files(directory: &Path) -> bool {
     let mut files = fs::read_dir(directory).into_iter().flatten().flatten();
     files.any(|file| file.file_name() != REPLACED)
+}
+
+/// Prepares `store.warm_dir`, if it is configured. `state_dir` is the store's directory in `data_dir`.
+fn warm_tier(config: &Config, state_dir: &Path) -> anyhow::Result<Option<WarmTier>> {
+    let Some(dir) = &config.store.warm_dir else {
+        return Ok(None);
+    };
+    permissions::create_private(dir)
+        .with_context(|| format!("cannot prepare store.warm_dir {}", dir.display()))?;
+
+    // A new store would delete the files on the warm disk as garbage.
+    let path = dir.join(STATE);
+    anyhow::ensure!(
+        !has_files(&path) || has_files(state_dir),
+        "store.warm_dir {} has state, but data_dir {} has none: mount the disk that \
+         belongs to it, or empty store.warm_dir for a new node",
+        dir.display(),
+        config.data_dir.display()
+    );
+    Ok(Some(WarmTier {
+        path,
+        hot_bytes: config.store.hot_bytes,
+        rewritten_after: WARM_REWRITTEN_AFTER,
+    }))
 }
 
 fn open_store(config: &Config) -> anyhow::Result<Store> {
@@ -291,33 +325,15 @@ fn open_store(config: &Config) -> anyhow::Result<Store> {
     options.block_cache_bytes = config.store.block_cache_bytes;
     options.shard_cache_bytes = config.store.shard_cache_bytes - config.store.list_cache_bytes();
     options.compaction_rate_bytes_per_second = config.store.compaction_rate_bytes_per_s;
-    options.warm = match &config.store.warm_dir {
-        None => None,
-        Some(dir) => {
-            permissions::create_private(dir)
-                .with_context(|| format!("cannot prepare store.warm_dir {}", dir.display()))?;
-            let path = dir.join(STATE);
-            // The store would delete the files as garbage.
-            anyhow::ensure!(
-                !has_files(&path) || has_files(&options.path),
-                "store.warm_dir {} has state, but data_dir {} has none: mount the disk that \
-                 belongs to it, or empty store.warm_dir for a new node",
-                dir.display(),
-                data.display()
-            );
-            Some(WarmTier {
-                path,
-                hot_bytes: config.store.hot_bytes,
-                rewritten_after: WARM_REWRITTEN_AFTER,
-            })
-        }
-    };
+    options.warm = warm_tier(config, &options.path)?;
+
     // RocksDB would create its directories, but not sync their parents.
     let warm = options.warm.as_ref().map(|warm| &warm.path);
     for directory in std::iter::once(&options.path).chain(warm) {
         carillon_log::directory::create(directory)
             .with_context(|| format!("cannot create {}", directory.display()))?;
     }
+
     options.failpoint = carillon_log::failpoint::hit;
     // After its first bad block a node starts again, and serves without compactions and leaderships.
     // Only a node that fails even so stays down until its rebuild.
@@ -328,6 +344,7 @@ fn open_store(config: &Config) -> anyhow::Result<Store> {
         }
         die(error)
     });
+
     let opened = Store::open(&options);
     // A disk that is not mounted is no damage.
     if let (Err(error), Some(warm)) = (&opened, warm)

@@ -33,23 +33,25 @@ impl Node {
                 }
                 continue;
             }
+
             let spread = self.config.clients.drain_time;
             tracing::info!(drain_time = ?spread, "draining: disconnecting clients");
             sessions.begin_drain(spread);
             // After disconnecting the clients, wait until the node's state changes.
-            let told = async {
+            let disconnect = async {
                 self.wait_until_leaders_have_moved().await;
                 self.gateway.move_clients(spread).await;
                 std::future::pending::<()>().await;
             };
             tokio::select! {
-                () = told => {}
+                () = disconnect => {}
                 changed = changed => if changed.is_err() { return },
             }
         }
     }
 
-    /// The other nodes resume their subscriptions at the new leaders before they get more devices.
+    /// Waits briefly until this node leads nothing. The other nodes can then resume their subscriptions at
+    /// the new leaders before they get more devices.
     async fn wait_until_leaders_have_moved(&self) {
         let deadline = Instant::now() + LEADERS_WAIT_MAX;
         for replica in self.replicas().all() {

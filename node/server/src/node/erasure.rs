@@ -48,12 +48,14 @@ impl Node {
         for user in &request.user_ids {
             recent_errors::erase_user(user);
         }
+
         let compacts = !request.skip_compaction;
         ensure!(!compacts || self.disk_monitor.accepts_commands(), DISK_FULL);
         ensure!(
             !compacts || !self.has_unerasable_data(),
             "it has damaged or left-out data, which it cannot rewrite; repeat this when `carillon admin status` shows no damaged or lost node"
         );
+
         let replicas = self.catch_up_with_erasure().await?;
         if let Some(search) = &self.services.search {
             let erased = search.erase_senders(request.user_ids, compacts).await;
@@ -89,6 +91,7 @@ impl Node {
                 *known = applied.unwrap_or(0).max(*known);
             }
         }
+
         let mut replicas = Vec::new();
         for replica in self.replicas().all() {
             let shard = replica.shard();
@@ -112,6 +115,7 @@ impl Node {
                 "the log archive still needs the log of shard {}; see `carillon admin status`",
                 shard.0
             );
+
             // Followers may still need the later entries.
             let retention = Retention {
                 after: index,
@@ -130,6 +134,7 @@ impl Node {
                 shard.0
             );
         }
+
         let log = self.log.clone();
         Ok(task::run_blocking(move || log.rewrite_all()).await??)
     }
@@ -141,6 +146,7 @@ impl Node {
             becomes_true(|| !self.store.has_snapshot_before(sequence)).await,
             "a backup or a snapshot for another node still reads the old state; wait until it ends"
         );
+
         let steps = 1 + self.store.stats().table_bytes / STEP_BYTES;
         let slots = SLOTS.div_ceil(u16::try_from(steps).unwrap_or(SLOTS));
         for first in (0..SLOTS).step_by(slots.into()) {

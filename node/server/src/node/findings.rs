@@ -1,4 +1,5 @@
-//! Keeps the findings and the progress of the scrub across restarts.
+//! Keeps the findings and the progress of the scrub across restarts. The scrub is the background check of
+//! all stored data.
 //!
 //! Owner of the state: the directory `scrub/` of the data directory, which a rebuild empties.
 //! Invariant: the node checks each stored finding again, so a wrong or lost file does no harm.
@@ -32,9 +33,13 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// A part of the scrub with its own schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Decode, Encode)]
 pub(super) enum Pass {
+    /// Checks the checksums of this node's log and state.
     OwnData = 1,
+    /// Compares the replicas of each shard.
     Replicas = 2,
+    /// Lists the store of the cold tier.
     MissingSegments = 3,
+    /// Reads the segments of the cold tier.
     DamagedSegments = 4,
 }
 

@@ -111,7 +111,7 @@ async fn metrics(State((node, last)): State<MetricsState>) -> Response {
 
 /// Answers 200 when this node serves clients, else 503 with the reason.
 async fn ready(State(node): State<Arc<Node>>) -> Response {
-    match node.not_ready_yet() {
+    match node.unready_reason_for_probes() {
         None => "ready\n".into_response(),
         Some(waits_for) => {
             (StatusCode::SERVICE_UNAVAILABLE, format!("{waits_for}\n")).into_response()

@@ -38,6 +38,7 @@ impl Node {
                 replica.group().defer_elections(is_unfit);
                 is_unfit
             });
+
             // The controller would take the leaderships away from a draining node again.
             let meta = self.cluster().meta();
             let may_lead = |status: &StatusResponse| {
@@ -69,7 +70,7 @@ impl Node {
         accepts: impl Fn(&StatusResponse) -> bool,
     ) {
         let me = self.config.node();
-        // `None`: the node gets no leadership.
+        // Each node is asked once. `None`: the node gets no leadership.
         let mut statuses: BTreeMap<NodeId, Option<StatusResponse>> = BTreeMap::new();
         let mut transferred: BTreeMap<NodeId, u32> = BTreeMap::new();
         for replica in replicas {
@@ -79,6 +80,7 @@ impl Node {
             if !replica.is_leader() && !has_stopped {
                 continue;
             }
+
             let others = own.voters.iter().map(|voter| voter.node);
             let mut targets = Vec::new();
             for node in others.filter(|node| *node != me && self.cluster().is_up(*node)) {
@@ -87,11 +89,12 @@ impl Node {
                     new.insert(status.filter(|status| accepts(status)));
                 }
                 let status = statuses[&node].as_ref();
-                if let Some(status) = status.filter(|status| applies(status, shard)) {
+                if let Some(status) = status.filter(|status| has_working_replica(status, shard)) {
                     let added = transferred.get(&node).copied().unwrap_or(0);
                     targets.push((leader_count(status) + added, node));
                 }
             }
+
             targets.sort_unstable();
             let shard = shard.0;
             for (_, node) in targets {
@@ -120,7 +123,7 @@ impl Node {
 }
 
 /// Whether a node has a replica of the shard that has not stopped at an entry.
-pub(super) fn applies(status: &StatusResponse, shard: ShardId) -> bool {
+pub(super) fn has_working_replica(status: &StatusResponse, shard: ShardId) -> bool {
     let mut replicas = status.replicas.iter();
     replicas.any(|replica| replica.shard_id == shard.0 && replica.failed_entry.is_none())
 }

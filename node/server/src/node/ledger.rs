@@ -1,5 +1,7 @@
-//! The work on the ledger: each node uploads the entries of its shards, and the leader of the meta
-//! group applies the ledger after a restore.
+//! Runs the work on the ledger: a record in an object store of changes to accounts, such as erasures and
+//! bans. Without it, the restore of an older backup would undo them.
+//!
+//! Each node uploads the entries of its shards. After a restore, the leader of the meta group applies them.
 //!
 //! Has no state: the shards have the entries, and the meta group has the step of the restore.
 

@@ -1,5 +1,5 @@
 //! The local part of merges: makes the prepared shard durable, and ends replicas that were merged
-//! into their neighbour.
+//! into their neighbour. The left shard of a merge survives, and absorbs the right one.
 //!
 //! Has no state. Invariants: a prepared shard is reported as persisted only when it is durable, and
 //! when no replica of the absorbing shard can be built from the start of its log; the log of a
@@ -29,6 +29,7 @@ impl Node {
         if left.merges().absorbed >= merge.merge_id {
             return Ok(());
         }
+
         let right = self.replicas().get(merge.absorbed_shard_id);
         let right = right.ok_or(MergeStepError::NoReplica)?;
         right.wait_until_prepared(merge.merge_id).await?;
@@ -38,6 +39,7 @@ impl Node {
         if !is_ready_for(&left, &right) {
             return Err(MergeStepError::NotReady);
         }
+
         let flusher = self.flusher.clone();
         let flushed = task::run_blocking(move || flusher.flush_now()).await;
         match flushed {
@@ -82,6 +84,7 @@ impl Node {
         if !left.group().status().learners.is_empty() {
             return Err(MergeStepError::NotReady);
         }
+
         let right = self.replicas().get(merge.absorbed_shard_id);
         let load = right.map_or(0, |right| right.load_per_second());
         left.commit_merge(merge.merge_id, merge.absorbed_shard_id, slots)

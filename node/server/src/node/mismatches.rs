@@ -1,5 +1,8 @@
-//! Compares the configuration of this node with the origin and the stores that the cluster has
-//! recorded (decision 0114).
+//! Compares the configuration of this node with what the cluster has recorded (decision 0114): the backup
+//! that it began from, and the object stores of its cold tier and its media.
+//!
+//! For example, an operator changes `cold.store` without copying the segments. The node then reports a
+//! problem, and treats the new store as **foreign**: it only reads there.
 //!
 //! Has no state besides its problems. Invariants: a node changes nothing in a store with another URL
 //! than the recorded one; a recorded store is replaced only by one that has its data, unless an
@@ -30,8 +33,9 @@ const ERROR_CHARS_MAX: usize = 200;
 
 /// What a node knows of a store that is not the recorded one.
 enum Finding {
-    /// With the reason.
+    /// The check has no result yet, for this reason.
     Unchecked(String),
+    /// The shards refer to data that the store does not have.
     LacksData,
     /// The store has the data, but the leader of the meta group has not recorded it.
     Unrecorded,
@@ -136,6 +140,7 @@ impl Node {
         loop {
             let lacks_data = self.lacks_data(kind, recorded).await;
             match &lacks_data {
+                // An earlier result stays in place while the store does not answer.
                 Err(_) if has_result => {}
                 Err(error) => {
                     let error = format!("{error:#}").chars().take(ERROR_CHARS_MAX).collect();
@@ -149,6 +154,7 @@ impl Node {
                 Ok(false) => self.set_store_problem(kind, None),
             }
             has_result |= lacks_data.is_ok();
+
             let has_data = matches!(lacks_data, Ok(false));
             if has_data
                 && let Some(own) = own
@@ -156,6 +162,8 @@ impl Node {
             {
                 self.record_store(kind, own, Some(recorded)).await;
             }
+
+            // After a passed check, wait longer, unless this node leads and can record its store.
             grid::sleep(RETRY_INTERVAL).await;
             let next = Instant::now() + RECHECK_INTERVAL;
             while has_data && Instant::now() < next {

@@ -1,14 +1,20 @@
-//! Runs a node from start to stop: opens the data on disk (`data`), joins or creates the cluster, and starts
-//! the replicas that the shard map (`replicas`) or splits (`split_replicas`) place here. It ends
-//! merged replicas (`merge_cleanup`), serves clients (`serve`, `http`, `status`), and transfers
-//! leaderships (`preferred_leaders`, `disk_pressure`, `partial_partitions`, `leader_transfers`). Other
-//! nodes control it through `control`. While it leads the meta group it runs the controller
-//! (`controller`). It checks data in the background (`scrub`, `findings`), reports what is wrong
-//! (`problems`, `mismatches`), records unsafe recoveries (`rewind`), and fetches the keys of identity
-//! providers (`token_keys`). It remembers its last hour (`history`), its `last_backup`, and the `skips`
-//! of log entries. After a rebuild it keeps the `replaced` data for a while.
-//! It writes and applies the `ledger`.
-//! It ends with a graceful stop (`shutdown`).
+//! Runs a node from start to stop. `run_until` has the order of the steps, and each module has one duty:
+//!
+//! - **Start:** `data` checks the disks, `open` builds the components, and `restore` fetches a backup.
+//! - **Replicas:** `replicas` starts and deletes them as the shard map says, and `local` records them.
+//!   `split_replicas` and `merge_cleanup` follow splits and merges.
+//! - **Ports:** `serve`, `http` and `status` answer clients and operators. `control` answers other nodes.
+//! - **Leaderships:** `preferred_leaders`, `disk_pressure`, `partial_partitions` and `leader_transfers`
+//!   move them to better nodes.
+//! - **The cluster:** `controller` runs while this node leads the meta group.
+//! - **Checks:** `scrub` reads the data in the background, and `findings` saves the results. `problems`
+//!   and `mismatches` report what is wrong.
+//! - **Repairs:** `rewind` records unsafe recoveries, `skips` records skipped log entries, and `replaced`
+//!   keeps damaged data for a while after a rebuild.
+//! - **Records:** `history` keeps the metrics of the last hour, and `last_backup` the latest backup.
+//!   `ledger` uploads changes of accounts, and applies them after a restore.
+//! - **Tokens:** `token_keys` fetches the keys of identity providers.
+//! - **Stop:** `shutdown`.
 //!
 //! Owner of the state: [`Node`] has the components; each component owns its state.
 
@@ -31,6 +37,7 @@ mod markers;
 mod media;
 mod merge_cleanup;
 mod mismatches;
+mod open;
 mod partial_partitions;
 mod preferred_leaders;
 mod problems;
@@ -46,6 +53,7 @@ mod split_replicas;
 mod status;
 mod token_keys;
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -54,61 +62,41 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use carillon_backup::{Archive, NodeContext, run_log_archiver, run_roles};
 use carillon_clock as clock;
-use carillon_cold::ColdTier;
-use carillon_config::reserve::Reserve;
 use carillon_config::{Config, Mode};
 use carillon_control::controller::Blocker;
 use carillon_control::map::{META_SHARD, RecordRewind};
-use carillon_control::placement::Zone;
-use carillon_control::streams::{NodeReport, Scheduler};
 use carillon_core::ids::{NodeId, ShardId};
-use carillon_gateway::limits::Limits;
-use carillon_gateway::{Features, Gateway, GatewayMetrics, GatewayOptions};
-use carillon_media::{Files, Media};
+use carillon_gateway::Gateway;
+use carillon_media::Media;
 use carillon_peer::Peers;
 use carillon_ports::connections::Connections;
 use carillon_ports::http::bind;
-use carillon_ports::overload::OverloadMonitor;
 use carillon_ports::security::Security;
 use carillon_process::disk::{Disk, DiskMonitor};
 use carillon_process::task;
 use carillon_proto::admin::PlacementSummary;
 use carillon_proto::internal::{BackupLocation, SkippedEntries};
 use carillon_push::Providers;
-use carillon_push::worker::{NotificationContext, NotificationMetrics, Notifications};
-use carillon_raft::{Group, GroupRegistry, LINK_BUFFER_BYTES_DEFAULT, Links};
+use carillon_push::worker::Notifications;
+use carillon_raft::{Group, GroupRegistry, Links};
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
 use carillon_routing::dial::Dialer;
 use carillon_routing::identity::Identity;
-use carillon_routing::router::Router;
 use carillon_routing::watermarks::Watermarks;
-use carillon_search::{Search, declared_attributes};
 use carillon_shard::Services;
-use carillon_shard::conversation_list_cache::ConversationListCache;
-use carillon_shard::fanout::Fanout;
 use carillon_shard::flush::{self, Flusher, NodeLog};
-use carillon_shard::outcomes::Outcomes;
-use carillon_shard::proposal_batcher::ProposalBatcher;
 use carillon_shard::replicas::Replicas;
-use carillon_shard::snapshot::prepare_directory;
 use carillon_shard::snapshot_sends::SnapshotSends;
-use carillon_shard::timers::Timers;
 use carillon_store::Store;
-use carillon_telemetry::metrics::{ConnectionMetrics, NodeMetrics, ScrubMetrics, registry};
-use carillon_telemetry::trace::Tracer;
-use carillon_webhooks::client::WebhookClient;
-use carillon_webhooks::review::Review;
-use carillon_webhooks::transient::TransientEvents;
-use carillon_webhooks::worker::{WebhookMetrics, Webhooks};
-use carillon_worker::ShardObserver;
+use carillon_telemetry::metrics::{ConnectionMetrics, ScrubMetrics};
+use carillon_webhooks::worker::Webhooks;
 use futures_util::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
 
 use crate::node::controller::NodeLiveness;
-use crate::node::data::NodeData;
 pub use crate::node::data::{DamagePolicy, KnownCluster, init, is_new_data_dir};
 use crate::node::history::History;
 use crate::node::local::LocalReplicas;
@@ -139,6 +127,7 @@ pub struct Node {
     watermarks: Arc<Watermarks>,
     security: Arc<Security>,
     key_fetchers: KeyFetchers,
+    /// The durable record of the replicas on this disk.
     local: Arc<LocalReplicas>,
     links: Arc<Links>,
     calls: Arc<PeerCalls>,
@@ -146,6 +135,7 @@ pub struct Node {
     disk_monitor: Arc<DiskMonitor>,
     media: Option<Arc<Media>>,
     archive: Arc<Archive>,
+    /// The directory for the files of snapshots and of restores.
     snapshots: PathBuf,
     snapshot_sends: Arc<SnapshotSends>,
     /// The connections to the ports for gRPC clients and for browsers.
@@ -158,6 +148,7 @@ pub struct Node {
     metrics: carillon_metrics::Registry,
     history: History,
     last_backup: Mutex<Option<BackupLocation>>,
+    /// The log entries that an operator has told the replicas to skip.
     skipped: watch::Sender<SkippedEntries>,
     started: Instant,
     stopping: AtomicBool,
@@ -276,64 +267,32 @@ async fn run_until(
     mut stop: LocalBoxFuture<'static, ()>,
 ) -> anyhow::Result<ExitReason> {
     // Bind the ports first, so that a port in use is an error before anything else happens.
-    let client_listener = bind("clients", config.listen.client)?;
-    let peer_listener = bind("peers", config.listen.peer)?;
-    let http_listener = bind("metrics and probes", config.listen.http)?;
-    let admin_listener = match config.listen.admin {
-        Some(address) => Some(bind("operators", address)?),
-        None => None,
-    };
-    let web_listener = match config.listen.web {
-        Some(address) => Some(bind("browsers", address)?),
-        None => None,
-    };
-    let console_listener = match config.listen.console {
-        Some(address) => Some(bind("the console", address)?),
-        None => None,
-    };
+    let listeners = Listeners::bind(&config)?;
     // Load the certificates before anything is opened, so that the operator sees such an error at
     // once.
     let security = Security::load(&config)?;
     carillon_console::check_files(&config)?;
     prepare_resources(&mut config)?;
+
+    // This may wait for other nodes, for example to join or to rebuild damaged data.
     let dialer = Dialer::new(security.tls().cloned());
     let data = tokio::select! {
         data = data::open(&mut config, &dialer, policy) => data?,
-        never = close_connections(&peer_listener) => match never {},
+        never = close_connections(&listeners.peer) => match never {},
         () = &mut stop => return Ok(ExitReason::Stopped),
     };
-    if let (KnownCluster::Existing(cluster), None) = (&known, data.identity.cluster_id()) {
-        // The operator recognizes the beginning of this text.
-        anyhow::bail!(
-            "the data directory is empty, and no node of cluster {cluster} has offered to rebuild \
-             it; mount its disk, or start the other nodes. If all have lost their data, restore a \
-             backup"
-        );
-    }
-    if data.identity.cluster_id().is_none() {
-        config.validate_new_cluster()?;
-    }
+    check_empty_data_dir(&config, &known, &data.identity)?;
+
     let probe_listener = Socket::Probe.bind(&config.data_dir)?;
     let node = Node::open(config, data, security)?;
     node.load_findings();
     node.gateway.set_awaits_role(node.awaits_role_at_start());
-    let peers = Arc::new(Peers {
-        cluster: node.cluster().clone(),
-        router: node.services.router.clone(),
-        replicas: node.replicas().clone(),
-        sessions: node.gateway.live(),
-        links: node.links.clone(),
-        groups: Arc::new(Groups {
-            replicas: node.replicas().clone(),
-            disk_monitor: node.disk_monitor.clone(),
-        }),
-        identity: node.identity.clone(),
-        watermarks: node.watermarks.clone(),
-        relay_changes: Mutex::new(()),
-    });
+    let peers = node.peers();
     node.spawn_background();
-    task::spawn(serve_peers(node.clone(), peers.clone(), peer_listener));
-    task::spawn(http::serve(http_listener, node.clone()));
+
+    // The initial peers find each other through the peer port, so it opens before the cluster exists.
+    task::spawn(serve_peers(node.clone(), peers.clone(), listeners.peer));
+    task::spawn(http::serve(listeners.http, node.clone()));
     task::spawn(http::serve_probe_socket(probe_listener, node.clone()));
     let is_new = known == KnownCluster::New;
     tokio::select! {
@@ -343,6 +302,7 @@ async fn run_until(
         },
         () = &mut stop => return Ok(ExitReason::Stopped),
     }
+
     if policy == DamagePolicy::AcceptDataLoss && node.rewind.borrow().is_none() {
         node.begin_rewind(Vec::new()).await?;
     }
@@ -350,51 +310,17 @@ async fn run_until(
     if let Err(error) = node.start_meta().await {
         data::die_of(&error);
     }
-    task::spawn(data::save_peers(
-        node.cluster().clone(),
-        node.config.data_dir.clone(),
-    ));
-    task::spawn(peers.clone().watch_nodes());
-    task::spawn(peers.clone().find_moved_nodes());
-    task::spawn(peers.clone().compare_clocks());
-    task::spawn(peers.clone().measure_round_trips());
-    task::spawn(node.clone().record_history());
-    task::spawn(node.clone().run_meta_group());
-    task::spawn(node.clone().watch_shard_map());
-    task::spawn(node.clone().run_rerouting());
-    task::spawn(node.clone().restore_preferred_leaders());
-    task::spawn(node.clone().transfer_leaders_on_disk_pressure());
-    task::spawn(node.clone().transfer_leaders_on_partial_partition());
-    task::spawn(node.clone().transfer_leaders_when_unfit());
-    task::spawn(node.clone().run_controller());
-    task::spawn(node.clone().drain_clients());
-    task::spawn(node.clone().collect_media());
-    task::spawn(node.clone().rebuild_file_references());
-    task::spawn(node.clone().run_scrub());
-    task::spawn(node.clone().save_findings());
-    task::spawn(node.clone().compare_replicas());
-    task::spawn(node.clone().watch_progress());
-    task::spawn(node.clone().export_problems());
-    task::spawn(node.clone().record_rewinds());
-    task::spawn(node.clone().exit_when_revoked());
-    task::spawn(node.clone().watch_failed_entries());
-    task::spawn(node.clone().delete_replaced_data());
-    task::spawn(node.clone().mark_stores());
-    task::spawn(node.clone().upload_ledger());
-    task::spawn(node.clone().apply_ledger());
-    node.spawn_cold_tier();
-    task::spawn(run_roles(node.node_context()));
-    if let Some(archive) = node.config.log_archive.clone() {
-        task::spawn(run_log_archiver(node.node_context(), archive));
-    }
+    node.spawn_cluster_tasks(&peers);
+
     let local_listener = Socket::Admin.bind(&node.config.data_dir)?;
     task::spawn(serve_local(node.clone(), local_listener));
-    if let Some(listener) = admin_listener {
+    if let Some(listener) = listeners.admin {
         task::spawn(serve_operators(node.clone(), listener));
     }
-    if let Some(listener) = console_listener {
+    if let Some(listener) = listeners.console {
         task::spawn(serve_console(node.clone(), listener));
     }
+
     // Without a majority the node serves nevertheless: operators may use the client port.
     let _ = tokio::time::timeout(FIRST_COMPARISON_WAIT_MAX, clock::until_trusted()).await;
     task::spawn(
@@ -402,8 +328,8 @@ async fn run_until(
             .clone()
             .redirect_streams(node.ready.subscribe()),
     );
-    let serving = tokio::spawn(serve_clients(node.clone(), client_listener, web_listener));
-    let ended = tokio::select! {
+    let serving = tokio::spawn(serve_clients(node.clone(), listeners.client, listeners.web));
+    let reason = tokio::select! {
         served = serving => {
             served.context("the server for clients stopped")??;
             ExitReason::Stopped
@@ -411,6 +337,7 @@ async fn run_until(
         () = &mut stop => ExitReason::Stopped,
         () = node.restart.notified() => ExitReason::RestartRequested,
     };
+
     node.shut_down().await;
     if let Some(tracer) = node.services.tracer.clone() {
         // This blocks for up to two seconds if the collector does not answer.
@@ -418,7 +345,53 @@ async fn run_until(
     }
     Socket::Admin.remove(&node.config.data_dir);
     Socket::Probe.remove(&node.config.data_dir);
-    Ok(ended)
+    Ok(reason)
+}
+
+/// The TCP ports of a node. Those that the configuration leaves out are `None`.
+struct Listeners {
+    client: TcpListener,
+    peer: TcpListener,
+    http: TcpListener,
+    admin: Option<TcpListener>,
+    web: Option<TcpListener>,
+    console: Option<TcpListener>,
+}
+
+impl Listeners {
+    fn bind(config: &Config) -> anyhow::Result<Self> {
+        let optional = |name: &'static str, address: Option<SocketAddr>| {
+            address.map(|address| bind(name, address)).transpose()
+        };
+        Ok(Self {
+            client: bind("clients", config.listen.client)?,
+            peer: bind("peers", config.listen.peer)?,
+            http: bind("metrics and probes", config.listen.http)?,
+            admin: optional("operators", config.listen.admin)?,
+            web: optional("browsers", config.listen.web)?,
+            console: optional("the console", config.listen.console)?,
+        })
+    }
+}
+
+/// Checks that a node whose data belongs to no cluster may take part in a new one.
+fn check_empty_data_dir(
+    config: &Config,
+    known: &KnownCluster,
+    identity: &Identity,
+) -> anyhow::Result<()> {
+    if let (KnownCluster::Existing(cluster), None) = (known, identity.cluster_id()) {
+        // The operator recognizes the beginning of this text.
+        anyhow::bail!(
+            "the data directory is empty, and no node of cluster {cluster} has offered to rebuild \
+             it; mount its disk, or start the other nodes. If all have lost their data, restore a \
+             backup"
+        );
+    }
+    if identity.cluster_id().is_none() {
+        config.validate_new_cluster()?;
+    }
+    Ok(())
 }
 
 /// Closes the connections of other nodes while this one cannot answer them. They would wait for a
@@ -432,208 +405,6 @@ async fn close_connections(listener: &TcpListener) -> std::convert::Infallible {
 }
 
 impl Node {
-    fn open(config: Config, data: NodeData, security: Arc<Security>) -> anyhow::Result<Arc<Self>> {
-        let NodeData {
-            store,
-            log,
-            identity,
-            watermarks,
-            local,
-        } = data;
-        let rewind = watch::Sender::new(rewind::read(&store)?);
-        let last_backup = Mutex::new(last_backup::read(&store)?);
-        let skipped = watch::Sender::new(skips::read(&store)?);
-        let data = &config.data_dir;
-        let snapshots = prepare_directory(data).context("snapshots directory")?;
-        let reserve = Reserve::new(&config.disk, &config.log, &config.store);
-        let warm = config.store.warm_dir.as_deref();
-        let disk_monitor =
-            DiskMonitor::new(data, warm, reserve).context("cannot read disk usage")?;
-
-        let mut metrics = registry();
-        clock::start(config.node(), &config.clock, &mut metrics);
-        carillon_process::stderr::register(&mut metrics);
-        store.metrics().add_to(&mut metrics);
-        let node_metrics = Arc::new(NodeMetrics::register(&mut metrics));
-        let client_connections = serve::client_connections(&config, &security);
-        let connection_metrics = ConnectionMetrics::register(&mut metrics);
-        let gateway_metrics = Arc::new(GatewayMetrics::register(&mut metrics));
-        let tracer = Tracer::start(&config, &mut metrics)
-            .context("configuration field tracing.otlp_endpoint")?;
-        let key_fetchers = KeyFetchers::open(&security, data, &mut metrics)?;
-        let cluster = Cluster::new(config.node());
-        let replicas = Replicas::new();
-        cluster.set_local(replicas.clone());
-        let calls = Arc::new(PeerCalls::new(cluster.clone(), identity.clone()));
-        let router = Router::new(cluster.clone(), config.clients.load_shedding_delay);
-        let review = Review::new(config.webhooks.as_ref(), &mut metrics)
-            .context("configuration section [webhooks.review]")?;
-        let hooks = config.webhooks.as_ref();
-        let webhook = hooks
-            .map(WebhookClient::for_events)
-            .transpose()
-            .context("configuration section [webhooks]")?
-            .map(Arc::new);
-        let transient_events = TransientEvents::start(hooks.zip(webhook.clone()), &mut metrics);
-        let media = config.media.as_ref();
-        let media = media.map(|media| Media::open(media, config.listen.http, &mut metrics));
-        let media = media.transpose().context("configuration section [media]")?;
-        let archive_retention = config.log_archive.as_ref().map(|archive| archive.retention);
-        let files = Files::new(
-            media.clone(),
-            router.clone(),
-            cluster.clone(),
-            rewind.subscribe(),
-            archive_retention,
-        );
-        let push = config.push.as_ref();
-        let providers = push.map(|push| Providers::load(push, hooks, security.clone()));
-        let providers = providers
-            .transpose()
-            .context("configuration section [push]")?;
-        let gateway = Gateway::new(GatewayOptions {
-            node_id: config.node(),
-            limits: limits(&config)?,
-            audit: config.audit.clone(),
-            features: Features::configured(&config),
-            attributes: declared_attributes(config.search.as_ref()),
-            router: router.clone(),
-            cluster: cluster.clone(),
-            calls: calls.clone(),
-            metrics: gateway_metrics,
-            overload: OverloadMonitor::new(config.clients.load_shedding_delay, &mut metrics),
-            security: security.clone(),
-            tracer: tracer.clone(),
-            review,
-            transient_events,
-            webhook: webhook.clone(),
-            media: media.clone(),
-            files: files.clone(),
-            scheduler: scheduler(&config),
-            providers: providers.clone(),
-        });
-        let cold = config.cold.as_ref();
-        let cold = cold.map(|cold| {
-            let inbox_ttl = config.clients.inbox_ttl;
-            ColdTier::open(cold, data, inbox_ttl, identity.clone(), &mut metrics)
-        });
-        let cold = cold.transpose().context("configuration section [cold]")?;
-        let search = config.search.as_ref().filter(|search| search.enabled);
-        let search = search.map(|search| {
-            let (shards, cold) = (replicas.clone(), cold.clone());
-            Search::start(search, data, &store, shards, cold, &mut metrics)
-        });
-        let search = search
-            .transpose()
-            .context("configuration section [search]")?;
-        let archive_store = config
-            .log_archive
-            .as_ref()
-            .map(|archive| archive.store.clone());
-        let archive = Archive::new(archive_store, cluster.clone(), &mut metrics);
-        let webhook_metrics = WebhookMetrics::register(&mut metrics);
-        let webhooks = hooks.zip(webhook).map(|(hooks, client)| {
-            Webhooks::new(
-                hooks,
-                client,
-                replicas.clone(),
-                router.clone(),
-                cluster.clone(),
-                webhook_metrics,
-            )
-        });
-        let notifications = push.zip(providers.clone());
-        let notifications = notifications.map(|(push, providers)| {
-            let context = NotificationContext {
-                providers,
-                replicas: replicas.clone(),
-                router: router.clone(),
-                cluster: cluster.clone(),
-                calls: calls.clone(),
-                sessions: gateway.live(),
-                metrics: NotificationMetrics::register(&mut metrics),
-            };
-            Notifications::new(push, context)
-        });
-        let observer = webhooks
-            .clone()
-            .map(|worker| worker as Arc<dyn ShardObserver>);
-        let fanout = Fanout::new(
-            config.raft.deferral_interval,
-            config.store.list_cache_bytes(),
-            cluster.clone(),
-            router.clone(),
-            replicas.clone(),
-            observer.clone(),
-        );
-        let can_message = config.clients.consent_rules()?.can_message;
-        let timers = Timers::new(router.clone(), files, security.clone(), can_message);
-        let batcher = ProposalBatcher::new(&config.raft);
-        Ok(Arc::new(Self {
-            flusher: Flusher::new(store.clone()),
-            security,
-            key_fetchers,
-            store,
-            log,
-            services: Services {
-                cluster,
-                router,
-                replicas,
-                sessions: gateway.live(),
-                fanout,
-                batcher,
-                lists: Arc::new(ConversationListCache::new(config.store.list_cache_bytes())),
-                outcomes: Outcomes::new(node_metrics.clone()),
-                metrics: node_metrics,
-                disk_monitor: disk_monitor.clone(),
-                tracer,
-                observer,
-                push_delay_ms: notifications.as_ref().map(|worker| worker.delay_ms()),
-                timers,
-                cold,
-                search,
-                inbox_ttl_s: config.clients.inbox_ttl.as_secs() as u32,
-                tenancy: config.cluster.tenancy(),
-            },
-            gateway,
-            webhooks,
-            providers,
-            notifications,
-            disk_monitor,
-            media,
-            archive,
-            calls,
-            identity,
-            watermarks,
-            local,
-            links: Links::new(LINK_BUFFER_BYTES_DEFAULT),
-            snapshots,
-            snapshot_sends: Arc::default(),
-            client_connections,
-            connection_metrics,
-            scrub_metrics: ScrubMetrics::register(&mut metrics),
-            problems: ProblemState::register(&mut metrics),
-            rewind,
-            metrics,
-            history: History::default(),
-            last_backup,
-            skipped,
-            started: Instant::now(),
-            stopping: AtomicBool::new(false),
-            liveness: tokio::sync::Mutex::default(),
-            blockers: Mutex::default(),
-            remaining_work: Mutex::default(),
-            finalize_upgrade_at_ms: Mutex::default(),
-            unreachable: Mutex::default(),
-            ready: watch::Sender::new(false),
-            has_served: AtomicBool::new(false),
-            confirmed: AtomicBool::new(false),
-            restart: Notify::new(),
-            slots_changed: Arc::default(),
-            config,
-        }))
-    }
-
     /// The cluster as this node knows it.
     fn cluster(&self) -> &Arc<Cluster> {
         &self.services.cluster
@@ -668,16 +439,37 @@ impl Node {
         }
     }
 
+    /// The parts of this node that its links to other nodes work with.
+    fn peers(&self) -> Arc<Peers> {
+        Arc::new(Peers {
+            cluster: self.cluster().clone(),
+            router: self.services.router.clone(),
+            replicas: self.replicas().clone(),
+            sessions: self.gateway.live(),
+            links: self.links.clone(),
+            groups: Arc::new(Groups {
+                replicas: self.replicas().clone(),
+                disk_monitor: self.disk_monitor.clone(),
+            }),
+            identity: self.identity.clone(),
+            watermarks: self.watermarks.clone(),
+            relay_changes: Mutex::new(()),
+        })
+    }
+
+    /// Starts the tasks that run before the node belongs to a cluster.
     fn spawn_background(self: &Arc<Self>) {
         task::spawn(self.services.router.clone().run());
         task::spawn(self.services.batcher.clone().run());
         task::spawn(self.services.fanout.clone().run());
+
         task::spawn(self.gateway.clone().run());
         task::spawn(self.gateway.clone().disconnect_revoked());
         task::spawn(self.gateway.audit().clone().run());
         task::spawn(self.gateway.overload().clone().run());
         task::spawn(self.gateway.clone().start_streams());
         task::spawn(self.gateway.clone().report_presence());
+
         task::spawn(self.disk_monitor.clone().run());
         task::spawn(data::exit_when_deleted(self.config.data_dir.clone()));
         task::spawn(self.security.clone().watch_files());
@@ -688,6 +480,7 @@ impl Node {
         if let Some(notifications) = self.notifications.clone() {
             task::spawn(notifications.run());
         }
+
         let store = self.flusher.store().clone();
         task::spawn(flush::compact_within(self.disk_monitor.clone(), store));
         task::spawn(flush::run(
@@ -700,6 +493,52 @@ impl Node {
         ));
         task::spawn(self.clone().watch_ready());
         task::spawn(self.clone().finish_voter_changes());
+    }
+
+    /// Starts the tasks that need the cluster and this node's replica of the meta group.
+    fn spawn_cluster_tasks(self: &Arc<Self>, peers: &Arc<Peers>) {
+        task::spawn(data::save_peers(
+            self.cluster().clone(),
+            self.config.data_dir.clone(),
+        ));
+        task::spawn(peers.clone().watch_nodes());
+        task::spawn(peers.clone().find_moved_nodes());
+        task::spawn(peers.clone().compare_clocks());
+        task::spawn(peers.clone().measure_round_trips());
+
+        task::spawn(self.clone().record_history());
+        task::spawn(self.clone().run_meta_group());
+        task::spawn(self.clone().watch_shard_map());
+        task::spawn(self.clone().run_rerouting());
+
+        task::spawn(self.clone().restore_preferred_leaders());
+        task::spawn(self.clone().transfer_leaders_on_disk_pressure());
+        task::spawn(self.clone().transfer_leaders_on_partial_partition());
+        task::spawn(self.clone().transfer_leaders_when_unfit());
+
+        task::spawn(self.clone().run_controller());
+        task::spawn(self.clone().drain_clients());
+        task::spawn(self.clone().collect_media());
+        task::spawn(self.clone().rebuild_file_references());
+
+        task::spawn(self.clone().run_scrub());
+        task::spawn(self.clone().save_findings());
+        task::spawn(self.clone().compare_replicas());
+        task::spawn(self.clone().watch_progress());
+        task::spawn(self.clone().export_problems());
+        task::spawn(self.clone().record_rewinds());
+        task::spawn(self.clone().exit_when_revoked());
+        task::spawn(self.clone().watch_failed_entries());
+        task::spawn(self.clone().delete_replaced_data());
+
+        task::spawn(self.clone().mark_stores());
+        task::spawn(self.clone().upload_ledger());
+        task::spawn(self.clone().apply_ledger());
+        self.spawn_cold_tier();
+        task::spawn(run_roles(self.node_context()));
+        if let Some(archive) = self.config.log_archive.clone() {
+            task::spawn(run_log_archiver(self.node_context(), archive));
+        }
     }
 }
 
@@ -732,39 +571,4 @@ fn prepare_resources(config: &mut Config) -> anyhow::Result<()> {
     let sessions_max = clients.sessions_max();
     tracing::info!(connections_max, sessions_max, "set the limits of clients");
     Ok(())
-}
-
-fn scheduler(config: &Config) -> Scheduler {
-    let own = NodeReport {
-        zone: Zone(config.placement.zone.clone()),
-        client_address: config.advertise.public_client.clone().unwrap_or_default(),
-        web_address: config.advertise.public_web.clone().unwrap_or_default(),
-        ..NodeReport::default()
-    };
-    Scheduler::new(config.node(), own, config.clients.redirects_per_s)
-}
-
-fn limits(config: &Config) -> anyhow::Result<Limits> {
-    Ok(Limits {
-        heartbeat_interval: config.clients.heartbeat,
-        hello_timeout: config.clients.hello_timeout,
-        session_queue_bytes_max: config.clients.session_queue_bytes_max,
-        request_timeout: config.clients.request_timeout,
-        user_bytes_max: config.clients.user_bytes_max,
-        op_timeout: config.clients.call_timeout,
-        sessions_max: config.clients.sessions_max(),
-        streams_per_user_max: config.clients.streams_per_user_max,
-        message_change_window: config.clients.message_change_window,
-        consent: config.clients.consent_rules()?,
-        tenancy: config.cluster.tenancy(),
-        reports: config.report_rules(),
-        locked_profile_fields: config.clients.locked_fields()?,
-        token_clock_skew: config
-            .auth
-            .as_ref()
-            .map(|auth| auth.clock_skew)
-            .unwrap_or_default(),
-        rate_limits: config.clients.rate_limits()?,
-        concurrent_devices: config.clients.concurrent_devices.into(),
-    })
 }

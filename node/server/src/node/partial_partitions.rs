@@ -87,6 +87,7 @@ impl Node {
         if nodes.all(|node| cluster.is_up(node)) {
             return BTreeMap::new();
         }
+
         let mut others = BTreeSet::new();
         for replica in self.replicas().all() {
             if replica.is_leader() {
@@ -95,6 +96,7 @@ impl Node {
             }
         }
         others.retain(|node| *node != self.config.node() && cluster.is_up(*node));
+
         let statuses = others.iter().map(|node| self.calls.status_of(*node));
         let statuses = join_all(statuses).await.into_iter().flatten();
         let reached = statuses.filter_map(|status| {

@@ -20,7 +20,7 @@ use carillon_proto::internal::StatusResponse;
 use carillon_raft::TransferError;
 
 use crate::node::Node;
-use crate::node::leader_transfers::applies;
+use crate::node::leader_transfers::has_working_replica;
 
 /// Interval between checks, and so the minimum time between two transfers. Each transfer pauses its
 /// shard for about a round trip.
@@ -40,6 +40,7 @@ struct MisplacedLeader {
 #[derive(Debug, Default)]
 struct LeaderTimers {
     up_since: HashMap<NodeId, Instant>,
+    /// For each shard: the term in which this node leads it, and since when.
     leader_since: HashMap<ShardId, (u64, Instant)>,
 }
 
@@ -57,6 +58,7 @@ impl LeaderTimers {
         for node in up {
             self.up_since.entry(*node).or_insert(now);
         }
+
         let still = |shard: &ShardId, term: u64| {
             let mut misplaced = misplaced.iter();
             misplaced.any(|misplaced| misplaced.shard == *shard && misplaced.term == term)
@@ -68,6 +70,7 @@ impl LeaderTimers {
                 .entry(misplaced.shard)
                 .or_insert((misplaced.term, now));
         }
+
         let long = |since: Instant| now.duration_since(since) >= after;
         let mut due: Vec<MisplacedLeader> = misplaced
             .iter()
@@ -102,6 +105,8 @@ impl Node {
             }
             let (up, misplaced) = self.misplaced_leaders();
             let due = timers.due(Instant::now(), after, &up, &misplaced);
+
+            // Transfer at most one leadership in each check, because a transfer pauses its shard.
             let mut statuses = HashMap::new();
             for misplaced in due {
                 let status = match statuses.entry(misplaced.preferred) {
@@ -110,7 +115,8 @@ impl Node {
                         new.insert(self.status_if_keeping_leaders(misplaced.preferred).await)
                     }
                 };
-                let accepts = (status.as_ref()).is_some_and(|of| applies(of, misplaced.shard));
+                let accepts =
+                    (status.as_ref()).is_some_and(|of| has_working_replica(of, misplaced.shard));
                 if accepts && self.return_leader(misplaced).await {
                     break;
                 }

@@ -1,6 +1,8 @@
-//! The problems that only this node knows, and the metrics with those of the whole cluster.
+//! Reports the problems that only this node can see, such as a hanging disk or an expiring certificate.
+//! The node adds them to its status, where the diagnosis of the cluster finds them. One node also exports
+//! that diagnosis as metrics.
 //!
-//! Owner of the state: [`ProblemState`]. The other components have their own failures.
+//! Owner of the state: [`ProblemState`]. Other components, such as the log archive, keep their own errors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -74,13 +76,18 @@ pub(super) struct ProblemState {
     pub stores: Mutex<BTreeMap<StoreKind, Problem>>,
     /// What the rounds of markers have found, while this node leads the meta group.
     pub store_tests: Mutex<super::markers::StoreTests>,
+    /// Fails while the state store stops all writes.
     state_writes: FailureStreak,
+    /// Fails while the node rejects new connections because it is overloaded.
     admissions: FailureStreak,
+    /// Fails while the node has its maximum number of streams.
     streams: FailureStreak,
+    /// Fails while shards cannot keep up with sends. The error lists these shards.
     sends: FailureStreak,
+    /// Fails while this node throttles conversations. The error is their number.
     throttles: FailureStreak,
     /// The leaders with entries to apply: their applied index, and since when they have had it.
-    waiting: Mutex<BTreeMap<ShardId, (Option<u64>, Instant)>>,
+    pending_applies: Mutex<BTreeMap<ShardId, (Option<u64>, Instant)>>,
     metrics: Metrics,
 }
 
@@ -93,8 +100,8 @@ impl ProblemState {
     }
 
     /// How long the leader of a shard has had entries to apply, and has applied none.
-    pub fn stalled(&self, shard: ShardId) -> Duration {
-        let waiting = self.waiting.lock();
+    pub fn stalled_for(&self, shard: ShardId) -> Duration {
+        let waiting = self.pending_applies.lock();
         waiting
             .get(&shard)
             .map_or(Duration::ZERO, |(_, since)| since.elapsed())
@@ -107,7 +114,9 @@ impl Node {
         let state = &self.problems;
         loop {
             grid::sleep(PROGRESS_INTERVAL).await;
-            let before = state.waiting.lock().clone();
+
+            // A leader keeps its start time as long as its applied index stays the same.
+            let before = state.pending_applies.lock().clone();
             let leaders = self
                 .replicas()
                 .all()
@@ -123,7 +132,8 @@ impl Node {
                 (status.last_log > applied).then_some((replica.shard(), since))
             });
             let waiting = waiting.collect();
-            *state.waiting.lock() = waiting;
+            *state.pending_applies.lock() = waiting;
+
             for (streak, is_failing) in [
                 (&state.state_writes, self.store.stats().write_stopped),
                 (&state.admissions, self.gateway.overload().is_shedding()),
@@ -131,6 +141,7 @@ impl Node {
             ] {
                 streak.record(&if is_failing { Err("") } else { Ok(()) });
             }
+
             let overloaded = self.services.router.overloaded_shards();
             let shards: Vec<String> = overloaded.iter().map(|shard| shard.0.to_string()).collect();
             if shards.is_empty() {
@@ -138,6 +149,7 @@ impl Node {
             } else {
                 state.sends.failed(shards.join(", "));
             }
+
             match self
                 .services
                 .router
@@ -163,13 +175,16 @@ impl Node {
             } else {
                 Default::default()
             };
+
             let mut counts = BTreeMap::new();
             for problem in diagnosis.problems {
                 *counts
                     .entry((problem.kind(), problem.severity()))
                     .or_insert(0) += 1;
             }
-            // Series that go on are never removed, because a scrape in between would end an alert.
+
+            // Remove only the series of solved problems. If all series were cleared and set again, a
+            // scrape in between would end an alert.
             exported.extend(counts.clone());
             for (kind, severity) in exported.into_keys() {
                 let labels = [kind.name(), severity.to_string()];
@@ -197,6 +212,8 @@ impl Node {
         problems
             .iter_mut()
             .for_each(|problem| problem.node_ids = vec![node]);
+
+        // These problems are not about this node, so they do not get its id.
         problems.extend(self.lost_segments());
         let checksums = self.problems.checksums.lock();
         problems.extend(
@@ -207,6 +224,7 @@ impl Node {
         problems
     }
 
+    /// The problems of this node's disk, load and credentials. `None` is a check that passed.
     fn node_problems(&self) -> Vec<Option<Problem>> {
         let (node, state) = (self.config.node_id, &self.problems);
         let stalled = |what: String| {
@@ -215,14 +233,19 @@ impl Node {
             Problem::new(Kind::DiskStalled, Critical, message, action)
         };
         let pending = self.log.stats().write_pending_for;
+        let disk_stalled = if pending > WRITE_TIME_MAX {
+            let seconds = pending.as_secs();
+            Some(stalled(format!("a write of the log has taken {seconds}s")))
+        } else {
+            let write_stop = state.state_writes.error();
+            write_stop.map(|_| stalled("the state waits for flushes or compactions".to_owned()))
+        };
+
         let expiry_s = self.security.certificate_expiry_s();
         let lifetime_s = expiry_s.map(|expiry_s| expiry_s - clock::now().0 / 1_000);
+
         vec![
-            if pending > WRITE_TIME_MAX {
-                Some(stalled(format!("a write of the log has taken {}s", pending.as_secs())))
-            } else {
-state.state_writes.error().map(|_| stalled("the state waits for flushes or compactions".to_owned()))
-            },
+            disk_stalled,
             self.damaged_data(),
             self.replaced_data(),
             state.admissions.error().map(|_| Problem::new(
@@ -320,13 +343,12 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
         Some(Problem::new(Kind::ApiKeyExpiring, Warning, message, action))
     }
 
+    /// The problems of this node's background work. `None` is a check that passed.
     fn job_problems(&self) -> Vec<Option<Problem>> {
         let node = self.config.node_id;
-        let warning = |kind, action: &'static str| {
-            move |message| Problem::new(kind, Warning, message, action)
-        };
         let check_store =
             "check the address and the keys of the object store: carillon-node --check-stores";
+
         let archive_lag = self.archive.lag().unwrap_or_default();
         let archive = self
             .archive
@@ -338,60 +360,10 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 archive_lag.as_secs()
             )
         });
-        let cold = self
-            .services
-            .cold
-            .as_ref()
-            .and_then(|cold| cold.store_error());
-        let role = self.archive.role_error().map(|error| {
-            let (kind, what) = match self.cluster().meta().demotion {
-                Some(_) => (Kind::ArchiveLagging, "the demotion cannot continue"),
-                None => (Kind::StandbyLagging, "the standby cannot continue"),
-            };
-            let action = "follow the advice in the message; for an error of the object store, run: carillon-node --check-stores";
-            warning(kind, action)(format!("{what}: {error}"))
-        });
-        let source = self.archive.source_error().map(|error| {
-            Problem::new(
-                Kind::ClusterNotStarted,
-                Critical,
-                format!("the standby cannot find its source: {error}"),
-                "check restore.store and restore.backup, and that the source writes its [log_archive] there",
-            )
-        });
-        let claim = self.archive.claim_error().map(|error| {
-            Problem::new(
-                Kind::ClusterNotStarted,
-                Critical,
-                format!("node {node} waits to read whether a standby has taken over: {error}"),
-                "restore the access to the archive's store; or check that no standby was promoted, and run: carillon admin demote --cancel --force",
-            )
-        });
-        let meta = self.cluster().meta();
-        let needs_claims = meta.claims.has_had_standby && !meta.is_read_only();
-        let no_archive = (needs_claims && self.archive.store().is_none()).then(|| {
-            Problem::new(
-                Kind::ArchiveLagging,
-                Warning,
-                "the cluster has had a standby, and cannot learn of a failover without [log_archive]".to_owned(),
-                "configure it again; or if all standbys are deleted: carillon admin demote --cancel --force --standby-deleted",
-            )
-        });
-        let registration = self.archive.registration_error().and_then(|error| {
-            let (what, action) = match &self.cluster().meta().promotion {
-                None => (
-                    "a failover could not stop the source",
-                    "give the standby write access to the archive's store",
-                ),
-                // After a switchover, the claim of its demotion stops the source.
-                Some(promotion) if promotion.history_generation.is_some() => return None,
-                Some(_) => (
-                    "the former primary may accept writes too, because its store lacks the claim",
-                    "keep that cluster off, and restore the access to its archive's store; if both are gone for good: carillon admin promote --source-deleted",
-                ),
-            };
-            Some(warning(Kind::StandbyLagging, action)(format!("{what}: {error}")))
-        });
+
+        let cold = self.services.cold.as_ref();
+        let cold = cold.and_then(|cold| cold.store_error());
+
         let search = self.services.search.as_ref().map(|search| search.lag());
         let search = search.filter(|lag| *lag > LAG_MAX).map(|lag| {
             format!(
@@ -399,6 +371,7 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 lag.as_secs()
             )
         });
+
         let webhooks = self.webhooks.as_ref().map(|webhooks| webhooks.lag());
         let webhooks = webhooks.filter(|lag| *lag > WEBHOOK_LAG_MAX).map(|lag| {
             format!(
@@ -407,16 +380,18 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
             )
         });
         let webhooks = self.gateway.webhook_outage().or(webhooks);
+
         let hooks = self.config.webhooks.as_ref();
         let review = hooks.and_then(|hooks| hooks.review.as_ref());
         let review = self.gateway.review_outage().zip(review);
         let review = review.map(|(outage, to)| format!("{outage} ({})", shown_address(&to.url)));
+
         vec![
             archive.map(warning(Kind::ArchiveLagging, check_store)),
-            no_archive,
+            self.missing_archive(),
             cold.map(|error| format!("the cold tier fails: {error}"))
                 .map(warning(Kind::ColdTierFailing, check_store)),
-            source.or(claim).or(role).or(registration),
+            self.role_problem(),
             search.map(warning(
                 Kind::SearchIndexLagging,
                 "read the node's log; a new index needs time and CPU",
@@ -438,6 +413,70 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 )
             }),
         ]
+    }
+
+    /// The problem of a primary without a log archive. A promoted standby leaves its claim in the
+    /// archive's store, so this cluster would not see it.
+    fn missing_archive(&self) -> Option<Problem> {
+        let meta = self.cluster().meta();
+        let needs_claims = meta.claims.has_had_standby && !meta.is_read_only();
+        (needs_claims && self.archive.store().is_none()).then(|| {
+            Problem::new(
+                Kind::ArchiveLagging,
+                Warning,
+                "the cluster has had a standby, and cannot learn of a failover without [log_archive]".to_owned(),
+                "configure it again; or if all standbys are deleted: carillon admin demote --cancel --force --standby-deleted",
+            )
+        })
+    }
+
+    /// The most important problem with the cluster's role as a primary or a standby.
+    fn role_problem(&self) -> Option<Problem> {
+        let node = self.config.node_id;
+        let role = self.archive.role_error().map(|error| {
+            let (kind, what) = match self.cluster().meta().demotion {
+                Some(_) => (Kind::ArchiveLagging, "the demotion cannot continue"),
+                None => (Kind::StandbyLagging, "the standby cannot continue"),
+            };
+            let action = "follow the advice in the message; for an error of the object store, run: carillon-node --check-stores";
+            warning(kind, action)(format!("{what}: {error}"))
+        });
+
+        let source = self.archive.source_error().map(|error| {
+            Problem::new(
+                Kind::ClusterNotStarted,
+                Critical,
+                format!("the standby cannot find its source: {error}"),
+                "check restore.store and restore.backup, and that the source writes its [log_archive] there",
+            )
+        });
+
+        let claim = self.archive.claim_error().map(|error| {
+            Problem::new(
+                Kind::ClusterNotStarted,
+                Critical,
+                format!("node {node} waits to read whether a standby has taken over: {error}"),
+                "restore the access to the archive's store; or check that no standby was promoted, and run: carillon admin demote --cancel --force",
+            )
+        });
+
+        let registration = self.archive.registration_error().and_then(|error| {
+            let (what, action) = match &self.cluster().meta().promotion {
+                None => (
+                    "a failover could not stop the source",
+                    "give the standby write access to the archive's store",
+                ),
+                // After a switchover, the claim of its demotion stops the source.
+                Some(promotion) if promotion.history_generation.is_some() => return None,
+                Some(_) => (
+                    "the former primary may accept writes too, because its store lacks the claim",
+                    "keep that cluster off, and restore the access to its archive's store; if both are gone for good: carillon admin promote --source-deleted",
+                ),
+            };
+            Some(warning(Kind::StandbyLagging, action)(format!("{what}: {error}")))
+        });
+
+        source.or(claim).or(role).or(registration)
     }
 
     fn reindexing(&self) -> Option<Problem> {
@@ -476,6 +515,7 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 action,
             ));
         }
+
         for upstream in providers.outages() {
             let message = format!("notifications wait, because {upstream} keeps failing");
             let action =
@@ -487,6 +527,7 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 action,
             ));
         }
+
         let (node, lag) = (self.config.node_id, notifications.lag());
         if lag > NOTIFICATION_LAG_MAX {
             let message = format!(
@@ -523,6 +564,12 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
     }
 }
 
+/// Returns a function that makes a warning from its message.
+fn warning(kind: Kind, action: &'static str) -> impl Fn(String) -> Problem {
+    move |message| Problem::new(kind, Warning, message, action)
+}
+
+/// The problem of a shard whose checksums differ. It names the nodes whose checksum has no majority.
 fn replicas_differ(shard: ShardId, all: &[ReplicaChecksum]) -> Problem {
     let is_minority = |replica: &&ReplicaChecksum| {
         2 * all

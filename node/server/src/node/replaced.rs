@@ -78,11 +78,13 @@ impl Node {
         if found.is_empty() {
             return;
         }
+
         *self.problems.replaced_bytes.lock() = Some(bytes);
         let (mut meta, me) = (self.cluster().watch_meta(), self.config.node());
         if meta.wait_for(|meta| is_rebuilt(meta, me)).await.is_err() {
             return;
         }
+
         // An operator may have deleted some already, for their space.
         let delete = move || {
             let mut left = found.iter().filter(|one| one.exists());

@@ -1,8 +1,11 @@
-//! Starts and deletes the replicas of a node. The meta group starts first, because it has the shard
-//! map. Then come the shards that the map or a replica move places here. A replica that neither
-//! names is deleted with its log. Replicas created by splits are added here, too
-//! (`split_replicas`), and a replica that a shard is recovered from gets its new id. All of this
-//! starts only after the meta group has confirmed the map: while this node was offline, it may have
+//! Starts and deletes the replicas of a node.
+//!
+//! The meta group starts first, because it has the shard map. Then the node compares the map with its disk,
+//! and derives a [`Duty`] for each shard. It runs the replicas that the map or a move places here, and
+//! deletes the others with their logs. If an operator recovers a shard from a replica here, that replica
+//! gets a new id.
+//!
+//! Shards start only after the meta group has confirmed the map. While this node was offline, it may have
 //! been marked as lost, and other nodes may have recreated its Raft groups.
 //!
 //! Has no state: [`Replicas`](carillon_shard::replicas::Replicas) has the running replicas, and
@@ -52,11 +55,13 @@ const META_SLOTS: SlotRange = SlotRange {
     last: Slot(SLOTS),
 };
 
+/// The first voters of the meta group: the nodes with the smallest ids.
 fn meta_voters(bootstrap_nodes: &[NodeInfo]) -> Vec<RaftReplica> {
     let mut nodes: Vec<NodeId> = bootstrap_nodes.iter().map(|node| node.node_id).collect();
     nodes.sort_unstable();
     let voters = match nodes.len() {
         few @ ..3 => few,
+        // Round down to an odd number.
         count => META_VOTERS_MAX.min(count - (count + 1) % 2),
     };
     nodes.into_iter().take(voters).map(meta_member).collect()
@@ -75,10 +80,12 @@ impl Node {
             self.config.supported(),
             self.config.cluster.tenancy(),
         )?;
+
         if self.is_recovering_meta() {
             let log = self.log.group(GroupId(META_SHARD.0));
             carillon_raft::recover_from_survivor(META_SHARD, me, log, machine.applied()).await?;
         }
+
         let group = self.start_group(META_SHARD, me, Box::new(machine)).await?;
         self.start_replica(group.clone(), reader, Shared::default(), None);
         // Use the voters from the creation of the cluster, not those of the current configuration.
@@ -91,7 +98,7 @@ impl Node {
 
     /// Creates the cluster's map, and keeps the registry entry of this node up to date.
     pub(super) async fn run_meta_group(self: Arc<Self>) {
-        // Creating the command may have taken hours, if it restores a backup.
+        // The command is kept for retries: with a restore, creating it may take hours.
         let mut creation = None;
         loop {
             let meta = self.cluster().meta();
@@ -117,6 +124,7 @@ impl Node {
         }
         let replication_factor = self.config.cluster.replication_factor;
         let tenancy = self.config.cluster.tenancy();
+
         // A standby begins with the shards of its source.
         let (source, slots) = match &self.config.restore {
             Some(restore) if restore.standby => {
@@ -139,6 +147,7 @@ impl Node {
         for (shard, slots) in map.shards.iter_mut().zip(slots) {
             shard.slots = slots;
         }
+
         let version = self.identity.initial_version();
         let mut restored_from = match &self.config.restore {
             None => None,
@@ -156,6 +165,7 @@ impl Node {
                 }
             }
         };
+
         if version < ClusterVersion::V2
             && let Some(from) = &mut restored_from
             && from.ledger.take().is_some()
@@ -165,6 +175,7 @@ impl Node {
                 "cluster version 1 applies no ledger; repeat all later erasures and bans"
             );
         }
+
         Some(CreateCluster {
             cluster_id: self.identity.cluster_id().unwrap_or_default(),
             cluster_name: self.config.cluster_name.clone(),
@@ -179,6 +190,7 @@ impl Node {
         })
     }
 
+    /// Makes one attempt to apply a command in the meta group. A failure is only logged.
     pub(super) async fn propose_meta(&self, command: impl TypedMetaCommand) {
         let deadline = tokio::time::Instant::now() + TRY_TIMEOUT;
         match self.services.router.meta(command, deadline).await {
@@ -197,7 +209,7 @@ impl Node {
         let mut changes = self.cluster().watch_meta();
         loop {
             let meta = changes.borrow_and_update().clone();
-            if let Err(error) = self.adopt(&meta).await {
+            if let Err(error) = self.record_split_replicas(&meta).await {
                 die(&format!(
                     "cannot record the replicas created by a split: {error:#}"
                 ));
@@ -269,6 +281,7 @@ impl Node {
             Err(error) => die(&format!("state store: {error}")),
         };
         let duties = duties(meta, self.config.node(), &self.local.all(), &retained);
+
         let begun = duties.iter().filter_map(|(shard, duty)| match duty {
             Duty::Run(local) | Duty::Rebuild(local) => Some((*shard, *local)),
             Duty::Retain(_) | Duty::Delete(_) => None,
@@ -278,6 +291,7 @@ impl Node {
                 "cannot write the record of local replicas: {error}"
             ));
         }
+
         let mut deleted = false;
         for (shard, duty) in duties {
             let done = match duty {
@@ -318,6 +332,7 @@ impl Node {
         Ok(task::run_blocking(move || local.put(replicas)).await??)
     }
 
+    /// Opens the state of a recorded replica, and starts its Raft group.
     async fn start_shard(
         self: &Arc<Self>,
         meta: &MetaState,
@@ -344,7 +359,9 @@ impl Node {
             }
             opened => opened?,
         };
+
         let state = self.restore(meta, shard, state).await?;
+
         let reader = state.reader();
         let shared = Shared {
             jobs: ShardJobs::new(self.replicas().jobs_changed().clone()),
@@ -365,19 +382,20 @@ impl Node {
             self.services.fanout.clone(),
         );
         let group = self.start_group(shard, me, Box::new(machine)).await?;
-        // The replica has the slots of today. It must not replay log entries from before a split,
-        // because they would have different effects here. So it needs a snapshot.
+        // A replica that was added later starts with the shard's current slots. Log entries from
+        // before a split would have different effects on it, so it needs a snapshot instead.
         if local.replica_id > meta.last_bootstrap_replica_id {
             group.require_snapshot();
         }
         self.start_replica(group.clone(), reader, shared, Some(ended));
+
         if let Some(descriptor) = meta.map.shard(shard)
             && let Some(voters) = bootstrap_voters(meta, descriptor)
             // A restored state already contains the voters. A replica without it must not
             // initialize the group.
             && meta.restored_from.is_none()
         {
-            self.begin_group(group, voters, descriptor.preferred_leader == me.node)
+            self.begin_group(group, voters, descriptor.preferred_leader)
                 .await?;
             return Ok(());
         }
@@ -387,14 +405,15 @@ impl Node {
         Ok(())
     }
 
-    /// Initializes a Raft group that was created with the cluster.
+    /// Initializes a Raft group that was created with the cluster. The preferred leader does so at once,
+    /// and the other replicas only if no leader appears.
     async fn begin_group(
         &self,
         group: Group,
         voters: Vec<RaftReplica>,
-        first: bool,
+        preferred_leader: NodeId,
     ) -> anyhow::Result<()> {
-        if first {
+        if preferred_leader == self.config.node() {
             group.initialize(&voters).await?;
             return Ok(());
         }
@@ -426,12 +445,16 @@ impl Node {
         }
         // A replica that started without state may have received some before it stopped.
         let has_state = self.store.applied()?.contains_key(&shard);
+
+        // The record comes first: a replica whose log is partly deleted has lost its votes, and must
+        // never start again.
         self.record(vec![(shard, state(LocalReplicaState::Leaving))])
             .await?;
         carillon_log::failpoint::hit("node.replica.leaving");
         if let Some(replica) = self.replicas().remove(shard) {
             replica.retire().await;
         }
+
         let (log, store, records) = (self.log.clone(), self.store.clone(), self.local.clone());
         let delete = move || -> anyhow::Result<()> {
             log.remove_group(GroupId(shard.0))?;
@@ -455,6 +478,7 @@ impl Node {
         let deleted = task::run_blocking(delete);
         watched(shard, "its log and state", deleted).await??;
         self.flusher.expire();
+
         self.record(vec![(shard, state(LocalReplicaState::Gone))])
             .await?;
         tracing::info!(
@@ -480,6 +504,7 @@ impl Node {
         if let Some(replica) = self.replicas().remove(shard) {
             replica.retire().await;
         }
+
         let me = RaftReplica {
             replica: local.replica_id,
             node: self.config.node(),
@@ -488,6 +513,7 @@ impl Node {
         let log = self.log.group(GroupId(shard.0));
         let end = carillon_raft::recover_from_survivor(shard, me, log, applied).await?;
         carillon_log::failpoint::hit("node.recovery.log_begun");
+
         let live = LocalReplica {
             state: LocalReplicaState::Live,
             ..local
@@ -501,6 +527,7 @@ impl Node {
             term = end.term,
             "shard recovered from the local replica"
         );
+
         self.start_shard(meta, shard, live).await?;
         self.services.router.on_leader_changed(shard);
         self.services.sessions.on_leader_changed(shard);
@@ -550,11 +577,13 @@ impl Node {
         );
         self.replicas().add(replica.clone());
         task::spawn(replica.clone().run());
+
+        // A Raft group that stops for any other reason than a shutdown, a deletion or a merge is fatal.
         let node = self.clone();
         task::spawn(async move {
             let reason = replica.group().stopped().await;
-            let ended = replica.is_retired() || replica.reader().is_merged();
-            if !node.stopping.load(Ordering::Acquire) && !ended {
+            let is_expected = replica.is_retired() || replica.reader().is_merged();
+            if !node.stopping.load(Ordering::Acquire) && !is_expected {
                 die(&format!("shard {}: {reason}", replica.shard().0));
             }
         });
@@ -616,8 +645,11 @@ fn duties(
 ) -> BTreeMap<ShardId, Duty> {
     let epoch = meta.map.epoch;
     let mut duties = BTreeMap::new();
+
+    // The replicas that this disk has or had.
     for (shard, local) in local {
         let named = meta.names_replica(*shard, local.replica_id);
+        // A map that is not newer than the replica cannot order its deletion.
         let stays = named || epoch <= local.since;
         let recovery = meta.recoveries.get(shard);
         let survivor = recovery.filter(|recovery| recovery.from.replica_id == local.replica_id);
@@ -646,6 +678,8 @@ fn duties(
         };
         duties.insert(*shard, duty);
     }
+
+    // The replicas that are new on this node. Ids grow, so a deleted replica never starts again.
     let placed = meta.map.shards.iter().filter_map(|descriptor| {
         let shard = descriptor.shard_id;
         Some((shard, descriptor.slots, meta.replica_for(shard, me)?))

@@ -35,13 +35,15 @@ impl Node {
         let voters = descriptor.and_then(|descriptor| bootstrap_voters(meta, descriptor));
         match (&meta.restored_from, voters) {
             (Some(from), Some(voters)) if state.applied().is_none() => {
-                self.begin_with(from, voters, state).await
+                self.install_backup(from, voters, state).await
             }
             _ => Ok(state),
         }
     }
 
-    async fn begin_with(
+    /// Fetches the backup of the shard's slots, and installs it with these voters. Returns the empty state
+    /// if the fetch fails while the shard has a leader, which then sends a snapshot.
+    async fn install_backup(
         &self,
         from: &RestoredFrom,
         voters: Vec<RaftReplica>,
@@ -59,11 +61,12 @@ impl Node {
             backup = from.backup,
             "restoring shard from backup"
         );
+
         let RestoredState { files, clock } = loop {
             let fetched = fetch(from, slots, &directory, cold, share).await;
             self.problems.restore.record(&fetched);
             match fetched {
-                Ok(begun) => break begun,
+                Ok(restored) => break restored,
                 Err(error) if self.cluster().leader(shard).is_some() => {
                     let error = format!("{error:#}");
                     tracing::warn!(
@@ -86,6 +89,7 @@ impl Node {
             }
         };
         failpoint::hit("restore.fetched");
+
         let bytes: u64 = files.iter().map(|file| file.size_bytes).sum();
         let applied = AppliedRecord::beginning(&voters).encode();
         let install = move || {
@@ -94,6 +98,7 @@ impl Node {
         };
         let state = task::run_blocking(install).await??;
         failpoint::hit("restore.installed");
+
         if let Err(error) = tokio::fs::remove_dir_all(&directory).await {
             tracing::warn!(directory = %directory.display(), %error, "cannot delete downloaded backup files");
         }

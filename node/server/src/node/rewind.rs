@@ -1,5 +1,6 @@
-//! Events on this node that can rewind history: the recovery of the meta group, and a start with
-//! `--accept-data-loss`. The meta group must record them, so that devices read everything again.
+//! Records **rewinds**: events on this node after which acknowledged writes may be missing. These are the
+//! recovery of the meta group, and a start with `--accept-data-loss`. The meta group must learn of them, so
+//! that devices read everything again.
 //!
 //! Owner of the state: one record in the state store. Invariant: it is durable before the event,
 //! and stays until the meta group has recorded the event. So both continue after a crash.
@@ -75,6 +76,7 @@ impl Node {
         }
     }
 
+    /// Makes one attempt to record a rewind. If lost nodes still vote, it first recovers the meta group.
     async fn record_rewind(self: &Arc<Self>, rewind: RecordRewind) -> anyhow::Result<()> {
         let replica = self.replicas().get(META_SHARD);
         let voters = replica.map(|replica| replica.group().status().voters);
@@ -104,7 +106,8 @@ impl Node {
             let checked = self
                 .identity
                 .check_with_peers(&self.config, &self.watermarks);
-            // A removal ends the record of the revocation. A node that knows that it leaves expects one.
+            // Once a revoked node is removed, its peers only report the removal. That is fatal, too,
+            // unless this node knows that it is leaving.
             let state = meta.node_state(self.config.node());
             let stays = state.is_some_and(|state| !state.is_leaving());
             match checked.await {
@@ -118,7 +121,7 @@ impl Node {
     /// Stops the meta group's replica, and starts it again. During a recovery it is then the only voter.
     pub(super) async fn restart_meta(self: &Arc<Self>) -> anyhow::Result<()> {
         self.stop_replica(META_SHARD, "it restarts").await;
-        // The old state machine releases the state a moment after its group has ended.
+        // The old state machine releases the state shortly after its group has ended.
         while let Err(error) = self.start_meta().await {
             if !matches!(error.downcast_ref(), Some(StoreError::InUse { .. })) {
                 return Err(error);

@@ -24,7 +24,7 @@ use tokio::time::sleep;
 use crate::node::Node;
 use crate::node::data::damage_in;
 use crate::node::findings::{Pass, Progress};
-use crate::node::leader_transfers::applies;
+use crate::node::leader_transfers::has_working_replica;
 
 /// Number of bytes that are read between two pauses.
 const STEP_BYTES: u64 = 256 << 10;
@@ -59,7 +59,7 @@ fn may_rebuild(
     };
     let has_source = |shard: ShardId| {
         let mut answers = statuses.values().flatten();
-        answers.any(|status| !status.damaged && applies(status, shard))
+        answers.any(|status| !status.damaged && has_working_replica(status, shard))
     };
     let shards = meta.map.shards.iter().map(|shard| shard.shard_id);
     let mut own = shards.filter(|shard| meta.replica_for(*shard, me).is_some());
@@ -83,11 +83,13 @@ impl Node {
             damage = self.scrub_until_damaged() => damage,
             damage = bad_block => damage,
         };
+
         tracing::error!(%damage, "found damage; this node restarts once the others can rebuild it");
         self.scrub_metrics.found_damage();
         *self.problems.damage.lock() = Some(damage.clone());
         loop {
-            // A node that has decided to restart before it could see this damage is stopping by now.
+            // Wait first. Another damaged node may have decided to restart before it saw this damage;
+            // after the pause, its status shows that it is stopping.
             sleep(CHECK_INTERVAL).await;
             if self.restart_for_rebuild(&damage).await {
                 return;
@@ -144,6 +146,7 @@ impl Node {
             rest = task::run_blocking(move || log.scrub(scrub, STEP_BYTES)).await??;
             sleep(pause).await;
         }
+
         let mut next = Some(position);
         while let Some(from) = next {
             self.advance_pass(Pass::OwnData, from.clone());
@@ -259,17 +262,20 @@ impl Node {
         if found.as_ref().is_some_and(differ) {
             found = checksums().await;
         }
+
         let bytes = found.iter().flatten().map(|replica| replica.bytes).sum();
         let mut known = self.problems.checksums.lock();
         match found {
             Some(all) if differ(&all) => _ = known.insert(shard, all),
+            // Without an answer the old finding stays, unless the shard no longer exists.
             None if self.cluster().meta().map.shard(shard).is_some() => {}
             _ => _ = known.remove(&shard),
         }
         bytes
     }
 
-    /// Returns false if the node must go on for now.
+    /// Records the damage and requests a restart, if the disk and the cluster allow a rebuild now. Returns
+    /// whether it did.
     async fn restart_for_rebuild(&self, damage: &Damage) -> bool {
         if self.missing_bytes_for_copy(self.store.stats().table_bytes) > 0 {
             return false;
@@ -279,6 +285,7 @@ impl Node {
         if !may_rebuild(self.config.node(), &self.cluster().meta(), &statuses) {
             return false;
         }
+
         let (damage, data) = (damage.clone(), self.config.data_dir.clone());
         let written = task::run_blocking(move || damage.write(&data)).await;
         if let Ok(Err(error)) = written {

@@ -82,6 +82,7 @@ pub(super) async fn serve_peers(node: Arc<Node>, peers: Arc<Peers>, listener: Tc
         node.connection_metrics.of("peer"),
     )
     .encrypted(node.security.tls(), ClientCertPolicy::Nodes);
+
     let service = Arc::new(PeerService {
         context: node.node_context(),
         node,
@@ -92,6 +93,7 @@ pub(super) async fn serve_peers(node: Arc<Node>, peers: Arc<Peers>, listener: Tc
     let incoming = incoming
         .incoming()
         .map(|stream| stream.map(CorkedStream::new));
+
     let served = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -142,6 +144,7 @@ pub(super) async fn serve_clients(
     .encrypted(node.security.tls(), ClientCertPolicy::Clients)
     .with_short_queue(node.gateway.overload())
     .under(overload);
+
     let mut services = vec![CHAT, BACKEND, MODERATION];
     if node.config.listen.admin.is_none() {
         services.push(ADMIN);
@@ -204,6 +207,7 @@ pub(super) async fn serve_console(node: Arc<Node>, listener: TcpListener) {
     )
     .behind(TrustedProxies::of(&config.clients))
     .encrypted(security.tls(), ClientCertPolicy::Pages);
+
     let admin = AdminServices {
         changes: Arc::new(node.admin_service()),
         reads: Arc::new(node.admin_service().for_polling()),
@@ -289,7 +293,8 @@ fn add_common(node: &Arc<Node>, routes: &mut RoutesBuilder, services: &[&'static
             .iter()
             .fold(reflection, |all, name| all.with_service_name(*name))
     };
-    // Most nodes never get such a call, so they need not decode the descriptors.
+
+    // The services are built at their first call. Most nodes get none, and never decode the descriptors.
     let (v1, v1alpha) = (reflection(), reflection());
     let v1 = move || {
         let service = v1.build_v1().expect(COMPILED);
@@ -334,6 +339,7 @@ async fn report_health(
             };
             reporter.set_service_status(service, status).await;
         }
+
         tokio::select! {
             changed = ready.changed() => if changed.is_err() { return },
             () = node.gateway.sessions().wait_for_draining(!is_draining) => {}

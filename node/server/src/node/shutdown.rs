@@ -1,4 +1,5 @@
-//! A node's graceful stop: leaderships, clients, operations, then the disk.
+//! Stops a node gracefully. It transfers its leaderships, moves its clients to other nodes, waits for the
+//! operations in flight, and flushes its state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -50,6 +51,7 @@ impl Node {
         }
     }
 
+    /// Runs the steps of the stop. `spread` is the time over which the clients leave.
     async fn shut_down_in_order(self: &Arc<Self>, spread: Duration) {
         // Leaders go first: the other nodes resume their subscriptions before they get more devices.
         let quarter = self.config.shutdown_timeout / 4;
@@ -58,7 +60,8 @@ impl Node {
         // Waiting calls end automatically over the spread.
         tokio::join!(self.gateway.move_clients(spread), sleep(spread));
 
-        // A crowd takes long enough for an election, or for a lagging follower to catch up.
+        // While many clients were moved, this node may have won an election, or a lagging follower may
+        // have caught up. So try the transfers again.
         let new_leaders = async {
             if began.elapsed() >= HANDOVER_TIMEOUT {
                 let _ = timeout(quarter, self.transfer_all_leaders()).await;
@@ -66,6 +69,7 @@ impl Node {
         };
         let closed = self.gateway.sessions().close(quarter);
         tokio::join!(new_leaders, closed, self.gateway.audit().flush());
+
         let outstanding = async {
             while self.services.router.outstanding() > 0 {
                 sleep(Duration::from_millis(10)).await;
@@ -77,6 +81,7 @@ impl Node {
                 "client operations still in flight at shutdown"
             );
         }
+
         let replicas = self.replicas().all();
         for replica in &replicas {
             replica.stop();
@@ -88,6 +93,7 @@ impl Node {
         for replica in &replicas {
             replica.group().shutdown().await;
         }
+
         let (flusher, log) = (self.flusher.clone(), self.log.clone());
         let flushed = task::run_blocking(move || -> anyhow::Result<()> {
             flusher.flush_now()?;
@@ -149,6 +155,7 @@ impl Node {
             .map(|member| member.node)
             .filter(|node| successors.contains_key(node))
             .collect();
+        // Each shard begins with another voter, so that the leaderships spread over the nodes.
         let targets_count = targets.len().max(1);
         targets.rotate_left(shard.0 as usize % targets_count);
         targets.sort_by_key(|node| successors[node]);

@@ -28,6 +28,7 @@ const SKIPPED_MAX: usize = 256;
 /// Interval at which a node checks whether a replica has stopped.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
+/// Serializes the changes of the record.
 static RECORDING: Mutex<()> = Mutex::new(());
 
 pub(super) fn read(store: &Store) -> anyhow::Result<SkippedEntries> {
@@ -50,6 +51,7 @@ pub(super) fn failed_entry(replica: &Replica) -> Option<FailedEntry> {
 }
 
 impl Node {
+    /// Stores durably that an entry is skipped, and wakes the task that restarts its replica.
     pub(super) async fn record_skip(&self, entry: FailedEntry) -> anyhow::Result<()> {
         let (store, skipped) = (self.store.clone(), self.skipped.clone());
         task::run_blocking(move || {
@@ -63,6 +65,7 @@ impl Node {
             {
                 return Ok(());
             }
+
             tracing::warn!(
                 shard = entry.shard_id,
                 index = entry.index,
@@ -137,6 +140,7 @@ impl Node {
             } else {
                 Vec::new()
             };
+
             let Some(meta) = self.replicas().get(META_SHARD) else {
                 continue;
             };

@@ -23,7 +23,7 @@ use crate::node::Node;
 use crate::node::local::{LocalReplica, LocalReplicaState};
 
 /// Maximum number of elections that the old shard's leader starts in the new shard. The other
-/// replicas may apply the split a moment later.
+/// replicas may apply the split slightly later.
 const CAMPAIGNS_MAX: u32 = 20;
 /// Timeout of each election, in addition to a round trip to a quorum. By then the quorum has voted,
 /// or has not applied the split yet.
@@ -32,15 +32,21 @@ const CAMPAIGN_TIMEOUT: Duration = Duration::from_millis(50);
 impl Node {
     /// Records the replicas that splits have created since the last call, as far as the meta
     /// group's state on this node knows them.
-    pub(super) async fn adopt(self: &Arc<Self>, meta: &MetaState) -> anyhow::Result<()> {
+    pub(super) async fn record_split_replicas(
+        self: &Arc<Self>,
+        meta: &MetaState,
+    ) -> anyhow::Result<()> {
         let store = self.store.clone();
         let shards = task::run_blocking(move || store.shards()).await??;
         let known = self.local.all();
+
         let mut adopted = Vec::new();
         for (shard, (slots, applied)) in shards {
             if shard == META_SHARD {
                 continue;
             }
+
+            // A split or a merge may have changed the slots of a known replica.
             if let Some(local) = known.get(&shard) {
                 let here = matches!(
                     local.state,
@@ -59,6 +65,8 @@ impl Node {
                 }
                 continue;
             }
+
+            // State without a record comes from a split. Its voters tell the id of the new replica.
             let record = AppliedRecord::decode(applied)
                 .with_context(|| format!("the applied record of shard {}", shard.0))?;
             let me = self.config.node();
@@ -68,14 +76,16 @@ impl Node {
                 .map(|voter| voter.replica)
             else {
                 // The old replica was a learner that the cluster no longer needs.
-                self.clear(shard, slots).await?;
+                self.delete_orphaned_state(shard, slots).await?;
                 continue;
             };
+
             let named = meta.names_replica(shard, replica_id);
             if !named && replica_id >= meta.next_replica_id {
                 // The replica belongs to a split that the outdated map here does not show yet.
                 continue;
             }
+            // A replica that the map no longer names gets epoch 0, so that `duties` deletes it.
             let since = if named { meta.map.epoch } else { Epoch(0) };
             let replica = LocalReplica {
                 replica_id,
@@ -88,6 +98,7 @@ impl Node {
         if adopted.is_empty() {
             return Ok(());
         }
+
         // The record and the new shard's log must not be ahead of the state. After a crash, the old shard
         // might replay its log with the reduced slots, or be deleted before it splits again.
         let flusher = self.flusher.clone();
@@ -98,7 +109,7 @@ impl Node {
     }
 
     /// Deletes the state of a shard that belongs to no replica.
-    async fn clear(&self, shard: ShardId, slots: SlotRange) -> anyhow::Result<()> {
+    async fn delete_orphaned_state(&self, shard: ShardId, slots: SlotRange) -> anyhow::Result<()> {
         tracing::info!(shard = shard.0, "deleting orphaned shard state");
         let store = self.store.clone();
         let clear = move || store.shard(shard, slots)?.clear();

@@ -29,7 +29,7 @@ use crate::node::{Node, RETRY_INTERVAL};
 
 /// A starting node waits at most this long for the leaders of all its shards. Then half of them are
 /// enough.
-const BEGIN_LIMIT: Duration = Duration::from_secs(60);
+const STARTING_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Maximum lag in log entries of the replicas of a starting node when it becomes ready: about as
 /// many as are normally in flight.
@@ -38,8 +38,8 @@ const LAG_ENTRIES_MAX: u64 = 256;
 /// Whether a node is ready, given the number of its shards and of those without a leader. A
 /// starting node waits for all leaders. Later it stays ready with half of them: a partitioned node
 /// finds none, and a few shards without a quorum must not stop the service for the others.
-fn serves(shards: usize, leaderless: usize, began: bool) -> bool {
-    if began {
+fn has_enough_leaders(shards: usize, leaderless: usize, past_start: bool) -> bool {
+    if past_start {
         leaderless * 2 <= shards
     } else {
         leaderless == 0
@@ -55,7 +55,7 @@ const CUT_OFF_DELAY: Duration = Duration::from_secs(3);
 
 impl Node {
     /// Why this node is not ready yet; `None` if it is.
-    pub fn not_ready(&self) -> Option<String> {
+    pub fn unready_reason(&self) -> Option<String> {
         if self.stopping.load(Ordering::Acquire) {
             return Some("stopping".to_owned());
         }
@@ -66,7 +66,8 @@ impl Node {
         if meta.map.shards.is_empty() {
             return Some(format!("waiting for the shard map of cluster {cluster}"));
         }
-        // The gateway could accept no text.
+
+        // Without the content filters, the gateway could accept no text.
         if meta.lacks_filters() && !meta.is_read_only() {
             return Some("waiting for the restored filters in the shard of slot 0".to_owned());
         }
@@ -81,28 +82,39 @@ impl Node {
         if !self.confirmed.load(Ordering::Acquire) {
             return Some("waiting for the meta group to confirm the shard map".to_owned());
         }
+
         if !self.has_served.load(Ordering::Acquire) && clock::trusted_now().is_none() {
             return Some("waiting for the clocks of other nodes".to_owned());
         }
+
+        self.waiting_for_shards(&meta)
+    }
+
+    /// Why the shards with a replica here keep this node from being ready; `None` if they do not.
+    fn waiting_for_shards(&self, meta: &MetaState) -> Option<String> {
         let shards = meta.map.shards.iter();
         let here: Vec<ShardId> = shards
             .filter(|shard| shard.replica_on(self.config.node()).is_some())
             .map(|shard| shard.shard_id)
             // A merging shard stops having a leader, and nothing waits for one.
-            .filter(|shard| !is_being_merged(&meta, *shard))
-            // A stopped shard must not keep the others from clients, nor a rollout from its fix.
+            .filter(|shard| !is_being_merged(meta, *shard))
+            // A replica that stopped at a failed entry must not keep clients from the other shards. It
+            // must not block the rollout of a fixed version either.
             .filter(|shard| !self.has_stopped(*shard))
             .collect();
+
         let leaderless = here
             .iter()
             .filter(|shard| !self.has_reachable_leader(**shard));
         let leaderless: Vec<u32> = leaderless.map(|shard| shard.0).collect();
-        let began = self.has_served.load(Ordering::Acquire) || self.started.elapsed() > BEGIN_LIMIT;
-        if !serves(here.len(), leaderless.len(), began) {
+        let past_start =
+            self.has_served.load(Ordering::Acquire) || self.started.elapsed() > STARTING_TIME_MAX;
+        if !has_enough_leaders(here.len(), leaderless.len(), past_start) {
             return Some(format!(
                 "shards without a leader that has a quorum: {leaderless:?}"
             ));
         }
+
         if self.has_served.load(Ordering::Acquire) {
             return None;
         }
@@ -145,6 +157,7 @@ impl Node {
             }
             Some(_) => {}
         }
+
         let status = replica.group().status();
         let answering = status
             .followers
@@ -156,28 +169,32 @@ impl Node {
                     .is_some_and(|ago| ago < MAJORITY_TIMEOUT)
             })
             .count();
+        // The leader counts itself.
         (answering + 1) * 2 > status.voters.len()
     }
 
     /// Readiness for probes. It must not precede the readiness that the gRPC health service
     /// reports.
-    pub fn not_ready_yet(&self) -> Option<String> {
-        self.not_ready()
+    pub fn unready_reason_for_probes(&self) -> Option<String> {
+        self.unready_reason()
             .or_else(|| (!*self.ready.borrow()).then(|| "starting: ready in a moment".to_owned()))
     }
 
+    /// Publishes the readiness, and tells the gateway from which shards this node is cut off.
     pub(super) async fn watch_ready(self: Arc<Self>) {
         let mut interval = grid::interval(RETRY_INTERVAL);
         let mut cut_off_at = None;
         loop {
             interval.tick().await;
+
             let mut shards = self.cut_off_shards();
             cut_off_at = (!shards.is_empty()).then(|| cut_off_at.unwrap_or_else(Instant::now));
             if cut_off_at.is_some_and(|at: Instant| at.elapsed() < CUT_OFF_DELAY) {
                 shards.clear();
             }
             self.gateway.set_cut_off(shards);
-            let ready = self.not_ready().is_none();
+
+            let ready = self.unready_reason().is_none();
             if ready {
                 self.has_served.store(true, Ordering::Release);
             }
@@ -232,12 +249,14 @@ impl Node {
                 .max()
                 .unwrap_or(0)
         };
+
         let (disk, warm) = (
             self.disk_monitor.disk(),
             self.disk_monitor.warm_disk().unwrap_or_default(),
         );
         let raft_links = self.links.all().into_iter().map(|link| link.stats());
         let links: LinkStats = raft_links.chain([self.cluster().relay_stats()]).sum();
+
         MetricValues {
             replicas: replicas.len() as u64,
             leaders: replicas
@@ -280,13 +299,42 @@ impl Node {
     /// The status of this node and its replicas, for the admin service of any node.
     pub(super) fn status(&self) -> StatusResponse {
         let replicas = self.replicas().all();
+        let node = self.node_status(&replicas);
+        let replicas = replicas
+            .iter()
+            .map(|replica| self.replica_status(replica))
+            .collect();
+
+        let meta_group = self.replicas().get(META_SHARD).into_iter();
+        let meta_voters = meta_group.flat_map(|meta| meta.group().status().voters);
+        let reachable = self.cluster().reachable_nodes();
+        StatusResponse {
+            node: Some(node),
+            replicas,
+            problems: self.own_problems(),
+            damaged: self.damage().is_some(),
+            skipped: Some(self.skipped.borrow().clone()),
+            round_trips: self.round_trips(),
+            last_backup: self.last_backup.lock().clone(),
+            meta_voter_node_ids: meta_voters.map(|voter| voter.node.0).collect(),
+            blockers: self.controller_blockers(),
+            placement: self.remaining_work.lock().clone(),
+            finalize_upgrade_at_ms: self.finalize_upgrade_at_ms.lock().unwrap_or_default(),
+            sending: self.snapshot_sends.progress(),
+            unreachable_nodes: self.unreachable_nodes(),
+            reachable_node_ids: reachable.into_iter().map(|node| node.0).collect(),
+        }
+    }
+
+    fn node_status(&self, replicas: &[Arc<Replica>]) -> NodeStatus {
         let (log, store) = (self.log.stats(), self.store.stats());
         let (disk, warm) = (
             self.disk_monitor.disk(),
             self.disk_monitor.warm_disk().unwrap_or_default(),
         );
         let limit = |max: usize| u32::try_from(max).unwrap_or(u32::MAX);
-        let node = NodeStatus {
+
+        NodeStatus {
             node_id: self.config.node_id,
             client_address: self.config.client_address(),
             peer_address: self.config.peer_address(),
@@ -308,7 +356,8 @@ impl Node {
             state_bytes: store.table_bytes + store.memtable_bytes,
             log_bytes: log.segments * self.config.log.segment_bytes,
             stopping: self.stopping.load(Ordering::Acquire),
-            // The answering node fills these four from the registry, and three more below.
+            // The admin service fills in these four fields, and `unreachable_ms`, `capacity_bytes`
+            // and `round_trips_us` below.
             state: 0,
             left_out: false,
             replicas_placed: 0,
@@ -335,46 +384,18 @@ impl Node {
             requests_failed: self.gateway.metrics().server_errors(),
             memory_bytes: crate::memory::used_bytes().unwrap_or(0),
             memory_limit_bytes: crate::cgroup::memory_limit_bytes().unwrap_or(0),
-        };
-        let replicas = replicas
-            .iter()
-            .map(|replica| self.replica_status(replica))
-            .collect();
-        StatusResponse {
-            node: Some(node),
-            replicas,
-            problems: self.own_problems(),
-            damaged: self.damage().is_some(),
-            skipped: Some(self.skipped.borrow().clone()),
-            round_trips: self.round_trips(),
-            last_backup: self.last_backup.lock().clone(),
-            meta_voter_node_ids: {
-                let meta = self.replicas().get(META_SHARD);
-                let voters = meta
-                    .into_iter()
-                    .flat_map(|meta| meta.group().status().voters);
-                voters.map(|voter| voter.node.0).collect()
-            },
-            blockers: self.controller_blockers(),
-            placement: self.remaining_work.lock().clone(),
-            finalize_upgrade_at_ms: self.finalize_upgrade_at_ms.lock().unwrap_or_default(),
-            sending: self.snapshot_sends.progress(),
-            unreachable_nodes: {
-                let unreachable = self.unreachable.lock();
-                let unreachable =
-                    unreachable
-                        .iter()
-                        .map(|(node, unreachable_ms)| UnreachableNode {
-                            node_id: node.0,
-                            unreachable_ms: *unreachable_ms,
-                        });
-                unreachable.collect()
-            },
-            reachable_node_ids: {
-                let reachable = self.cluster().reachable_nodes();
-                reachable.into_iter().map(|node| node.0).collect()
-            },
         }
+    }
+
+    /// The nodes that did not answer the controller's last check. Empty unless this node leads the meta
+    /// group.
+    fn unreachable_nodes(&self) -> Vec<UnreachableNode> {
+        let unreachable = self.unreachable.lock();
+        let nodes = unreachable.iter().map(|(node, ms)| UnreachableNode {
+            node_id: node.0,
+            unreachable_ms: *ms,
+        });
+        nodes.collect()
     }
 
     fn round_trips(&self) -> Vec<RoundTrip> {
@@ -401,7 +422,7 @@ impl Node {
             shard_id: replica.shard().0,
             // A leader that applies nothing does not count as one.
             group: (status.role == Role::Leader && failed_entry.is_none())
-                .then(|| group_status(&status, self.problems.stalled(replica.shard()))),
+                .then(|| group_status(&status, self.problems.stalled_for(replica.shard()))),
             failed_entry,
             merge_state: merge_state_to_proto(replica.merges()),
             persisted_merge_id: self.persisted_merge_of(replica).unwrap_or_default().0,
@@ -456,7 +477,7 @@ fn group_status(status: &carillon_raft::GroupStatus, stalled: Duration) -> Group
 
 #[cfg(test)]
 mod tests {
-    use super::serves;
+    use super::has_enough_leaders;
 
     #[test]
     fn readiness_needs_all_leaders_at_start_and_half_later() {
@@ -471,7 +492,7 @@ mod tests {
             (0, 0, false, true),
         ] {
             assert_eq!(
-                serves(shards, leaderless, began),
+                has_enough_leaders(shards, leaderless, began),
                 expected,
                 "{leaderless} of {shards}, {began}"
             );

@@ -172,6 +172,7 @@ impl KeyFetcher {
                 }
             }
             self.streak.record(&fetched);
+
             sleep(FETCH_INTERVAL_MIN).await;
             if fetched.is_ok() {
                 let rest = self
@@ -199,6 +200,7 @@ impl KeyFetcher {
             tracing::info!(issuer, keys, "fetched new token keys");
             security.announce_change();
         }
+
         let fetcher = self.clone();
         let stored = task::run_blocking(move || fetcher.store(&text)).await?;
         stored.with_context(|| format!("cannot write {}", self.cache.display()))
@@ -217,6 +219,7 @@ impl KeyFetcher {
         {
             return Ok(url.clone());
         }
+
         let (source, read_at) = (self.issuer.discovery_url(), Instant::now());
         let document = client.get(&source).await?;
         let url = self.issuer.discovered_jwks_url(&document);

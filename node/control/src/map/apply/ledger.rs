@@ -1,4 +1,6 @@
-//! The steps of a restore with the ledger.
+//! Advances a restore through its steps with the ledger, and records each step as cluster events.
+//!
+//! The ledger holds the changes of accounts, such as erasures and bans, that a restore must not undo.
 
 use crate::map::error::MetaCommandError;
 use crate::map::events::ClusterEventKind;

@@ -1,9 +1,12 @@
-//! Commands about merges of shards.
+//! Applies the commands about merges. The left shard survives, and absorbs its right neighbour.
+//!
+//! A merge passes the steps `Colocating`, `Preparing` and `Committing`. Until the last one it can be
+//! cancelled; a prepared shard then passes `RollingBack`.
 
 use carillon_core::ids::{ShardId, SlotRange, TimestampMs};
 use carillon_core::merge::MergeId;
 
-use super::roles::check_first_slot;
+use super::roles::{Boundary, check_boundary_change};
 use crate::map::ShardDescriptor;
 use crate::map::command::{
     CancelMerge, CommitMerge, FinishMerge, FinishMergeCancel, PrepareMerge, StartMerge,
@@ -12,7 +15,6 @@ use crate::map::error::MetaCommandError;
 use crate::map::events::ClusterEventKind;
 use crate::map::merges::{MERGES_MAX, Merge, MergeError, MergeReason, MergeStep};
 use crate::map::reply::MetaStateUpdated;
-use crate::map::splits::SplitError;
 use crate::map::state::MetaState;
 
 pub(super) fn start(
@@ -20,19 +22,16 @@ pub(super) fn start(
     command: StartMerge,
 ) -> Result<MetaStateUpdated, MetaCommandError> {
     let (shard_id, absorbed_shard_id) = (command.shard_id, command.absorbed_shard_id);
+    // A repeated command finds its merge running.
     if let Some(running) = state.merges.get(&shard_id)
         && running.absorbed_shard_id == absorbed_shard_id
         && running.step != MergeStep::RollingBack
     {
         return Ok(state.updated(false));
     }
-    if let Some(epoch) = command.epoch
-        && epoch != state.map.epoch
-    {
-        return Err(MetaCommandError::OtherEpoch {
-            requested: epoch,
-            current: state.map.epoch,
-        });
+
+    if let Some(epoch) = command.epoch {
+        state.check_epoch(epoch)?;
     }
     let Some(left) = state.map.shard(shard_id) else {
         return Err(MetaCommandError::UnknownShard { shard_id });
@@ -41,6 +40,7 @@ pub(super) fn start(
         // The merge was finished before, and this is a repeated command.
         return Ok(state.updated(false));
     }
+
     let right = state.map.right_of(shard_id);
     let right = right.ok_or(MergeError::NoNeighbour { shard_id })?;
     if right.shard_id != absorbed_shard_id {
@@ -50,8 +50,9 @@ pub(super) fn start(
         }
         .into());
     }
+
     if let Some(absorbed) = state.map.shard(absorbed_shard_id) {
-        check_first_slot(state, absorbed.slots.first, false)?;
+        check_boundary_change(state, absorbed.slots.first, Boundary::Removed)?;
     }
     for shard_id in [shard_id, absorbed_shard_id] {
         check_is_at_rest(state, shard_id)?;
@@ -60,6 +61,7 @@ pub(super) fn start(
     if state.merges.len() >= MERGES_MAX {
         return Err(MergeError::TooMany { max: MERGES_MAX }.into());
     }
+
     let merge_id = state.next_merge_id;
     state.next_merge_id = MergeId(merge_id.0 + 1);
     let merge = Merge {
@@ -111,26 +113,9 @@ fn check_alike(
 /// Returns an error if the shard is being merged, moved, split or recovered.
 fn check_is_at_rest(state: &MetaState, shard_id: ShardId) -> Result<(), MetaCommandError> {
     state.check_not_merging(shard_id)?;
-    if let Some(running) = state.moves.get(&shard_id) {
-        return Err(MetaCommandError::ShardIsMoving {
-            shard_id,
-            move_id: running.move_id,
-        });
-    }
-    if let Some(running) = state.splits.get(&shard_id) {
-        return Err(SplitError::Running {
-            shard_id,
-            new_shard_id: running.new_shard_id,
-        }
-        .into());
-    }
-    if let Some(running) = state.recoveries.get(&shard_id) {
-        return Err(MetaCommandError::ShardIsRecovering {
-            shard_id,
-            node_id: running.to.node_id,
-        });
-    }
-    Ok(())
+    state.check_not_moving(shard_id)?;
+    state.check_not_splitting(shard_id)?;
+    state.check_not_recovering(shard_id)
 }
 
 /// Returns an error unless both shards are on the same nodes and do not move.
@@ -178,6 +163,7 @@ fn advance(
         (step, to) if step == to => return Ok(state.updated(false)),
         (step, _) => return Err(MergeError::WrongStep { merge_id, step }.into()),
     }
+
     let merge = state
         .merge_mut(merge_id)
         .expect("the merge was found before");
@@ -236,6 +222,7 @@ pub(super) fn finish(
         let step = merge.step;
         return Err(MergeError::WrongStep { merge_id, step }.into());
     }
+
     let shards = &mut state.map.shards;
     let index = shards
         .iter()
@@ -249,12 +236,14 @@ pub(super) fn finish(
         first: surviving.slots.first,
         last: removed.slots.last,
     };
+
     let is_adopted = merge.reason == MergeReason::Source && state.adopts_source_shards();
     if merge.reason == MergeReason::Requested || is_adopted {
         // Lower the minimum, so that the cluster does not split a shard to reach it again.
         let remaining = state.shards_counted().max(1);
         state.settings.shards_min = state.settings.shards_min.min(remaining);
     }
+
     state.merges.remove(&merge.shard_id);
     state.last_split_at = at;
     state.record(

@@ -1,4 +1,7 @@
-//! Commands about moves of replicas.
+//! Applies the commands about moves. A move adds a replica to a shard, removes one, or does both.
+//!
+//! It passes the steps `CatchingUp` and `ChangingVoters`, and the map shows the new replicas only at its end.
+//! Only a move that is catching up can be cancelled. Each command is safe to repeat.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +18,6 @@ use crate::map::merges::MergeStep;
 use crate::map::moves::{Move, MoveId, MoveReason, MoveStep};
 use crate::map::registry::NodeState;
 use crate::map::reply::{MetaStateUpdated, MoveStarted};
-use crate::map::splits::SplitError;
 use crate::map::state::MetaState;
 
 pub(super) fn start(
@@ -25,6 +27,7 @@ pub(super) fn start(
     let shard_id = command.shard_id;
     if let Some(running) = state.moves.get(&shard_id) {
         let node = |replica: Option<Replica>| replica.map(|replica| replica.node_id);
+        // A repeated command finds its move running.
         if running.is_active()
             && (node(running.add), node(running.remove)) == (command.to, command.from)
         {
@@ -39,15 +42,10 @@ pub(super) fn start(
             move_id: running.move_id,
         });
     }
-    if let Some(running) = state.splits.get(&shard_id) {
-        let new_shard_id = running.new_shard_id;
-        return Err(SplitError::Running {
-            shard_id,
-            new_shard_id,
-        }
-        .into());
-    }
+
+    state.check_not_splitting(shard_id)?;
     if let Some(merge) = state.merge_of(shard_id) {
+        // During a merge, only the moves that bring the two shards together may start.
         let colocates = command.reason == MoveReason::Merge
             && merge.step == MergeStep::Colocating
             && merge.absorbed_shard_id == shard_id;
@@ -55,23 +53,14 @@ pub(super) fn start(
             state.check_not_merging(shard_id)?;
         }
     }
-    if let Some(running) = state.recoveries.get(&shard_id) {
-        return Err(MetaCommandError::ShardIsRecovering {
-            shard_id,
-            node_id: running.to.node_id,
-        });
-    }
-    if command.epoch != state.map.epoch {
-        return Err(MetaCommandError::OtherEpoch {
-            requested: command.epoch,
-            current: state.map.epoch,
-        });
-    }
+    state.check_not_recovering(shard_id)?;
+    state.check_epoch(command.epoch)?;
     let Some(shard) = state.map.shard(shard_id) else {
         return Err(MetaCommandError::UnknownShard { shard_id });
     };
     let remove = check_nodes(state, shard, &command)?;
     check_limits(state, &command)?;
+
     let add = command.to.map(|node_id| Replica {
         replica_id: state.next_replica_id,
         node_id,
@@ -93,6 +82,8 @@ pub(super) fn start(
             node_id: command.preferred_leader,
         });
     }
+
+    // The state changes only now, after the last check.
     if add.is_some() {
         state.next_replica_id = ReplicaId(state.next_replica_id.0 + 1);
     }
@@ -129,6 +120,7 @@ fn check_nodes(
             return Err(MetaCommandError::ReplicaThere { shard_id, node_id });
         }
     }
+
     let remove = match command.from {
         None => None,
         Some(node_id) => match shard.replica_on(node_id) {
@@ -136,6 +128,7 @@ fn check_nodes(
             found => found,
         },
     };
+
     let replicas = shard.replicas.len() as u32;
     let expected = state.settings.replication_factor;
     let possible = match (command.to, command.from) {
@@ -250,12 +243,13 @@ pub(super) fn finish(
     if !matches!(running.step, MoveStep::ChangingVoters { .. }) {
         return Err(wrong_step(&running));
     }
+
     let shard_id = running.shard_id;
     let mut shards = state.map.shards.iter_mut();
     let shard = shards.find(|shard| shard.shard_id == shard_id);
     let shard = shard.expect("a move has a shard");
     shard.replicas = running.replicas_after(shard);
-    prefer(shard, running.preferred_leader);
+    set_preferred_leader(shard, running.preferred_leader);
     state.moves.remove(&shard_id);
     state.update_replicas_reached();
     state.record(
@@ -307,13 +301,14 @@ pub(super) fn set_preferred_leaders(
             return Err(MetaCommandError::NoReplicaThere { shard_id, node_id });
         }
     }
+
     // If a shard is listed twice, the last entry counts.
     let leaders: BTreeMap<ShardId, NodeId> = leaders.into_iter().collect();
     let mut changed = false;
     for shard in &mut state.map.shards {
         let expected = leaders.get(&shard.shard_id).copied();
         if let Some(node_id) = expected.filter(|node| *node != shard.preferred_leader) {
-            prefer(shard, node_id);
+            set_preferred_leader(shard, node_id);
             changed = true;
         }
     }
@@ -324,7 +319,7 @@ pub(super) fn set_preferred_leaders(
 }
 
 /// Sets the preferred leader, and puts its replica first.
-fn prefer(shard: &mut ShardDescriptor, node_id: NodeId) {
+fn set_preferred_leader(shard: &mut ShardDescriptor, node_id: NodeId) {
     shard.preferred_leader = node_id;
     shard
         .replicas

@@ -1,4 +1,8 @@
-//! Commands about recoveries of shards that lost quorum.
+//! Applies the commands that recover a shard which has lost its quorum.
+//!
+//! An operator chooses a **survivor**, one of the remaining replicas. The map then names a single new replica
+//! on the survivor's node, which takes over its data. Writes that only the lost replicas had are gone, so the
+//! cluster records a **rewind** of its history.
 
 use carillon_core::ids::{NodeId, Replica, ReplicaId, ShardId, Slot, TimestampMs};
 
@@ -13,9 +17,11 @@ use crate::map::reply::MetaStateUpdated;
 use crate::map::state::{MetaState, REVOKED_IDENTITY};
 
 impl MetaState {
-    /// The shards that a recovery takes back, because the survivor on `node` has missed their splits,
-    /// and has their slots through `last`. `None` if that survivor does not fit the map: it has missed
-    /// a merge, or another node may have newer data of one of these shards.
+    /// The shards that a recovery removes from the map, because the survivor has missed their splits.
+    ///
+    /// The survivor is on `node`, and its slots end at `last`. So it still has the slots of these shards,
+    /// and takes them back. `None` if it does not fit the map: it has missed a merge, or another node may
+    /// have newer data of one of these shards.
     pub fn missed_splits(
         &self,
         shard: &ShardDescriptor,
@@ -34,6 +40,7 @@ impl MetaState {
         {
             return Some(Vec::new());
         }
+
         let is_inside =
             |of: &&ShardDescriptor| (shard.slots.first..=last).contains(&of.slots.first);
         let inside = Vec::from_iter(self.map.shards.iter().filter(is_inside));
@@ -65,6 +72,7 @@ impl MetaState {
         self.leave_out(removed.nodes().into_iter().filter(|node| *node != survivor));
     }
 
+    /// Records lost nodes whose disks may have writes that the recovered cluster lacks.
     fn leave_out(&mut self, lost: impl Iterator<Item = NodeId>) {
         let registered = lost.filter(|node| self.node_states.contains_key(node));
         self.left_out.extend(registered);
@@ -89,6 +97,7 @@ pub(super) fn recover(
             });
         }
     }
+
     let Some(shard) = state.map.shard(shard_id) else {
         return Err(MetaCommandError::UnknownShard { shard_id });
     };
@@ -107,6 +116,7 @@ pub(super) fn recover(
     if state.may_have_majority(shard) {
         return Err(MetaCommandError::ShardHasMajority { shard_id });
     }
+
     let (lost, living): (Vec<Replica>, Vec<Replica>) = state
         .replicas_of(shard)
         .into_iter()
@@ -123,6 +133,7 @@ pub(super) fn recover(
             replica_id: survivor,
         });
     };
+
     for neighbour in missed {
         state.take_back(neighbour, from.node_id);
     }
@@ -153,6 +164,7 @@ pub(super) fn begin(
     };
     let to = recovery.to;
     state.next_replica_id = ReplicaId(state.next_replica_id.0 + 1);
+
     let mut shards = state.map.shards.iter_mut();
     let shard = shards.find(|shard| shard.shard_id == shard_id);
     let shard = shard.expect("the shard was found before");
@@ -161,6 +173,8 @@ pub(super) fn begin(
     state.moves.remove(&shard_id);
     state.recoveries.insert(shard_id, recovery);
     state.leave_out(lost.iter().map(|replica| replica.node_id));
+
+    // The time identifies the rewind, so it must differ from the last one.
     state.rewound_at = command
         .at
         .max(TimestampMs(state.rewound_at.0.saturating_add(1)));
@@ -207,6 +221,7 @@ pub(super) fn record_rewind(
     }
     state.rewound_at = at;
     state.reference_rebuild = Some(Slot(0));
+
     for node in &mut state.map.nodes {
         if lost.contains(&node.node_id) {
             REVOKED_IDENTITY.clone_into(&mut node.identity);

@@ -1,4 +1,4 @@
-//! Commands about the registry of nodes.
+//! Applies the commands that add, update and remove nodes, and that change their states.
 
 use carillon_core::ids::{NodeId, TimestampMs};
 
@@ -119,6 +119,8 @@ pub(super) fn join(
     }
     check_node(&node)?;
     check_text(&damage, NODE_TEXT_BYTES_MAX)?;
+
+    // A node that repeats its request gets the same id.
     let mut nodes = state.map.nodes.iter();
     if let Some(known) = nodes.find(|known| known.identity == node.identity) {
         return Ok(NodeJoined {
@@ -133,6 +135,7 @@ pub(super) fn join(
             actual: state.map.nodes.len() + 1,
         }));
     }
+
     // The node that was registered at this address had another disk, which is lost.
     let replaced = state.map.nodes.iter();
     let replaced = replaced.filter(|old| old.peer_address == node.peer_address);
@@ -146,6 +149,7 @@ pub(super) fn join(
             state.put_node_state(old, NodeState::Lost, true, at);
         }
     }
+
     let node_id = state.next_node_id;
     state.next_node_id = NodeId(node_id.0 + 1);
     node.node_id = node_id;
@@ -176,6 +180,7 @@ pub(super) fn set_node_state(
     if now == node_state {
         return Ok(state.updated(false));
     }
+
     let node = state.map.node(node_id).expect("a state has a node");
     if now == NodeState::Lost
         && let Some(successor) = state.successor_of(node)
@@ -202,6 +207,7 @@ pub(super) fn set_node_state(
             return Err(MetaCommandError::TooManyLost { node_id, lost, max });
         }
     }
+
     state.put_node_state(node_id, node_state, forced, at);
     Ok(state.updated(true))
 }
@@ -211,6 +217,7 @@ pub(super) fn remove(
     RemoveNode { node_id, at }: RemoveNode,
 ) -> Result<MetaStateUpdated, MetaCommandError> {
     let Some(node_state) = state.node_state(node_id) else {
+        // An id that was assigned belongs to a removed node, so this is a repeated command.
         if node_id != NodeId(0) && node_id < state.next_node_id {
             return Ok(state.updated(false));
         }
@@ -233,6 +240,7 @@ pub(super) fn remove(
             shard_id: running.shard_id,
         });
     }
+
     state.map.nodes.retain(|node| node.node_id != node_id);
     state.node_states.remove(&node_id);
     state.drains.remove(&node_id);

@@ -46,21 +46,31 @@ pub(super) fn new_standby(from: &RestoredFrom) -> Option<Standby> {
     })
 }
 
-/// Begins a new epoch. It follows the time, so that it also grows if the meta group is recovered
-/// from an older state.
+/// Begins a new role epoch, which makes commands for earlier steps invalid. It follows the time, so that it
+/// also grows if the meta group is recovered from an older state.
 fn next_role_epoch(state: &mut MetaState, at: TimestampMs) -> RoleEpoch {
     let next = state.role_epoch.0.saturating_add(1);
     state.role_epoch = RoleEpoch(next.max(u64::try_from(at.0).unwrap_or(0)));
     state.role_epoch
 }
 
-/// Returns an error unless the cluster's role allows that a shard begins at `slot`, or with
-/// `begins` false that none does.
-pub(super) fn check_first_slot(
+/// What happens to the boundary between two shards.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Boundary {
+    /// A split adds it.
+    Added,
+    /// A merge removes it.
+    Removed,
+}
+
+/// Returns an error unless the cluster's role allows this change of the boundary before `slot`. A primary
+/// may make any change, and a standby only one that brings its shards closer to those of its source.
+pub(super) fn check_boundary_change(
     state: &MetaState,
     slot: Slot,
-    begins: bool,
+    change: Boundary,
 ) -> Result<(), RoleError> {
+    let begins = change == Boundary::Added;
     let wanted = state.standby.as_ref().and_then(Standby::first_slots);
     if !state.is_read_only() || wanted.is_some_and(|wanted| wanted.contains(&slot) == begins) {
         return Ok(());
@@ -68,16 +78,16 @@ pub(super) fn check_first_slot(
     Err(RoleError::ShardsFixed)
 }
 
-pub(super) fn update_standby(state: &mut MetaState, command: UpdateStandby) -> Updated {
+/// Whether a standby may go from its current step to `step`, and to a new position if one is given.
+fn may_advance(
+    state: &MetaState,
+    standby: &Standby,
+    step: &StandbyStep,
+    position: Option<&SourceCheckpoint>,
+) -> bool {
     use StandbyStep::{AwaitingBackup, Claiming, Clearing, Loading, Promoting, Replaying, Staging};
-    let is_current = command.epoch == state.role_epoch;
-    let standby = state.standby.clone().filter(|_| is_current);
-    let mut standby = standby.ok_or(RoleError::OtherStep)?;
-    let Some(step) = command.step else {
-        return finish_promotion(state, standby, command.at);
-    };
     let is_failover = standby.promotion == Some(PromotionMode::Failover);
-    let is_allowed = match (&standby.step, &step, &command.position) {
+    match (&standby.step, step, position) {
         (Promoting { .. } | StandbyStep::Restored, ..) => false,
         (_, AwaitingBackup { .. }, None) => true,
         (AwaitingBackup { .. } | Staging { .. }, Clearing { .. }, Some(_)) => true,
@@ -86,6 +96,7 @@ pub(super) fn update_standby(state: &mut MetaState, command: UpdateStandby) -> U
         (Loading { .. }, Replaying, None) => true,
         (Replaying | Staging { .. } | Claiming, Staging { .. }, None) => true,
         (Staging { .. }, Replaying, Some(next)) => {
+            // The standby must first merge the shards that its source has merged.
             let merged = standby.position.merged_at(next);
             !state.first_slots().any(|slot| merged.contains(&slot))
         }
@@ -97,10 +108,22 @@ pub(super) fn update_standby(state: &mut MetaState, command: UpdateStandby) -> U
             is_failover && !is_lossless && standby.replayed_through.is_some()
         }
         _ => false,
+    }
+}
+
+/// Moves a standby to its next step. A command without a step completes its promotion.
+pub(super) fn update_standby(state: &mut MetaState, command: UpdateStandby) -> Updated {
+    use StandbyStep::{AwaitingBackup, Claiming, Clearing, Loading, Replaying, Staging};
+    let is_current = command.epoch == state.role_epoch;
+    let standby = state.standby.clone().filter(|_| is_current);
+    let mut standby = standby.ok_or(RoleError::OtherStep)?;
+    let Some(step) = command.step else {
+        return finish_promotion(state, standby, command.at);
     };
-    if !is_allowed {
+    if !may_advance(state, &standby, &step, command.position.as_ref()) {
         return Err(RoleError::OtherStep.into());
     }
+
     let was_readable = standby.replayed_through.is_some();
     match (&standby.step, &step) {
         (_, Clearing { .. }) => {
@@ -114,6 +137,7 @@ pub(super) fn update_standby(state: &mut MetaState, command: UpdateStandby) -> U
         (Claiming, Staging { .. }) => standby.position.demotion = None,
         _ => {}
     }
+
     // Other parts are being loaded with the same epoch.
     if !matches!((&standby.step, &step), (Loading { .. }, Loading { .. })) {
         next_role_epoch(state, command.at);
@@ -122,6 +146,7 @@ pub(super) fn update_standby(state: &mut MetaState, command: UpdateStandby) -> U
     if matches!(step, Clearing { .. }) || (was_readable && standby.replayed_through.is_none()) {
         state.next_epoch();
     }
+
     standby.step = step;
     if let Some(position) = command.position {
         standby.position = position;
@@ -138,6 +163,7 @@ fn finish_promotion(state: &mut MetaState, standby: Standby, at: TimestampMs) ->
     };
     let is_lossless = is_lossless && standby.rewound_at == state.rewound_at;
     state.standby = None;
+
     // A standby from before cluster version 2 has read no ledger's id. Its source writes its own.
     if state.cluster_version >= ClusterVersion::V2 && state.source_ledger.is_none() {
         state.source_ledger = Some(Box::new(SourceLedger {
@@ -176,6 +202,7 @@ pub(super) fn promote(state: &mut MetaState, Promote { mode, at }: Promote) -> U
     if is_promoting || standby.promotion == mode {
         return Ok(state.updated(false));
     }
+
     standby.promotion = mode;
     if standby.step == StandbyStep::Restored {
         standby.step = StandbyStep::Promoting { is_lossless: false };

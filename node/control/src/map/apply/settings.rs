@@ -1,5 +1,8 @@
 //! The command that changes the cluster settings, the placement rules and their manager, all at
 //! once or not at all.
+//!
+//! A **manager**, such as the Kubernetes operator, declares some settings and rules. Other callers cannot
+//! change these without `forced`.
 
 use carillon_core::ids::TimestampMs;
 
@@ -25,7 +28,8 @@ pub(super) fn update(
     UpdateClusterSettings { change, at }: UpdateClusterSettings,
 ) -> Result<MetaStateUpdated, MetaCommandError> {
     check_request(&change)?;
-    let (settings, rules, manager) = changed(state, &change);
+    let (settings, rules, manager) = after_change(state, &change);
+
     if !change.forced {
         check_manager(state, &change, &settings, &rules)?;
     }
@@ -34,6 +38,7 @@ pub(super) fn update(
     check_replication_factor(state, settings.replication_factor)?;
     check_rules(state, &rules)?;
     check_shard_ids(state, settings.shards_min as usize + rules.added_shards())?;
+
     if (&settings, &rules, &manager) == (&state.settings, &state.rules, &state.manager) {
         return Ok(state.updated(false));
     }
@@ -49,14 +54,14 @@ pub(super) fn update(
 }
 
 /// The settings, the rules and the manager after the change.
-fn changed(
+fn after_change(
     state: &MetaState,
     change: &ClusterSettingsChange,
 ) -> (ClusterSettings, PlacementRules, Option<Manager>) {
     let (mut settings, mut rules) = (state.settings.clone(), state.rules.clone());
     let mut manager = state.manager.clone();
     if let Some(name) = &change.manager {
-        // A manager names all that it wants, so nothing remains of its last change.
+        // A manager declares all its settings and rules each time, so undo its previous ones first.
         if let Some(old) = &manager {
             old.settings.iter().for_each(|old| settings.reset(*old));
             old.rules.iter().for_each(|old| rules.remove(old));
@@ -69,6 +74,7 @@ fn changed(
             rules: names,
         });
     }
+
     for name in &change.removed_rules {
         rules.remove(name);
     }

@@ -1,9 +1,12 @@
-//! Commands about splits of shards.
+//! Applies the commands about splits.
+//!
+//! `start` assigns the ids of the new shard and of its replicas, which are on the nodes of the old shard.
+//! `finish` adds the new shard to the map, with the slots from the split's slot on.
 
 use carillon_core::ids::{Replica, ReplicaId, ShardId};
 
 use super::recovery;
-use super::roles::check_first_slot;
+use super::roles::{Boundary, check_boundary_change};
 use crate::map::SHARDS_MAX;
 use crate::map::command::{FinishSplit, RecoverShard, StartSplit};
 use crate::map::error::MetaCommandError;
@@ -17,37 +20,20 @@ pub(super) fn start(
     command: StartSplit,
 ) -> Result<MetaStateUpdated, MetaCommandError> {
     let shard_id = command.shard_id;
-    if let Some(running) = state.splits.get(&shard_id) {
-        if running.slot == command.slot {
-            return Ok(state.updated(false));
-        }
-        return Err(SplitError::Running {
-            shard_id,
-            new_shard_id: running.new_shard_id,
-        }
-        .into());
+    // A repeated command finds its split running.
+    let running = state.splits.get(&shard_id);
+    if running.is_some_and(|running| running.slot == command.slot) {
+        return Ok(state.updated(false));
     }
+
+    state.check_not_splitting(shard_id)?;
     state.check_not_merging(shard_id)?;
-    if let Some(running) = state.moves.get(&shard_id) {
-        return Err(MetaCommandError::ShardIsMoving {
-            shard_id,
-            move_id: running.move_id,
-        });
+    state.check_not_moving(shard_id)?;
+    state.check_not_recovering(shard_id)?;
+    if let Some(epoch) = command.epoch {
+        state.check_epoch(epoch)?;
     }
-    if let Some(running) = state.recoveries.get(&shard_id) {
-        return Err(MetaCommandError::ShardIsRecovering {
-            shard_id,
-            node_id: running.to.node_id,
-        });
-    }
-    if let Some(epoch) = command.epoch
-        && epoch != state.map.epoch
-    {
-        return Err(MetaCommandError::OtherEpoch {
-            requested: epoch,
-            current: state.map.epoch,
-        });
-    }
+
     let Some(shard) = state.map.shard(shard_id) else {
         return Err(MetaCommandError::UnknownShard { shard_id });
     };
@@ -59,7 +45,7 @@ pub(super) fn start(
         }
         .into());
     }
-    check_first_slot(state, command.slot, true)?;
+    check_boundary_change(state, command.slot, Boundary::Added)?;
     if state.splits.len() >= SPLITS_MAX {
         return Err(SplitError::TooMany { max: SPLITS_MAX }.into());
     }
@@ -67,6 +53,7 @@ pub(super) fn start(
     if new_shard_id.0 > SHARDS_MAX {
         return Err(SplitError::TooManyShards { max: SHARDS_MAX }.into());
     }
+
     let mut next_replica_id = state.next_replica_id;
     let replicas = shard.replicas.iter().map(|replica| {
         let replica_id = next_replica_id;
@@ -84,6 +71,7 @@ pub(super) fn start(
         reason: command.reason,
         started_at: command.at,
     };
+
     state.next_replica_id = next_replica_id;
     state.next_shard_id = ShardId(new_shard_id.0 + 1);
     state.splits.insert(shard_id, split);
@@ -112,6 +100,7 @@ pub(super) fn finish(
             }),
         };
     };
+
     let (shard_id, survivor) = (split.shard_id, state.survivor_of(&split));
     let shards = &mut state.map.shards;
     let index = shards.iter().position(|shard| shard.shard_id == shard_id);
@@ -123,6 +112,7 @@ pub(super) fn finish(
         .expect("a split was checked when it was started");
     shards[index].slots = before;
     shards.insert(index + 1, new.expect("as above"));
+
     match split.reason {
         SplitReason::Source if !state.adopts_source_shards() => {}
         // Raise the minimum, so that the requested shard is not merged again for being small.
@@ -139,6 +129,7 @@ pub(super) fn finish(
         | SplitReason::Rule
         | SplitReason::Source => {}
     }
+
     state.splits.remove(&shard_id);
     state.last_split_at = at;
     state.record(
@@ -148,6 +139,8 @@ pub(super) fn finish(
             new_shard_id,
         },
     );
+
+    // If the old shard was recovered during the split, the new one is recovered on the same node.
     if let Some(from) = survivor {
         let command = RecoverShard {
             shard_id: new_shard_id,

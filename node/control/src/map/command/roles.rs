@@ -57,7 +57,7 @@ pub struct UpdateDemotion {
     pub at: TimestampMs,
 }
 
-/// Records what the store of an archive has.
+/// Records a claim that the proposer has found in the store of a log archive.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct RecordClaim {
     /// The epoch in which the proposer began to read. A demotion may have been cancelled since.
