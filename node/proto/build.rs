@@ -22,10 +22,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     for file in FILES {
         println!("cargo:rerun-if-changed=proto/{file}");
     }
+
     let set = protox::compile(FILES, ["proto"])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     // The file that gRPC reflection serves.
     std::fs::write(out.join("carillon.bin"), set.encode_to_vec())?;
+
     let contract = DescriptorPool::from_file_descriptor_set(set.clone())?;
     let policies = build_policies::generate(&contract)?;
     std::fs::write(out.join("policies.rs"), policies)?;
@@ -33,6 +35,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("methods.rs"), method_macros(&contract)?)?;
     std::fs::write(out.join("client.rs"), client_impls(&contract)?)?;
     std::fs::write(out.join("embedded.rs"), embedded_messages(&contract))?;
+
     let mut config = tonic_prost_build::Config::new();
     config.bytes(["."]);
     // The JSON encoding finds the descriptor of a type by its name.
@@ -59,6 +62,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         ".carillon.v1.Content.attributes",
         ".carillon.v1.ConversationSummary.attributes",
     ]);
+
     tonic_prost_build::configure()
         // No transport functions, because their `connect` would conflict with the call `Connect`.
         // Create clients with `new(channel)`.

@@ -219,6 +219,7 @@ pub async fn archive_logs(
     };
     // Keys are ordered by slot.
     checkpoints.sort_by_key(|shard| shard.slots.first);
+
     let archived: HashMap<u32, u64> = request
         .archived
         .iter()
@@ -227,6 +228,7 @@ pub async fn archive_logs(
     let logs = checkpoints.into_iter().map(|checkpoint| Log {
         after: match archived.get(&checkpoint.replica.shard().0) {
             Some(index) => *index,
+            // The first checkpoint has no entries: the archive begins here.
             None if archived.is_empty() => checkpoint.index,
             // The shard was created after the last checkpoint.
             None => 0,
@@ -234,14 +236,16 @@ pub async fn archive_logs(
         checkpoint,
     });
     let logs = logs.collect();
+
     let (sender, cut) = mpsc::channel(FILES_AHEAD);
-    let cutting = tokio::task::spawn_blocking(move || cut_up(logs, &sender));
+    let cutting = tokio::task::spawn_blocking(move || cut_into_chunks(logs, &sender));
     let files: Vec<(String, u64)> = ReceiverStream::new(cut)
         .map(|chunk| copier.file(chunk))
         .buffered(COPIES_CONCURRENT_MAX)
         .try_collect()
         .await?;
     let contents = cutting.await??;
+
     let mut segments = Vec::new();
     for segment in contents.segments {
         segments.extend(copier.segment(context, segment).await?);
@@ -283,7 +287,7 @@ impl LogCopier {
         let cold = cold.context(
             "the log refers to the cold tier, but [cold] is not configured on this node",
         )?;
-        let whole = match cold.whole(segment).await {
+        let whole = match cold.read_segment(segment).await {
             Err(error) if error.is_loss() => return Ok(None),
             whole => whole?,
         };
@@ -319,7 +323,7 @@ struct LogContents {
 }
 
 /// Splits the entries of all logs into chunks.
-fn cut_up(logs: Vec<Log>, chunks: &mpsc::Sender<Chunk>) -> anyhow::Result<LogContents> {
+fn cut_into_chunks(logs: Vec<Log>, chunks: &mpsc::Sender<Chunk>) -> anyhow::Result<LogContents> {
     let send = |chunk| {
         chunks
             .blocking_send(chunk)

@@ -1,4 +1,7 @@
 //! Lists and deletes backups.
+//!
+//! A backup uses files in the directories of earlier backups. So a deletion first removes the manifests,
+//! and then deletes only those files of the cluster that no remaining backup refers to.
 
 use std::collections::HashSet;
 
@@ -40,6 +43,14 @@ pub struct DeletionResult {
     pub cleanup_deferred: bool,
 }
 
+/// The state of a backup that has the marker file of a backup in progress.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unfinished {
+    Running,
+    /// The marker is older than [`HEARTBEAT_TIMEOUT`].
+    Abandoned,
+}
+
 impl BackupStore {
     /// All backups, ordered by cluster and name.
     ///
@@ -52,8 +63,8 @@ impl BackupStore {
             for name in self.directories(&[&cluster]).await? {
                 let manifest = self.manifest(&cluster, &name).await?;
                 // A backup with a damaged manifest is listed as unfinished and damaged.
-                let is_running = || self.is_in_progress(&cluster, &name);
-                let verification = if manifest.is_some() || is_running().await?.is_some() {
+                let unfinished = || self.unfinished(&cluster, &name);
+                let verification = if manifest.is_some() || unfinished().await?.is_some() {
                     Some(self.verification(&cluster, &name).await?)
                 } else {
                     let is_damaged = self.has_manifest(&cluster, &name).await?;
@@ -88,18 +99,20 @@ impl BackupStore {
         }))
     }
 
-    /// Whether an unfinished backup is running (true) or was abandoned (false). `None` if there is
-    /// none.
-    async fn is_in_progress(&self, cluster: &str, name: &str) -> anyhow::Result<Option<bool>> {
+    /// The state of an unfinished backup; `None` if the backup has no marker file.
+    async fn unfinished(&self, cluster: &str, name: &str) -> anyhow::Result<Option<Unfinished>> {
         let path = self.path(&[cluster, name, IN_PROGRESS]);
         match self.store.head(&path).await {
             Ok(file) => {
                 let age_ms = now()
                     .0
                     .saturating_sub(file.last_modified.timestamp_millis());
-                Ok(Some(
-                    i128::from(age_ms) < HEARTBEAT_TIMEOUT.as_millis() as i128,
-                ))
+                let is_recent = i128::from(age_ms) < HEARTBEAT_TIMEOUT.as_millis() as i128;
+                Ok(Some(if is_recent {
+                    Unfinished::Running
+                } else {
+                    Unfinished::Abandoned
+                }))
             }
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             Err(error) => {
@@ -146,7 +159,7 @@ impl BackupStore {
     /// # Errors
     /// When the store does not answer.
     pub async fn is_name_used(&self, cluster: &str, name: &str) -> anyhow::Result<bool> {
-        // A deletion writes the second file before it deletes the first.
+        // Read in this order, because a deletion writes its record before it removes the manifest.
         Ok(self.has_manifest(cluster, name).await?
             || self
                 .read(&self.path(&[cluster, DELETED, name]))
@@ -161,6 +174,7 @@ impl BackupStore {
     /// When the store does not answer. Some files may already be deleted. The call may be repeated.
     pub async fn delete(&self, cluster: &str, names: &[String]) -> anyhow::Result<DeletionResult> {
         for name in names {
+            // The record keeps the name from being used again.
             if self.has_manifest(cluster, name).await? {
                 self.write(&self.path(&[cluster, DELETED, name]), Bytes::new())
                     .await?;
@@ -169,19 +183,23 @@ impl BackupStore {
             self.remove(&self.path(&[cluster, name, MANIFEST])).await?;
             self.abandon(cluster, name).await?;
         }
-        // A backup that starts after this uses only files that a manifest refers to.
+
+        // List the files before looking for running backups. A backup that starts after this listing uses,
+        // of these files, only those that a manifest refers to.
         let files = self.files(&[cluster]).await?;
         let mut needed: HashSet<Path> = HashSet::new();
         let mut bases = Vec::new();
         // An older backup may have the last copy of a segment that a later one lacks.
         let mut lost_segments = HashSet::new();
         for name in self.directories(&[cluster]).await? {
-            if self.is_in_progress(cluster, &name).await? == Some(true) {
+            // No manifest lists the files of a running backup yet, so any file may be needed.
+            if self.unfinished(cluster, &name).await? == Some(Unfinished::Running) {
                 return Ok(DeletionResult {
                     files: 0,
                     cleanup_deferred: true,
                 });
             }
+
             needed.insert(self.path(&[cluster, &name, MANIFEST]));
             let Some(manifest) = self.manifest(cluster, &name).await? else {
                 continue;
@@ -193,7 +211,7 @@ impl BackupStore {
             needed.extend([VERIFIED, ARCHIVE_GAP].map(|file| self.path(&[cluster, &name, file])));
             for &slots in &manifest.parts {
                 let path = self.part_path(cluster, &name, manifest.at_ms, slots);
-                // A backup that has lost this list must not keep all later ones from being deleted.
+                // A damaged part is no error here. Otherwise it would block all further deletions.
                 let part = self.intact_part(&manifest, &name, slots).await?;
                 needed.insert(path);
                 for file in files_of(part.as_slice()) {
@@ -204,6 +222,7 @@ impl BackupStore {
                 }
             }
         }
+
         let permanent = [DELETED, CLAIMS].map(|directory| self.path(&[cluster, directory]));
         let is_needed_by_archive = needed_by_archive(self.path(&[cluster, LOG]), &files, &bases);
         let unneeded: Vec<_> = files
@@ -217,6 +236,7 @@ impl BackupStore {
             .filter(|file| !lost_segments.contains(file.location.filename().unwrap_or_default()))
             .map(|file| Ok(file.location))
             .collect();
+
         let deleted = self.store.delete_stream(stream::iter(unneeded).boxed());
         let deleted: Vec<Path> = deleted.try_collect().await?;
         Ok(DeletionResult {
@@ -226,8 +246,8 @@ impl BackupStore {
     }
 }
 
-/// Returns whether the log archive in the directory `log` needs a file. It begins at the oldest of
-/// `bases`, which has the id before each base backup, and its time.
+/// Returns a test whether the log archive in the directory `log` needs a file. `bases` has the last
+/// checkpoint before each base backup, and the backup's time. The archive begins at the oldest of them.
 fn needed_by_archive(
     log: Path,
     files: &[ObjectMeta],

@@ -1,6 +1,10 @@
 //! The checkpoints of a log archive: where they are, and the one reader that checks their chain.
 //! Restores, their check, standbys and the source itself all use [`BackupStore::follow`].
 //!
+//! A checkpoint records the log position of every shard at one point in time. From cluster version 2 on,
+//! checkpoints are *numbered*, and each has the hash of the previous one. Earlier ones are *dated*: their
+//! times name and order them.
+//!
 //! Has no state. Invariant: the reader returns a checkpoint only if it continues the previous one.
 //! A missing, damaged or foreign checkpoint is a [`ChainBreak`].
 
@@ -180,7 +184,8 @@ impl BackupStore {
                 let (day, at) = ((at_ms / DAY_MS).to_string(), at_ms.to_string());
                 self.path(&[cluster, LOG, &day, &at, file])
             }
-            // Release 0.4 would take a group without a letter for an old time, and delete it.
+            // The group's name begins with a letter. Release 0.4 would read a plain number as an old
+            // time, and delete the group.
             CheckpointId::Numbered(number) => {
                 let group = format!("g{:09}", number / GROUP_CHECKPOINTS);
                 self.path(&[cluster, LOG, CHAIN, &group, &format!("{number:012}"), file])
@@ -221,7 +226,7 @@ impl BackupStore {
             cause,
         };
 
-        // A numbered checkpoint is listed first: then all dated ones exist already.
+        // List the numbered checkpoints first. If there is one, the list of dated ones below is complete.
         let last_number = self.last_number(cluster).await?;
         let (mut ids, reached) = match &position.link {
             Some(link) => (Vec::new(), link.number),

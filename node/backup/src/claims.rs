@@ -1,7 +1,10 @@
-//! Keeps a cluster and its standbys to one primary, by two files in the store of its archive.
+//! Makes sure that only one of a cluster and its standbys is the primary. They agree through two files,
+//! the *claims*, in the store of the cluster's log archive.
 //!
-//! A standby says there that it exists, and claims the role of the primary when it is promoted. The
-//! source reads that claim while it runs, and before its replicas start.
+//! A standby writes `standby.json` to tell its *source*, the primary, that it exists. It writes
+//! `primary.json` when it is promoted. The source reads `primary.json` while it runs, and before its replicas
+//! start. If the file exists, the source stops serving. Each file can be created only once, so of two
+//! standbys only one takes over.
 //!
 //! Has no state: the meta group records what was found. Invariant: an outage of the store stops
 //! neither a running primary nor a failover.
@@ -31,6 +34,7 @@ const REGISTRATION_INTERVAL: Duration = Duration::from_secs(60);
 /// Time limit of an attempt to read or write a claim.
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Runs a request to the store with the time limit [`STORE_TIMEOUT`].
 pub(super) async fn in_time<T>(
     request: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
@@ -38,6 +42,7 @@ pub(super) async fn in_time<T>(
     answer.with_context(|| format!("the store has not answered within {STORE_TIMEOUT:?}"))?
 }
 
+/// Records a claim in the meta group.
 async fn record(context: &NodeContext, meta: &MetaState, claim: FoundClaim) -> anyhow::Result<()> {
     let (epoch, at) = (meta.role_epoch, now());
     propose(&context.router, RecordClaim { epoch, claim, at }).await
@@ -58,6 +63,8 @@ pub async fn confirm_role(context: &NodeContext) {
     *context.archive.claim_error.lock() = None;
 }
 
+/// Returns when the store shows that no standby has taken over. If the store fails, only a cluster that has
+/// had a standby keeps waiting.
 async fn until_unclaimed(context: &NodeContext, meta: &MetaState) {
     let read = async || {
         let (store, me) = (archive_store(context)?, meta.cluster_id.as_str());
@@ -117,6 +124,7 @@ pub(super) async fn watch_own(context: &NodeContext) {
     }
 }
 
+/// Reads the claims about this cluster, and records new ones in the meta group.
 async fn read_own(context: &NodeContext, meta: &MetaState) -> anyhow::Result<()> {
     let (store, me) = (archive_store(context)?, meta.cluster_id.as_str());
     if let Some(cluster_id) = in_time(store.claimant(me, Subject::Primary)).await? {
@@ -226,6 +234,7 @@ struct DueClaim<'a> {
     subject: Subject,
 }
 
+/// The file that this cluster must still write to the store of its source, if any.
 fn due_claim(meta: &MetaState) -> Option<DueClaim<'_>> {
     let (store, source, subject) = match (&meta.standby, &meta.promotion) {
         _ if meta.claims.is_source_claimed => return None,

@@ -1,5 +1,10 @@
 //! The steps of a demotion, on the leader of the meta group.
 //!
+//! A demotion stops all writes, so that a standby can take over without a loss. The usual steps are
+//! `Stopping`, `Archiving`, `Demoted` and `Replaced`. A *final* checkpoint has all changes of the cluster.
+//! The *claim* is a file in the archive's store that only one cluster can create. A standby creates it to
+//! take over, and this cluster creates it to cancel the demotion. So only one of them continues.
+//!
 //! Has no state: the meta group has the step. Invariants: a checkpoint is final only when all shards
 //! reject writes; after that they accept writes again only if this cluster has the claim, or an
 //! operator forces it.
@@ -21,15 +26,19 @@ pub(super) async fn advance(
     demotion: &Demotion,
 ) -> anyhow::Result<()> {
     let (router, me) = (&context.router, meta.cluster_id.as_str());
-    // The claims of a copy's demotion must not stop the next one of the original.
+    // A running copy of the cluster's disks has a directory of its own. So its claims cannot stop a later
+    // demotion of the original.
     let directory = meta.backup_directory();
     let subject = Subject::Demotion(demotion.id);
+
+    // `None` ends the demotion.
     let step = match &demotion.step {
         DemotionStep::Stopping => {
             run_in_all(router, meta, |_| RoleStep::Demote).await?;
             Some(DemotionStep::Archiving)
         }
         DemotionStep::Archiving => {
+            // Without an archive, `checkpoint_now` would succeed and write nothing.
             archive_store(context)?;
             context.archive.checkpoint_now().await?;
             Some(DemotionStep::Demoted)
@@ -41,12 +50,15 @@ pub(super) async fn advance(
             Some(cluster_id) => Some(DemotionStep::Replaced { cluster_id }),
             None => return Ok(()),
         },
+
+        // A standby has claimed the role of the primary, so this cluster must stop its writes now.
         DemotionStep::Fencing { cluster_id } => {
             run_in_all(router, meta, |_| RoleStep::Demote).await?;
             let cluster_id = cluster_id.clone();
             Some(DemotionStep::Replaced { cluster_id })
         }
         DemotionStep::Replaced { .. } => return Ok(()),
+
         DemotionStep::Cancelling => {
             let cluster_id = archive_store(context)?
                 .claim(&directory, subject, me)
@@ -63,12 +75,14 @@ pub(super) async fn advance(
             None
         }
     };
+
     failpoint::hit("demotion.step");
     tracing::info!(next = ?step, "step of the demotion done");
     let (epoch, at) = (meta.role_epoch, now());
     propose(router, UpdateDemotion { epoch, step, at }).await
 }
 
+/// The store of this node's log archive. Fails if none is configured.
 pub(super) fn archive_store(context: &NodeContext) -> anyhow::Result<BackupStore> {
     let store = context.archive.store.as_deref();
     let store = store.context("the node has no [log_archive]: configure it on all nodes")?;

@@ -1,6 +1,7 @@
-//! The hash that a manifest or a checkpoint has of itself. JSON with a changed digit is still JSON.
+//! The hash that a manifest or a checkpoint has of its own fields. Parsing alone would not detect damage,
+//! because JSON with a changed digit is still valid.
 //!
-//! The hash covers the fields in the order of their names, also those of later releases.
+//! The hash covers the fields in the order of their names, also those that a later release has added.
 
 use carillon_backup_format::hash_of;
 use serde::Serialize;

@@ -308,7 +308,7 @@ impl BackupStore {
     }
 
     /// The completed backups of a cluster, oldest first.
-    async fn done(&self, cluster: &str) -> anyhow::Result<Vec<(String, Manifest)>> {
+    async fn completed_backups(&self, cluster: &str) -> anyhow::Result<Vec<(String, Manifest)>> {
         let mut done = Vec::new();
         for name in self.directories(&[cluster]).await? {
             let manifest = self.manifest(cluster, &name).await?;
@@ -324,10 +324,10 @@ impl BackupStore {
         Ok(self.read_intact_json(&path).await?.unwrap_or_default())
     }
 
-    /// Like [`Self::done`], without the backups that are known to be damaged.
+    /// Like [`Self::completed_backups`], without the backups that are known to be damaged.
     async fn undamaged(&self, cluster: &str) -> anyhow::Result<Vec<(String, Manifest)>> {
         let mut undamaged = Vec::new();
-        for (name, manifest) in self.done(cluster).await? {
+        for (name, manifest) in self.completed_backups(cluster).await? {
             if self.verification(cluster, &name).await? != Verification::Damaged {
                 undamaged.push((name, manifest));
             }

@@ -1,12 +1,17 @@
 //! Runs the log archive: takes a checkpoint of all shards every few seconds. Creates a new base
 //! backup at each `log_archive.backup_interval`, and after a gap in the archive.
 //!
-//! The meta group's leader runs it. Owner of the state: the last checkpoint, which a new leader
+//! A *checkpoint* records the log position of every shard at one point in time, and lists the files with
+//! the entries since the previous checkpoint. A restore loads a *base backup*, and replays the checkpoints
+//! after it. Checkpoints are numbered from 1. Before cluster version 2 they are *dated*: their number is 0,
+//! and their times order them.
+//!
+//! The meta group's leader runs the archiver. Owner of the state: the last checkpoint, which a new leader
 //! reads from the archive. Invariant: a checkpoint is written only when all log entries before it
 //! are in the archive, when the meta group has its hash, and only if its number is free. After a
 //! failure, the next checkpoint includes the missing entries.
 //!
-//! Merges and demotions request checkpoints in between.
+//! Merges and demotions request further checkpoints between the regular ones.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -33,7 +38,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::chain::{Cause, CheckpointId};
-use crate::maker::{REPORT_TIMEOUT, STEP_MAX, pause_all, send_all};
+use crate::maker::{Participant, REPORT_TIMEOUT, STEP_MAX, pause_all, send_all};
 use crate::{
     BackupRequest, BackupStore, LOG, NodeContext, Verification, json, make, update_ownership,
 };
@@ -62,6 +67,8 @@ pub async fn run_log_archiver(context: NodeContext, config: LogArchiveConfig) {
             _ = tick.tick() => {}
             () = context.archive.requested.notified() => {}
         }
+
+        // Only callers that already wait get this checkpoint. It may lack the changes of a later caller.
         let requests = std::mem::take(&mut *context.archive.requests.lock());
         let is_leader = context.replicas.get(META_SHARD);
         let is_leader = is_leader.is_some_and(|meta| meta.is_leader());
@@ -74,11 +81,14 @@ pub async fn run_log_archiver(context: NodeContext, config: LogArchiveConfig) {
             context.archive.base_backups.end();
             continue;
         }
+
+        // After a fork the cluster writes to another directory, whose last checkpoint must be read.
         let fork = context.cluster.meta().ownership.fork;
         archiver.take_if(|archiver: &mut LogArchiver| archiver.fork != fork);
         let archiver =
             archiver.get_or_insert_with(|| LogArchiver::new(context.clone(), config.clone()));
         context.archive.complete_at_ms.lock().get_or_insert(now().0);
+
         let taken = archiver.take_checkpoint().await;
         context.archive.checkpoints.record(&taken);
         for request in requests {
@@ -94,6 +104,7 @@ pub async fn run_log_archiver(context: NodeContext, config: LogArchiveConfig) {
                 tracing::info!(error, "cannot write archive checkpoint; will retry");
             }
         }
+
         let lag = context.archive.lag().unwrap_or_default();
         context.archive.metrics.lag_s.set(lag.as_secs() as i64);
         archiver.check_backups_if_due();
@@ -103,8 +114,9 @@ pub async fn run_log_archiver(context: NodeContext, config: LogArchiveConfig) {
 struct LogArchiver {
     context: NodeContext,
     config: LogArchiveConfig,
-    /// The cluster's directory in the store, and the fork that it belongs to.
+    /// The cluster's directory in the store.
     cluster: String,
+    /// Set if the cluster has moved to another directory, because a copy of its disks uses the original one.
     fork: Option<u64>,
     /// The last checkpoint; `None` until it was read.
     last: Option<Checkpoint>,
@@ -150,29 +162,25 @@ impl LogArchiver {
         self.context.archive.backup_store(&self.config.store)
     }
 
-    /// Returns the time through which the archive is complete.
+    /// Takes a checkpoint, and writes it unless nothing has changed since a recent one. Returns the time
+    /// through which the archive is complete.
     async fn take_checkpoint(&mut self) -> anyhow::Result<i64> {
         let backup_store = self.backup_store()?;
         let last = match &self.last {
             Some(last) => last,
             None => {
-                let meta = self.context.cluster.meta();
-                ensure!(
-                    meta.ownership.fork == self.fork,
-                    "the directory has changed"
-                );
-                self.reserved_number = meta.ownership.reserved.number;
-                let last = backup_store
-                    .own_last_checkpoint(&self.context, &meta)
-                    .await?;
+                let last = self.read_last_checkpoint(&backup_store).await?;
                 self.last.insert(last)
             }
         };
+
+        // Restores choose a checkpoint by its time, so wait until this node has compared its clock.
         until_trusted().await;
         let number = next_number(last, self.context.cluster.meta().cluster_version);
         // Read before the pause: the checkpoint is final only if no shard accepted writes by then.
         let demotion = self.context.cluster.meta().demotion.clone();
         let demotion = demotion.filter(Demotion::is_final);
+
         let began = Instant::now();
         let mut parts = pause_all(&self.context).await?;
         // All shards are paused now. Only their times order dated checkpoints, so these must rise.
@@ -192,27 +200,17 @@ impl LogArchiver {
             directory: self.cluster.clone(),
         });
         send_all(&parts, &command).await?;
-        let reported = parts.iter_mut().map(|part| {
-            part.event(STEP_MAX, |event| match event {
-                Event::CheckpointTaken(reported) => Ok(reported.shards),
-                other => Err(other),
-            })
-        });
-        let reported = try_join_all(reported).await?;
+        let shards = receive_positions(&mut parts).await?;
         let pause = began.elapsed();
-        let shards = in_order(reported.into_iter().flatten());
         ensure!(
             cover_all_slots(&shards),
             "some shards have no leader; run `carillon admin shards`"
         );
-        send_all(&parts, &Command::Copy(BackupCopy::default())).await?;
-        let archived = parts.iter_mut().map(|part| {
-            part.event(REPORT_TIMEOUT, |event| match event {
-                Event::Archived(archived) => Ok(archived),
-                other => Err(other),
-            })
-        });
-        let archived = try_join_all(archived).await?;
+
+        // The shards accept writes again while the nodes copy their entries.
+        let archived = copy_entries(&mut parts).await?;
+
+        // A restore must know of a stall: no checkpoint has the state of the times within it.
         let meta = self.context.cluster.meta();
         let current_ms = self.current_ms.unwrap_or(last.at_ms);
         let stall = STALL_MIN.max(self.config.interval * STALL_INTERVALS);
@@ -230,11 +228,14 @@ impl LogArchiver {
                 archived,
             )
         };
+
         let lost_number = self.lost_number.load(Ordering::Relaxed).min(last.number);
         checkpoint.complete_since_number = checkpoint.complete_since_number.max(lost_number);
         let complete_since = |of: &Checkpoint| (of.complete_since_number, of.complete_since_ms);
         let has_gap = complete_since(&checkpoint) != complete_since(last);
-        if !is_same(&checkpoint, last) || !(0..IDLE_MS).contains(&(at_ms - last.at_ms)) {
+
+        if !differs_only_in_time(&checkpoint, last) || !(0..IDLE_MS).contains(&(at_ms - last.at_ms))
+        {
             self.append(&backup_store, checkpoint).await?;
             tracing::debug!(number, at_ms, paused = ?pause, "archive checkpoint written");
             if has_gap {
@@ -246,6 +247,19 @@ impl LogArchiver {
         Ok(at_ms)
     }
 
+    /// Reads the checkpoint that the next one follows, and notes which number the meta group has reserved.
+    async fn read_last_checkpoint(&mut self, store: &BackupStore) -> anyhow::Result<Checkpoint> {
+        let meta = self.context.cluster.meta();
+        ensure!(
+            meta.ownership.fork == self.fork,
+            "the directory has changed"
+        );
+        self.reserved_number = meta.ownership.reserved.number;
+        store.own_last_checkpoint(&self.context, &meta).await
+    }
+
+    /// Writes a checkpoint to the store. The meta group records its hash first, so that the cluster can
+    /// tell its own checkpoints from those of a running copy of its disks.
     async fn append(&mut self, store: &BackupStore, mut next: Checkpoint) -> anyhow::Result<()> {
         failpoint::hit("archive.checkpoint");
         next.hash = json::hash_of_fields(&next)?;
@@ -318,12 +332,37 @@ impl LogArchiver {
     }
 }
 
+/// Waits until each node has reported the log positions of its shards. Returns them ordered by slot.
+async fn receive_positions(parts: &mut [Participant]) -> anyhow::Result<Vec<ShardCheckpoint>> {
+    let reported = parts.iter_mut().map(|part| {
+        part.event(STEP_MAX, |event| match event {
+            Event::CheckpointTaken(reported) => Ok(reported.shards),
+            other => Err(other),
+        })
+    });
+    let reported = try_join_all(reported).await?;
+    Ok(ordered_by_slot(reported.into_iter().flatten()))
+}
+
+/// Lets each node copy the new log entries of its shards to the archive. Returns what they have copied.
+async fn copy_entries(parts: &mut [Participant]) -> anyhow::Result<Vec<BackupArchived>> {
+    send_all(parts, &Command::Copy(BackupCopy::default())).await?;
+    let archived = parts.iter_mut().map(|part| {
+        part.event(REPORT_TIMEOUT, |event| match event {
+            Event::Archived(archived) => Ok(archived),
+            other => Err(other),
+        })
+    });
+    try_join_all(archived).await
+}
+
 /// Makes sure that a recent and complete base backup leads to the last checkpoint.
 struct BaseCheck {
     context: NodeContext,
     config: LogArchiveConfig,
     cluster: String,
     last: Checkpoint,
+    /// Whether the check also reads all checkpoints since the base backup.
     reads_chain: bool,
     lost_number: Arc<AtomicU64>,
 }
@@ -337,8 +376,9 @@ impl BaseCheck {
         create_base_backup(&self.context, &self.config, &store, &self.cluster).await
     }
 
+    /// Whether a recent base backup has all its files, and the archive continues from it without a gap.
     async fn has_base(&self, store: &BackupStore) -> anyhow::Result<bool> {
-        let mut done = store.done(&self.cluster).await?;
+        let mut done = store.completed_backups(&self.cluster).await?;
         let recent = ago(self.config.backup_interval).0..=now().0 + IDLE_MS;
         done.retain(|(_, backup)| recent.contains(&backup.at_ms) && self.last.continues(backup));
         let Some((name, base)) = done.pop() else {
@@ -384,7 +424,7 @@ fn next_number(last: &Checkpoint, version: ClusterVersion) -> u64 {
 }
 
 /// Whether a checkpoint tells nothing new but its time.
-fn is_same(next: &Checkpoint, last: &Checkpoint) -> bool {
+fn differs_only_in_time(next: &Checkpoint, last: &Checkpoint) -> bool {
     next.shards == last.shards
         && next.demotion == last.demotion
         && next.history_generation == last.history_generation
@@ -393,7 +433,7 @@ fn is_same(next: &Checkpoint, last: &Checkpoint) -> bool {
 }
 
 /// The reported shards, ordered by slot.
-fn in_order(reported: impl Iterator<Item = CheckpointShard>) -> Vec<ShardCheckpoint> {
+fn ordered_by_slot(reported: impl Iterator<Item = CheckpointShard>) -> Vec<ShardCheckpoint> {
     let mut shards: Vec<ShardCheckpoint> = reported
         .map(|shard| {
             let slots = shard.slots.unwrap_or_default();
@@ -432,6 +472,7 @@ fn next_checkpoint(
     } else {
         (number, at_ms)
     };
+
     let segments = archived.iter().flat_map(|part| &part.segments);
     let segments = segments.map(|segment| Segment {
         name: segment.name.clone(),
@@ -439,6 +480,7 @@ fn next_checkpoint(
         bytes: segment.size_bytes,
         hash: segment.hash.clone(),
     });
+
     // After a damaged checkpoint, nothing is known of the earlier times.
     let rises = at_ms > last.at_ms && !last.shards.is_empty();
     Checkpoint {
@@ -486,13 +528,16 @@ async fn create_base_backup(
             return Err(error);
         }
     };
+
     if let Err(error) = backup_store.check_deletion(context).await {
         tracing::warn!(%error, "expired backups stay in the archive until the next base backup");
         return Ok(());
     }
-    let done = backup_store.done(cluster).await?;
-    let old = old(done.clone(), ago(config.retention).0);
-    // A verified backup must remain. That costs one complete read for each `retention`.
+    let done = backup_store.completed_backups(cluster).await?;
+    let old = expired_backups(done.clone(), ago(config.retention).0);
+
+    // Delete only if a verified backup remains. If none would, verify the new one. That costs one
+    // complete read of a backup for each `retention`.
     let mut is_safe = old.is_empty();
     for (name, _) in done.iter().filter(|(name, _)| !old.contains(name)) {
         let verification = backup_store.verification(cluster, name).await?;
@@ -501,6 +546,7 @@ async fn create_base_backup(
     if !is_safe {
         backup_store.ensure_intact(&manifest, &request.name).await?;
     }
+
     let deleted = backup_store.delete(cluster, &old).await?;
     tracing::info!(
         backups = old.len(),
@@ -519,10 +565,11 @@ pub(super) fn name_of(at_ms: i64) -> String {
 
 /// The automatic backups that no point in time from `from_ms` on needs. `done` is ordered by age,
 /// oldest first.
-fn old(done: Vec<(String, Manifest)>, from_ms: i64) -> Vec<String> {
+fn expired_backups(done: Vec<(String, Manifest)>, from_ms: i64) -> Vec<String> {
     let before = done
         .iter()
         .take_while(|(_, backup)| backup.at_ms <= from_ms);
+    // The newest backup before `from_ms` stays: it is the base for that time.
     let expired = before.count().saturating_sub(1);
     let old = done.into_iter().take(expired);
     let old = old.filter(|(_, backup)| backup.is_automatic);
@@ -555,7 +602,7 @@ mod tests {
             }]
         };
         let next = |last: &Checkpoint, at_ms, shards: Vec<CheckpointShard>, has_gap| {
-            let shards = in_order(shards.into_iter());
+            let shards = ordered_by_slot(shards.into_iter());
             assert!(cover_all_slots(&shards), "{shards:?}");
             next_checkpoint(
                 last,
@@ -593,7 +640,7 @@ mod tests {
             (1, 3)
         );
         let some = vec![shard(1, (0, 1_999), 6)];
-        assert!(!cover_all_slots(&in_order(some.into_iter())));
+        assert!(!cover_all_slots(&ordered_by_slot(some.into_iter())));
     }
 
     #[test]
@@ -635,7 +682,11 @@ mod tests {
             ]
         };
         for (from_ms, gone) in [(0, ""), (1, ""), (2, "1"), (3, "1"), (4, "1 3"), (9, "1 3")] {
-            assert_eq!(old(all(), from_ms).join(" "), gone, "from {from_ms}");
+            assert_eq!(
+                expired_backups(all(), from_ms).join(" "),
+                gone,
+                "from {from_ms}"
+            );
         }
     }
 }

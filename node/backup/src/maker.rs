@@ -2,7 +2,7 @@
 //! shards that it leads.
 //!
 //! Nothing changes in the cluster between the time when the last shard is paused and the time when
-//! the first one continues. The backup has the state of that moment. So inboxes and conversations
+//! the first one continues. The backup has the state of that time. So inboxes and conversations
 //! match, and clocks need not agree.
 //!
 //! Owner of the state: the running backup. It ends with the call. Copied files stay, and a backup
@@ -132,13 +132,17 @@ pub async fn make(
         "the restored cluster still applies the ledger; wait until its nodes are ready"
     );
     let (cluster, name) = (request.directory.as_str(), request.name.as_str());
-    let in_progress = backup_store.path(&[cluster, name, IN_PROGRESS]);
-    let record = serde_json::json!({"since_ms": now().0});
-    let refresh = || backup_store.write_json(&in_progress, &record);
-    // Do this before reading the existing files: from now on none of them is deleted.
-    refresh().await?;
-    let (base, previous) = backup_store.done(cluster).await?.pop().unzip();
-    // Release 0.4 would number the next backup 0 again.
+
+    // Write the marker before reading the existing files: from now on none of them is deleted.
+    let marker = InProgressMarker {
+        store: &backup_store,
+        path: backup_store.path(&[cluster, name, IN_PROGRESS]),
+        record: serde_json::json!({"since_ms": now().0}),
+    };
+    marker.refresh().await?;
+
+    let (base, previous) = backup_store.completed_backups(cluster).await?.pop().unzip();
+    // Before cluster version 2 a backup has no number: release 0.4 would give the next one 0 again.
     let (mut number, mut checkpoint, mut ledger) = (0, None, None);
     if meta.cluster_version >= ClusterVersion::V2 {
         number = previous.as_ref().map_or(0, |previous| previous.number) + 1;
@@ -147,6 +151,7 @@ pub async fn make(
         checkpoint = last.and_then(|last| last.link());
         ledger = Some(crate::ledger::link(context, &request.store).await);
     }
+
     let ClusterSnapshot {
         mut parts,
         slots,
@@ -155,6 +160,7 @@ pub async fn make(
         pause,
     } = snapshot_all(context).await?;
     tracing::info!(name, nodes = parts.len(), ?base, paused = ?pause, "backup started");
+
     let copy = BackupCopy {
         store: request.store.clone(),
         name: request.name.clone(),
@@ -165,40 +171,10 @@ pub async fn make(
         directory: request.directory.clone(),
     };
     send_all(&parts, &Command::Copy(copy)).await?;
-    let progress = Mutex::new(vec![BackupProgress::default(); parts.len()]);
-    let copies = parts.iter_mut().enumerate().map(async |(index, part)| {
-        loop {
-            let copied = part.event(REPORT_TIMEOUT, |event| match event {
-                Event::Progress(now) => Ok(Some(now)),
-                Event::Copied(_) => Ok(None),
-                other => Err(other),
-            });
-            match copied.await? {
-                Some(now) => progress.lock()[index] = now,
-                None => return anyhow::Ok(()),
-            }
-        }
-    });
-    let mut copies = std::pin::pin!(try_join_all(copies));
-    let (mut refreshed_at, mut tick) = (Instant::now(), interval(REPORT_INTERVAL));
-    loop {
-        tokio::select! {
-            copied = &mut copies => {
-                copied?;
-                break;
-            }
-            _ = tick.tick() => {
-                // If the caller is slow, drop this progress report.
-                let _ = reporter.try_send(sum(&progress.lock()));
-                if refreshed_at.elapsed() >= HEARTBEAT_INTERVAL {
-                    refreshed_at = Instant::now();
-                    refresh().await?;
-                }
-            }
-        }
-    }
-    let _ = reporter.try_send(sum(&progress.lock()));
+    wait_for_copies(&mut parts, &marker, reporter).await?;
     failpoint::hit("backup.copied");
+
+    // The manifest comes last: without it the backup does not exist.
     let manifest = Manifest {
         format: FORMAT,
         cluster_id: request.directory.clone(),
@@ -219,7 +195,8 @@ pub async fn make(
         ..Manifest::default()
     };
     let manifest = backup_store.complete(manifest, name, &slots).await?;
-    backup_store.store.delete(&in_progress).await?;
+
+    backup_store.store.delete(&marker.path).await?;
     backup_store
         .record_damaged_backups(&manifest.cluster_id)
         .await;
@@ -230,6 +207,64 @@ pub async fn make(
         "backup completed"
     );
     Ok(manifest)
+}
+
+/// The file that marks a backup as running. It blocks the deletion of files until it is too old.
+struct InProgressMarker<'a> {
+    store: &'a BackupStore,
+    path: object_store::path::Path,
+    record: serde_json::Value,
+}
+
+impl InProgressMarker<'_> {
+    /// Writes the file, which renews its modification time.
+    async fn refresh(&self) -> anyhow::Result<()> {
+        self.store.write_json(&self.path, &self.record).await
+    }
+}
+
+/// Waits until all nodes have copied their shards. Meanwhile reports the progress, and refreshes the marker.
+async fn wait_for_copies(
+    parts: &mut [Participant],
+    marker: &InProgressMarker<'_>,
+    reporter: &mpsc::Sender<BackupCreation>,
+) -> anyhow::Result<()> {
+    let progress = Mutex::new(vec![BackupProgress::default(); parts.len()]);
+    let copies = parts.iter_mut().enumerate().map(async |(index, part)| {
+        loop {
+            let copied = part.event(REPORT_TIMEOUT, |event| match event {
+                Event::Progress(now) => Ok(Some(now)),
+                Event::Copied(_) => Ok(None),
+                other => Err(other),
+            });
+            match copied.await? {
+                Some(now) => progress.lock()[index] = now,
+                None => return anyhow::Ok(()),
+            }
+        }
+    });
+
+    let mut copies = std::pin::pin!(try_join_all(copies));
+    let (mut refreshed_at, mut tick) = (Instant::now(), interval(REPORT_INTERVAL));
+    loop {
+        tokio::select! {
+            copied = &mut copies => {
+                copied?;
+                break;
+            }
+            _ = tick.tick() => {
+                // If the caller is slow, drop this progress report.
+                let _ = reporter.try_send(sum(&progress.lock()));
+                if refreshed_at.elapsed() >= HEARTBEAT_INTERVAL {
+                    refreshed_at = Instant::now();
+                    marker.refresh().await?;
+                }
+            }
+        }
+    }
+
+    let _ = reporter.try_send(sum(&progress.lock()));
+    Ok(())
 }
 
 fn sum(progress: &[BackupProgress]) -> BackupCreation {
@@ -309,7 +344,10 @@ async fn try_snapshot_all(context: &NodeContext) -> anyhow::Result<ClusterSnapsh
     });
     let taken = try_join_all(snapshots).await?;
     let pause = began.elapsed();
+
     let erased_ms = taken.iter().map(|node| node.erased_ms).fold(0, i64::max);
+
+    // A manifest without files serves only to check that the snapshots have each slot exactly once.
     let slots = taken.iter().flat_map(|node| &node.slots);
     let slots = slots.map(|slots| Part {
         first_slot: slots.first as u16,
@@ -333,7 +371,8 @@ async fn try_snapshot_all(context: &NodeContext) -> anyhow::Result<ClusterSnapsh
 }
 
 impl BackupStore {
-    /// Checks that all files of these slots exist, which must be in order, and writes the manifest.
+    /// Completes a backup: checks that all its files exist, and writes the manifest. `slots` has the range of
+    /// each part, in order.
     pub(super) async fn complete(
         &self,
         mut manifest: Manifest,
@@ -351,10 +390,12 @@ impl BackupStore {
             parts.push(part.with_context(|| format!("{path} is damaged"))?);
             manifest.part_hashes.push(hash_of(&bytes));
         }
+
         manifest.summarize(name, &parts);
         manifest.hash = json::hash_of_fields(&manifest)?;
         ensure!(manifest.is_complete(), "some slots were not copied");
         self.check_files(&manifest, name).await?;
+
         let path = self.path(&[&cluster, name, MANIFEST]);
         let bytes = serde_json::to_vec_pretty(&manifest)?;
         // Of two concurrent backups with one name, only the first gets it.

@@ -1,5 +1,6 @@
-//! Compares the section `[restore]` with how the cluster began. Only a new cluster follows that
-//! section, so any other one would ignore it without a word.
+//! Compares the configuration's section `[restore]` with the cluster's *origin*: whether it began empty, from
+//! a backup, or as a standby. Only a new cluster follows that section. Without this check, an existing
+//! cluster would silently ignore a request to restore it.
 //!
 //! Has no state: the meta group has the origin.
 
@@ -12,6 +13,7 @@ use crate::resolver::{configured_backup, target_ms};
 pub fn other_origin(config: &RestoreConfig, meta: &MetaState) -> Option<String> {
     let has_store = |store: &str| store.trim_end_matches('/') == config.store.trim_end_matches('/');
     let target = target_ms(config).ok().flatten();
+
     let standby = meta.standby.as_ref();
     let standby = standby.map(|one| (&one.store, &one.source_cluster_id));
     let promoted = meta.promotion.as_ref();
@@ -24,14 +26,17 @@ pub fn other_origin(config: &RestoreConfig, meta: &MetaState) -> Option<String> 
         let fits = has_store(store) && has_source && target.is_none();
         return (!fits).then(|| format!("as a standby of cluster {source} in {store}"));
     }
+
     let Some(from) = &meta.restored_from else {
         return meta.exists().then(|| "empty".to_owned());
     };
+
     // The name of a backup identifies it, also in a copy of its store.
     let has_backup = match &config.backup {
         Some(backup) => *backup == from.backup || config.backup == from.configured_backup,
         None => from.configured_backup.is_none() && has_store(&from.store),
     };
+
     let replaced = from.replaces.as_ref().map(|one| &one.cluster_id);
     if let Some(id) = config
         .replaces_cluster
@@ -40,10 +45,12 @@ pub fn other_origin(config: &RestoreConfig, meta: &MetaState) -> Option<String> 
     {
         return Some(format!("from a backup, but not in place of cluster {id}"));
     }
+
     let step = meta.source_ledger.as_ref().map(|ledger| ledger.step);
     if config.omit_ledger && step.is_some_and(|step| step != LedgerStep::Omitted) {
         return Some("from a backup, without omitting the ledger".to_owned());
     }
+
     let fits = has_backup && target == from.target_time.map(|at| at.0) && !config.standby;
     (!fits).then(|| format!("from backup {} in {}", from.backup, from.store))
 }

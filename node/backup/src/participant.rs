@@ -1,6 +1,10 @@
 //! A node's part in a backup or a checkpoint of the log archive: pauses the shards that it leads,
 //! and copies them when the other nodes have paused theirs, too.
 //!
+//! The node that makes the backup sends three commands, and this node answers each with an event:
+//! `PauseProposals`, then `TakeSnapshot` or `TakeCheckpoint`, then `Copy`. The pause ends with the second
+//! command, so clients do not wait for the copy.
+//!
 //! Owner of the state: the pauses and the snapshots of the shards. Until a snapshot is copied, the
 //! store keeps data that was deleted since. Everything ends with the call.
 
@@ -13,8 +17,8 @@ use carillon_core::SlotRange;
 use carillon_proto::internal::backup_command::Command;
 use carillon_proto::internal::backup_event::Event;
 use carillon_proto::internal::{
-    BackupCommand, BackupCopied, BackupEvent, BackupSlots, CheckpointShard, CheckpointTaken,
-    ProposalsPaused, SnapshotTaken,
+    BackupCommand, BackupCopied, BackupCopy, BackupEvent, BackupSlots, CheckpointShard,
+    CheckpointTaken, ProposalsPaused, SnapshotTaken,
 };
 use carillon_raft::AppliedRecord;
 use carillon_shard::{ProposalPause, ReplicaCheckpoint};
@@ -49,17 +53,20 @@ pub async fn take_part(
     mut commands: Streaming<BackupCommand>,
     events: EventSender,
 ) -> anyhow::Result<()> {
-    let Command::PauseProposals(_) = next(&mut commands, NEXT_COMMAND_TIMEOUT).await? else {
+    let Command::PauseProposals(_) = next_command(&mut commands, NEXT_COMMAND_TIMEOUT).await?
+    else {
         bail!("the first command must be PauseProposals");
     };
     let pauses = pause_proposals(&context).await?;
     send_event(&events, Event::ProposalsPaused(ProposalsPaused {})).await?;
-    match next(&mut commands, PAUSE_MAX).await? {
+
+    // The shards are paused, so the wait for this command is short.
+    match next_command(&mut commands, PAUSE_MAX).await? {
         Command::TakeSnapshot(_) => {}
         Command::TakeCheckpoint(request) => {
             let checkpoints = take_checkpoint(pauses, &events).await?;
             // Copying starts only if all shards have a leader.
-            let Command::Copy(_) = next(&mut commands, NEXT_COMMAND_TIMEOUT).await? else {
+            let Command::Copy(_) = next_command(&mut commands, NEXT_COMMAND_TIMEOUT).await? else {
                 bail!("the command after a checkpoint must be Copy");
             };
             let archived = archive_logs(&context, checkpoints, request).await?;
@@ -67,6 +74,19 @@ pub async fn take_part(
         }
         _ => bail!("the command after a pause must be TakeSnapshot or TakeCheckpoint"),
     }
+
+    let snapshots = take_snapshots(pauses, &events).await?;
+    let Command::Copy(command) = next_command(&mut commands, NEXT_COMMAND_TIMEOUT).await? else {
+        bail!("the command after a snapshot must be Copy");
+    };
+    copy_snapshots(&context, command, snapshots, &events).await
+}
+
+/// Takes snapshots of the paused shards, ends the pauses, and reports the slots of the snapshots.
+async fn take_snapshots(
+    pauses: Vec<ProposalPause>,
+    events: &EventSender,
+) -> anyhow::Result<Vec<ShardSnapshot>> {
     let results = timeout(
         PAUSE_MAX,
         join_all(pauses.into_iter().map(ProposalPause::snapshot)),
@@ -74,6 +94,7 @@ pub async fn take_part(
     let results = results.await.context("a shard has no quorum")?;
     // Shards with a new leader are missing here. The node that makes the backup detects that.
     let snapshots: Vec<ShardSnapshot> = results.into_iter().flatten().collect();
+
     let slots = snapshots.iter().map(|snapshot| {
         let SlotRange { first, last } = snapshot.slots();
         BackupSlots {
@@ -84,23 +105,31 @@ pub async fn take_part(
     let slots = slots.collect();
     let (erased_ms, snapshots) = last_erasure(snapshots).await?;
     let taken = SnapshotTaken { slots, erased_ms };
-    send_event(&events, Event::SnapshotTaken(taken)).await?;
-    let Command::Copy(command) = next(&mut commands, NEXT_COMMAND_TIMEOUT).await? else {
-        bail!("the command after a snapshot must be Copy");
-    };
+    send_event(events, Event::SnapshotTaken(taken)).await?;
+    Ok(snapshots)
+}
+
+/// Copies snapshots to the backup store, one after the other, and reports the progress meanwhile.
+async fn copy_snapshots(
+    context: &NodeContext,
+    command: BackupCopy,
+    snapshots: Vec<ShardSnapshot>,
+    events: &EventSender,
+) -> anyhow::Result<()> {
     let from = Source {
         backup_store: BackupStore::open(&command.store)?,
-        cluster: requested_directory(&context, &command.directory),
+        cluster: requested_directory(context, &command.directory),
         segments: SegmentSource::ColdTier(context.cold.clone()),
     };
     let copier = Copier::new(from, command, &snapshots).await?;
     let copying = async {
         for snapshot in snapshots {
             let log = log_position(&snapshot)?;
-            copier.shard(snapshot, Some(log)).await?;
+            copier.copy_shard(snapshot, Some(log)).await?;
         }
         anyhow::Ok(())
     };
+
     let mut copying = std::pin::pin!(copying);
     let mut progress = interval(REPORT_INTERVAL);
     loop {
@@ -109,14 +138,15 @@ pub async fn take_part(
                 copied?;
                 break;
             }
-            _ = progress.tick() => send_event(&events, Event::Progress(copier.progress())).await?,
+            _ = progress.tick() => send_event(events, Event::Progress(copier.progress())).await?,
         }
     }
-    send_event(&events, Event::Progress(copier.progress())).await?;
-    send_event(&events, Event::Copied(BackupCopied {})).await
+
+    send_event(events, Event::Progress(copier.progress())).await?;
+    send_event(events, Event::Copied(BackupCopied {})).await
 }
 
-async fn next(
+async fn next_command(
     commands: &mut Streaming<BackupCommand>,
     within: Duration,
 ) -> anyhow::Result<Command> {

@@ -51,8 +51,8 @@ pub(super) async fn find_base(
     through_ms: i64,
 ) -> anyhow::Result<(String, Manifest, Vec<Checkpoint>)> {
     let target = time_of(through_ms);
-    let mut done = backup_store.done(cluster).await?;
-    let first = done
+    let mut done = backup_store.completed_backups(cluster).await?;
+    let oldest = done
         .iter()
         .map(|(_, backup)| backup.at_ms)
         .min()
@@ -61,14 +61,15 @@ pub(super) async fn find_base(
         let is_meant = base.is_none_or(|base| base == name);
         is_meant && backup.is_archive_base && backup.at_ms <= through_ms
     });
-    // A damaged one is the last resort: its files may have returned.
+
+    // Prefer the newest undamaged backup. A damaged one is the last resort: its files may have returned.
     let undamaged = backup_store.undamaged(cluster).await?;
     let is_undamaged = |name: &String| undamaged.iter().any(|(other, _)| other == name);
     done.sort_by_key(|(name, backup)| (is_undamaged(name), backup.at_ms));
     let Some((base_name, base)) = done.pop() else {
         bail!(
             "there is no base backup before {target}; oldest backup: {}",
-            first.as_deref().unwrap_or("none")
+            oldest.as_deref().unwrap_or("none")
         );
     };
     backup_store.check_files(&base, &base_name).await?;
@@ -113,6 +114,7 @@ pub async fn create_backup_at(
     let Some(last) = checkpoints.last() else {
         return Ok(base_name);
     };
+
     let name = format!("{}-point", name_of(last.at_ms));
     if backup_store.manifest(cluster, &name).await?.is_some() {
         return Ok(name);
@@ -120,6 +122,7 @@ pub async fn create_backup_at(
     backup_store
         .ensure_replayable(&base, &base_name, &checkpoints)
         .await?;
+
     let began = Instant::now();
     let checkpoint_count = checkpoints.len();
     tracing::info!(
@@ -128,6 +131,7 @@ pub async fn create_backup_at(
         name,
         "creating a backup for point-in-time recovery"
     );
+
     clear(scratch).await?;
     let created = async {
         let from = (base_name.as_str(), &base);
@@ -140,6 +144,7 @@ pub async fn create_backup_at(
     };
     let created = created.await;
     remove(scratch).await?;
+
     let bytes = created?.state_bytes;
     tracing::info!(
         name,
@@ -193,12 +198,14 @@ impl LogReplay {
             }
             replay.end()
         });
+
         let log_replay = Self {
             steps,
             replaying,
             backup_store: backup_store.clone(),
             cluster: base.cluster_id.clone(),
         };
+
         for &range in &base.parts {
             let part = backup_store.part(base, base_name, range).await?;
             let slots = SlotRange {
@@ -290,12 +297,14 @@ async fn write_backup(
         segments: SegmentSource::None,
     };
     let copier = Copier::new(from, order, &snapshots).await?;
+
     let slots = snapshots.iter().map(ShardSnapshot::slots);
     let mut slots: Vec<(u16, u16)> = slots.map(|slots| (slots.first.0, slots.last.0)).collect();
     slots.sort_unstable();
     for snapshot in snapshots {
-        copier.shard(snapshot, None).await?;
+        copier.copy_shard(snapshot, None).await?;
     }
+
     let manifest = Manifest {
         format: FORMAT,
         cluster_version: last.cluster_version,

@@ -77,7 +77,7 @@ async fn check_segment(
     copies: &Copies,
     segment: SegmentId,
 ) -> anyhow::Result<Outcome> {
-    match cold.whole(segment).await {
+    match cold.read_segment(segment).await {
         Ok(_) => return Ok(Outcome::Intact),
         Err(error) if error.is_loss() => {}
         Err(error) => return Err(error.into()),

@@ -87,12 +87,12 @@ impl Replay {
         let each = &mut |key: &[u8], payload: &[u8]| {
             let entry = entry_of(key).context("invalid key in a file of the log archive");
             let done = entry.and_then(|(shard, index)| {
-                self.entry(shard, index, Bytes::copy_from_slice(payload))
+                self.replay_entry(shard, index, Bytes::copy_from_slice(payload))
             });
             failed = done.err();
             match failed {
                 None => Ok(()),
-                // Ends the iteration.
+                // Any error ends the iteration. The real one is in `failed`.
                 Some(_) => Err(ChunkError::NoChunk),
             }
         };
@@ -101,6 +101,7 @@ impl Replay {
             Some(error) => return Err(error),
             None => read?,
         }
+
         while self.store.is_write_stalled() {
             if self.store.flush_to_relieve_stall()? {
                 std::thread::sleep(WRITE_STALL_CHECK_INTERVAL);
@@ -109,7 +110,9 @@ impl Replay {
         Ok(())
     }
 
-    fn entry(&mut self, shard: ShardId, index: u64, payload: Bytes) -> anyhow::Result<()> {
+    /// Applies an entry to its shard. If the shard does not exist yet, keeps the entry until a split
+    /// creates it.
+    fn replay_entry(&mut self, shard: ShardId, index: u64, payload: Bytes) -> anyhow::Result<()> {
         let Some(own) = self.shards.get_mut(&shard) else {
             self.waiting
                 .entry(shard)
@@ -117,9 +120,12 @@ impl Replay {
                 .push((index, payload));
             return Ok(());
         };
+
+        // The first checkpoint after the backup may have entries that the backup already includes.
         if index <= own.index {
             return Ok(());
         }
+
         let (new_shard, slots) = match own.apply(shard, index, payload)? {
             Some(ShardChange::Split { new_shard, slots }) => (new_shard, slots),
             Some(ShardChange::Absorbed(right)) => {
@@ -128,6 +134,7 @@ impl Replay {
             }
             None => return Ok(()),
         };
+
         let state = self.store.shard(new_shard, slots)?;
         let new = Shard {
             clock: state.clock(),
@@ -137,7 +144,7 @@ impl Replay {
         self.shards.insert(new_shard, new);
         let waiting = self.waiting.remove(&new_shard).unwrap_or_default();
         let mut waiting = waiting.into_iter();
-        waiting.try_for_each(|(index, payload)| self.entry(new_shard, index, payload))
+        waiting.try_for_each(|(index, payload)| self.replay_entry(new_shard, index, payload))
     }
 
     /// Ends the replay, and returns snapshots of all shards.
@@ -160,6 +167,7 @@ fn applied(index: u64) -> [u8; 8] {
 }
 
 impl Shard {
+    /// Applies the commands of one log entry, and commits them together.
     fn apply(
         &mut self,
         shard: ShardId,
@@ -176,11 +184,13 @@ impl Shard {
             bail!("cannot replay entry {index} of shard {shard} in the log archive: {why}");
         }
         let commands = BatchReader::new(payload).with_context(damaged)?;
+
         let (slots, merges) = (self.state.slots(), self.state.merges());
         let mut context = ApplyContext::new(shard, slots, commands.at(), &mut self.clock)
             .with_merge_state(merges)
             .with_batch_context(commands.batch_context())
             .without_deliveries();
+
         let mut batch = self.state.begin();
         let (mut split, mut merged) = (None, None);
         for command in commands {
@@ -195,13 +205,15 @@ impl Shard {
                 _ => {}
             }
         }
+
         let merges = context.merge_state();
         self.index = index;
-        // An earlier checkpoint has the entry that has prepared the neighbour.
+        // The right shard is complete: the entry that prepared it for the merge is in an earlier checkpoint.
         if let Some(right) = merged {
             self.clock = batch.commit_merge(&applied(index), self.clock, merges, &right)?;
             return Ok(Some(ShardChange::Absorbed(right.id)));
         }
+
         let Some((new_shard, at)) = split else {
             batch.commit_with_merge_state(&applied(index), self.clock, merges)?;
             return Ok(None);

@@ -59,8 +59,10 @@ pub async fn resolve_backup(
         let reached = backup_store.manifest(&cluster, &name).await?;
         manifest = reached.context("the backup for the point in time was deleted")?;
     }
+
     check(&name, &manifest, version, tenancy, own.has_cold_tier)?;
     backup_store.check_files(&manifest, &name).await?;
+
     let replaces = match &config.replaces_cluster {
         None => None,
         Some(id) => Some(Box::new(ReplacedCluster {

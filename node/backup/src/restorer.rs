@@ -58,6 +58,7 @@ pub async fn fetch(
     let (cluster, name) = named.context("the backup must be named CLUSTER/NAME")?;
     let manifest = backup_store.manifest(cluster, name).await?;
     let manifest = manifest.with_context(|| format!("backup {name} was deleted"))?;
+
     let (chunks, segments) = backup_store.overlapping(&manifest, name, slots).await?;
     let files = fetch_state(&backup_store, chunks, slots, directory, is_restored).await?;
     if !segments.is_empty() {
@@ -72,7 +73,8 @@ pub async fn fetch(
     })
 }
 
-/// Whether a new cluster gets a key. It accepts writes, even if the backup is of a demoted cluster.
+/// Whether a new cluster gets a key. It does not get the role of the shards, so it accepts writes even if
+/// the backup is of a demoted cluster.
 fn is_restored(key: &[u8]) -> bool {
     kind_of(key) != Some(ROLE)
 }
@@ -88,6 +90,7 @@ pub(super) async fn fetch_state(
     let fetched = stream::iter(chunks)
         .map(async |paths| backup_store.read_state(paths).await?)
         .buffered(FETCHES_CONCURRENT_MAX);
+
     let (sender, mut chunks) = mpsc::channel::<Content>(1);
     let mut files = StateFiles::create(directory, FILE_BYTES_TARGET)?;
     let writing = tokio::task::spawn_blocking(move || {
@@ -101,6 +104,7 @@ pub(super) async fn fetch_state(
         }
         anyhow::Ok(files)
     });
+
     let mut fetched = std::pin::pin!(fetched);
     while let Some(chunk) = fetched.try_next().await? {
         // The writing task returns its own error.

@@ -1,4 +1,7 @@
-//! What standbys and demotions share: steps in the shards, and the files of claims.
+//! What standbys and demotions share: commands that change the role of shards, and claims.
+//!
+//! A *claim* is a file in the store of a log archive that names one cluster, such as the standby that has
+//! taken over. The *role epoch* rises with each step, so a shard can reject the commands of an earlier step.
 //!
 //! Has no state. Invariant: a claim is written once, so only one cluster gets it.
 

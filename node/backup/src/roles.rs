@@ -1,5 +1,8 @@
 //! Runs the steps of a standby or a demotion while this node leads the meta group.
 //!
+//! A standby replays the log archive of another cluster, its *source*. A demotion stops the writes of a
+//! primary, so that its standby can take over without a loss.
+//!
 //! Has no state: the meta group has the step, so the next leader repeats it and continues.
 
 use std::time::Duration;
@@ -75,7 +78,7 @@ async fn find_source(
 /// Records the result of an attempt, and returns the delay before the next one.
 fn record<T>(context: &NodeContext, result: &anyhow::Result<T>) -> Duration {
     let streak = &context.archive.role_steps;
-    // A problem shows the later errors.
+    // Only the first error is logged. `ListProblems` shows the later ones.
     if let Err(error) = result
         && !streak.has_begun()
     {

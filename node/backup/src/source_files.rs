@@ -1,5 +1,6 @@
-//! Copies files of the source's log archive into a standby: log entries and keys into its shards,
-//! and segments into its cold tier. All nodes share this work, and none writes a file to its disk.
+//! Copies files of a primary cluster, the *source*, from its log archive into its standby:
+//! log entries and keys go into the standby's shards, and segments into its cold tier. All nodes share this
+//! work, and none writes a file to its disk.
 //!
 //! Has no state. Files may be copied in any order, and more than once.
 
@@ -95,10 +96,13 @@ pub async fn copy_source_file(
         .context("this cluster is no standby")?;
     let backup_store = context.archive.backup_store(&standby.store)?;
     let (source, kind) = (standby.source_cluster_id.as_str(), request.kind());
+
+    // A missing or damaged file is an answer and no error: another node would not do better.
     let lost = |loss: String| CopySourceFileResponse {
         loss,
         segments: Vec::new(),
     };
+
     let path = match kind {
         SourceFileKind::Entries => {
             let id = CheckpointId::new(request.checkpoint_number, request.checkpoint_ms);
@@ -126,6 +130,7 @@ pub async fn copy_source_file(
         }
         SourceFileKind::Unspecified => bail!("the request names no kind of file"),
     };
+
     let mut paths = vec![path.clone()];
     for delta in &request.deltas {
         paths.push(backup_store.path(&[source, &delta.backup, STATE, &delta.name]));
@@ -139,12 +144,14 @@ pub async fn copy_source_file(
         Ok(content) => content,
         Err(error) => return Ok(lost(format!("{error:#}"))),
     };
+
     let routing = context.cluster.routing();
     let read = move || convert_chunk(kind, &content, &routing);
     let ChunkContents { puts, segments } = match tokio::task::spawn_blocking(read).await? {
         Ok(contents) => contents,
         Err(error) => return Ok(lost(format!("{path} is damaged: {error:#}"))),
     };
+
     let (router, epoch) = (&*context.router, RoleEpoch(request.role_epoch));
     let mut commands = Vec::new();
     for Put { slots, pairs, .. } in puts {
@@ -181,6 +188,9 @@ fn convert_chunk(
     content.each::<anyhow::Error>(SlotRange::ALL, &mut |key, value| {
         let slot = slot_of(key).context("invalid key")?;
         let value = Bytes::copy_from_slice(value);
+
+        // Log entries wait under keys of their own until the shard replays them. The source's role must
+        // not replace that of the standby, so it gets another key, too.
         let key = if kind == SourceFileKind::Entries {
             let (shard, index) = entry_of(key).context("invalid key")?;
             // An entry of a later release may not decode. The replay reports that.
@@ -192,6 +202,8 @@ fn convert_chunk(
         } else {
             Bytes::copy_from_slice(key)
         };
+
+        // A command has keys of only one shard.
         let bytes = key.len() + value.len();
         let shard = routing.get(usize::from(slot.0));
         match contents.puts.last_mut() {

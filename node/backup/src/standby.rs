@@ -1,9 +1,13 @@
-//! The steps of a standby, on the leader of its meta group: loads a base backup of the source,
-//! follows its log archive in rounds, and promotes the cluster.
+//! The steps of a standby, on the leader of its meta group: loads a base backup of the *source* (the primary
+//! cluster), follows its log archive in rounds, and promotes the cluster.
 //!
-//! A round stages the entries of some checkpoints in the shards, and copies their segments. Then the
-//! meta group commits the last checkpoint as the position, and the shards replay through it. So all
-//! shards can reach the position without the archive, and none passes it.
+//! The *position* is the source's checkpoint that the standby has reached or is reaching. A round first
+//! *stages* the entries of some checkpoints: it stores them in the shards without applying them. It also
+//! copies their segments. Then the meta group commits the last checkpoint as the position, and the shards
+//! replay through it. So all shards can reach the position without the archive, and none passes it.
+//!
+//! The usual steps are `AwaitingBackup`, `Clearing`, `Loading`, and then `Replaying` and `Staging` in turn.
+//! A switchover ends with `Claiming` and `Promoting`, and a failover only with `Promoting`.
 //!
 //! Has no state except the [`FailoverTimer`]. Invariant: the cold tier has all segments of the
 //! position that the archive had.
@@ -100,6 +104,7 @@ pub(super) struct Follower<'a> {
     standby: &'a Standby,
     source: &'a str,
     timer: &'a FailoverTimer,
+    /// Counts the copied files, so that the nodes copy them in turn.
     turns: AtomicUsize,
 }
 
@@ -136,6 +141,8 @@ impl<'a> Follower<'a> {
             Next::StepTo(step, position) => (Some(step), Some(position)),
             Next::Promoted => (None, None),
         };
+
+        // These two steps alternate all the time, so they would flood the log.
         if matches!(
             step,
             Some(StandbyStep::Replaying | StandbyStep::Staging { .. })
@@ -249,7 +256,7 @@ impl<'a> Follower<'a> {
     /// Whether a base backup is after the standby's position, whose time is `after`. Any one is after
     /// the time 0. `cause` has stopped the standby, if that was a break of the chain.
     fn is_after(&self, base: &Manifest, after: TimestampMs, cause: Option<Cause>) -> bool {
-        // The source has then used the numbers again.
+        // After these two breaks the source has used checkpoint numbers again, so only the times tell.
         if after.0 == 0 || matches!(cause, Some(Cause::Truncated | Cause::Foreign)) {
             return base.at_ms > after.0;
         }
@@ -280,6 +287,7 @@ impl<'a> Follower<'a> {
                  `carillon admin backup create` there, with the archive's store. {meanwhile}"
             );
         };
+
         let has_cold_tier = self.context.cold.is_some();
         let (version, tenancy) = (self.meta.cluster_version, self.meta.tenancy);
         check(&name, &manifest, version, tenancy, has_cold_tier)?;
@@ -288,6 +296,7 @@ impl<'a> Follower<'a> {
         if self.standby.replayed_through.is_some() {
             backup_store.ensure_intact(&manifest, &name).await?;
         }
+
         let mut shards = Vec::new();
         for &slots in &manifest.parts {
             let part = backup_store.part(&manifest, &name, slots).await?;
@@ -336,6 +345,7 @@ impl<'a> Follower<'a> {
         let shard = source_shard(&part)?;
         self.copy_segments(part.segments, COPIES_PER_NODE_MAX)
             .await?;
+
         let file = |Delta { backup, name, .. }| SourceDelta { backup, name };
         let chunks = part.chunks.into_iter().map(|chunk| CopySourceFileRequest {
             backup: chunk.backup,
@@ -344,6 +354,7 @@ impl<'a> Follower<'a> {
         });
         let chunks = Vec::from_iter(chunks);
         self.copy_chunks(chunks, COPIES_PER_NODE_MAX).await?;
+
         let slots = shard.position.slots;
         let key = Bytes::copy_from_slice(&SlotKeys(slots.first).source_shard());
         let pairs = vec![(key, shard.encoded())];
@@ -364,6 +375,8 @@ impl<'a> Follower<'a> {
         let broken = backup_store
             .follow(self.source, from, ROUND_CHECKPOINTS_MAX, visit)
             .await?;
+
+        // The position is the final checkpoint of a demoted source, so a promotion loses nothing.
         let is_final = position.demotion.is_some_and(|demotion| {
             let mut later = checkpoints.iter();
             later.all(|checkpoint| checkpoint.demotion == Some(demotion.0))
@@ -371,20 +384,26 @@ impl<'a> Follower<'a> {
         if is_final && self.standby.promotion.is_some() {
             return Ok(Next::Step(StandbyStep::Claiming));
         }
+
         let is_at_end = checkpoints.is_empty() && broken.is_none();
         if self.timer.update(is_failover(self.meta)).is_some()
             && (is_at_end || self.has_reached_failover_target(&backup_store).await?)
         {
             return Ok(FAILOVER);
         }
+
+        // The checkpoints before a break are still used. The break counts only when it comes first.
         if let Some(broken) = broken.filter(|_| checkpoints.is_empty()) {
             let needs_backup = NeedsBackup(broken.to_string());
             return Err(anyhow::Error::new(broken).context(needs_backup));
         }
+
         let round = next_round(position, checkpoints, self.meta.cluster_version.0)?;
         let Some(target) = round.last().map(source_checkpoint) else {
             return Ok(Next::Wait);
         };
+
+        // If the source has merged shards, the standby must merge its own before it replays the round.
         let absorbed = position.merged_at(&target);
         if self.meta.first_slots().any(|slot| absorbed.contains(&slot)) {
             if absorbed == merged {
@@ -392,6 +411,7 @@ impl<'a> Follower<'a> {
             }
             return Ok(Next::Step(StandbyStep::Staging { merged: absorbed }));
         }
+
         self.copy_round(&backup_store, round).await?;
         Ok(Next::StepTo(StandbyStep::Replaying, target))
     }

@@ -3,7 +3,8 @@
 //!
 //! The order of checkpoints is that of their chain. Their times usually rise, but a clock may have
 //! jumped and returned. So each checkpoint has a period in which it was current, and the target must
-//! be in exactly one period.
+//! be in exactly one period. For example, checkpoints at 10:00:00 and 10:00:05 give the first one the period
+//! between these times. If the clock is then set back, a later checkpoint may cover 10:00:03, too.
 
 use std::ops::{ControlFlow, Range};
 
@@ -13,8 +14,8 @@ use carillon_backup_format::Checkpoint;
 use crate::chain::ChainBreak;
 use crate::time_of;
 
-/// A target within this time after a checkpoint names it, whatever follows. So an operator accepts
-/// a loss with a time in whole seconds.
+/// A target time within this many milliseconds after a checkpoint selects it, even if a gap follows. So an
+/// operator can accept a loss by giving a time in whole seconds.
 const NAMES_WITHIN_MS: i64 = 1_000;
 /// How long after the end of the archive a target may be. An idle cluster writes a checkpoint at
 /// this interval.
@@ -31,7 +32,7 @@ pub(super) fn advice_to_accept(last_good_ms: i64, next_ms: Option<i64>) -> Strin
     format!("to accept the loss of all later changes, set target_time to {time}")
 }
 
-/// Gets the checkpoints after a base backup, in the order of the chain.
+/// The search for the target time. It visits the checkpoints after a base backup, in the order of the chain.
 pub(super) struct Search {
     target_ms: i64,
     base_ms: i64,

@@ -171,7 +171,9 @@ impl BackupStore {
                 problems.push(path.to_string());
             }
         }
+
         let was_damaged = self.verification(cluster, name).await? == Verification::Damaged;
+        // The stored result is outdated: damage has appeared, or has been repaired.
         if was_damaged == problems.is_empty() {
             self.record_damaged_backups(cluster).await;
         }
@@ -199,7 +201,7 @@ impl BackupStore {
     pub(super) async fn record_damaged_backups(&self, cluster: &str) {
         let recorded = async {
             let mut listings = Listings::new();
-            for (name, manifest) in self.done(cluster).await? {
+            for (name, manifest) in self.completed_backups(cluster).await? {
                 let (parts, problems) = self.intact_parts(&manifest, &name).await?;
                 let files = files_of(&parts);
                 let unusable = self.unusable_in(cluster, &files, &mut listings).await?;
@@ -215,7 +217,7 @@ impl BackupStore {
             }
             Ok(())
         };
-        self.note(recorded.await);
+        self.warn_if_not_recorded(recorded.await);
     }
 
     /// Verifies a file of a backup that a restore or a standby could not use. If it is damaged,
@@ -236,7 +238,7 @@ impl BackupStore {
             }
             anyhow::Ok(())
         };
-        self.note(recorded.await);
+        self.warn_if_not_recorded(recorded.await);
     }
 
     /// Removes the marks of damage from these files, because they were put back.
@@ -266,7 +268,10 @@ impl BackupStore {
         for problem in problems {
             report(0, 0, Some(problem));
         }
+
         let total = files.len() as u64;
+
+        // A unit is a segment, or a chunk with its deltas: they must also fit together.
         let mut units: Vec<(Vec<BackupFile>, Option<ChunkLocation>)> = Vec::new();
         for chunk in parts.into_iter().flat_map(|part| part.chunks) {
             units.push((files_of_chunk(&chunk), Some(chunk)));
@@ -278,7 +283,8 @@ impl BackupStore {
             .map(|(unit, chunk)| self.verify_unit(cluster, unit, chunk))
             .buffer_unordered(READS_CONCURRENT_MAX);
         let mut read = std::pin::pin!(read);
-        // After a split, two chunks have files in common.
+
+        // After a split, two chunks have files in common. The sets count and report each file once.
         let (mut done, mut damaged) = (BTreeSet::new(), BTreeSet::new());
         report(0, total, None);
         while let Some(results) = read.try_next().await? {
@@ -287,26 +293,28 @@ impl BackupStore {
                 if problem.is_some() {
                     is_intact = false;
                     let marker = self.damage_path(cluster, &file);
-                    self.note(self.write(&marker, Bytes::new()).await);
+                    self.warn_if_not_recorded(self.write(&marker, Bytes::new()).await);
                 }
                 done.insert(file);
                 report(done.len() as u64, total, problem);
             }
         }
+
         let (path, at_ms) = (self.path(&[cluster, name, VERIFIED]), now().0);
         if is_intact {
-            self.note(self.unmark(cluster, &files).await);
+            self.warn_if_not_recorded(self.unmark(cluster, &files).await);
             let intact = Verification::Intact { at_ms };
-            self.note(self.write_json(&path, &intact).await);
+            self.warn_if_not_recorded(self.write_json(&path, &intact).await);
         } else {
-            self.note(self.write_json(&path, &Verification::Damaged).await);
+            self.warn_if_not_recorded(self.write_json(&path, &Verification::Damaged).await);
             self.record_damaged_backups(cluster).await;
         }
         Ok(total)
     }
 
-    /// A restore may have keys that can only read, so a result that cannot be stored is no error.
-    fn note(&self, written: anyhow::Result<()>) {
+    /// Logs that a result could not be stored. That is no error, because the credentials of a restore may
+    /// only allow reading.
+    fn warn_if_not_recorded(&self, written: anyhow::Result<()>) {
         if let Err(error) = written {
             let (store, error) = (&self.store, format!("{error:#}"));
             tracing::warn!(%store, error, "cannot record the result of a verification");
@@ -360,14 +368,15 @@ impl BackupStore {
         };
         let position = self.position_of(manifest, name).await?;
         let broken = self.follow(cluster, position, usize::MAX, visit).await?;
-        // The source has said so itself, or the archive began after this backup.
+        // A restart of the chain is no loss of the store: the source has recorded the gap itself, or the
+        // archive began after this backup.
         let broken = broken.filter(|broken| broken.cause != Cause::Restarted);
         let broken = broken.filter(|broken| end.is_none_or(|end| broken.id <= end));
         let lost = self.first_lost_file(manifest, name, &checkpoints, report);
         let gap = lost.await?.or(broken.as_ref().map(ToString::to_string));
 
         let record = self.path(&[cluster, name, ARCHIVE_GAP]);
-        self.note(match gap {
+        self.warn_if_not_recorded(match gap {
             Some(_) => self.write(&record, Bytes::new()).await,
             None if self.has_gap_after(cluster, name).await? => self.remove(&record).await,
             None => Ok(()),
@@ -445,7 +454,7 @@ impl BackupStore {
             }
             report(done, files.len() as u64);
         }
-        self.note(self.unmark(cluster, &added).await);
+        self.warn_if_not_recorded(self.unmark(cluster, &added).await);
         Ok(None)
     }
 
@@ -469,7 +478,8 @@ impl BackupStore {
                     .await?;
             }
         }
-        // If intact files do not fit together, a mark on the last keeps later backups from them.
+        // If each file is intact but they do not fit together, blame the last one. Its mark keeps later
+        // backups from using the chunk.
         if problems.iter().all(Option::is_none) {
             let last = files.len() - 1;
             problems[last] = of_chunk.map(|problem| format!("{}: {problem}", paths[last]));

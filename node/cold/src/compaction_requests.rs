@@ -1,4 +1,6 @@
-//! Requests to compact the segments of a shard.
+//! Requests to compact the segments of a shard now, so that erased messages leave the object store.
+//!
+//! The caller gives each request a number, and repeats its call with that number until the request is done.
 //!
 //! Owner of the state: [`CompactionRequests`], the pending requests of each shard. The leader of a
 //! shard adds them, and the background job that compacts segments completes them.
@@ -22,22 +24,22 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 /// request is done: the number of segments that could not be compacted because they are damaged.
 #[derive(Default)]
 pub struct CompactionRequests {
-    by: Mutex<BTreeMap<(ShardId, u64), Option<u32>>>,
+    results: Mutex<BTreeMap<(ShardId, u64), Option<u32>>>,
     is_new: Notify,
     is_done: Notify,
 }
 
 impl CompactionRequests {
     fn request_one(&self, shard: ShardId, request: u64) -> Option<u32> {
-        let mut by = self.by.lock();
-        if let Some(Some(damaged)) = by.get(&(shard, request)) {
+        let mut results = self.results.lock();
+        if let Some(Some(damaged)) = results.get(&(shard, request)) {
             return Some(*damaged);
         }
-        if by.len() >= REQUESTS_MAX {
+        if results.len() >= REQUESTS_MAX {
             // The callers will repeat their requests.
-            by.clear();
+            results.clear();
         }
-        by.insert((shard, request), None);
+        results.insert((shard, request), None);
         self.is_new.notify_one();
         None
     }
@@ -49,7 +51,12 @@ impl CompactionRequests {
         while damaged.is_none() {
             timeout_at(deadline, done).await.ok()?;
             done = self.is_done.notified();
-            damaged = self.by.lock().get(&(shard, request)).copied().flatten();
+            damaged = self
+                .results
+                .lock()
+                .get(&(shard, request))
+                .copied()
+                .flatten();
         }
         damaged
     }
@@ -61,8 +68,8 @@ impl CompactionRequests {
 
     /// The pending requests for a shard.
     pub fn waiting(&self, shard: ShardId) -> Vec<u64> {
-        let by = self.by.lock();
-        let of_shard = by.range((shard, 0)..=(shard, u64::MAX));
+        let results = self.results.lock();
+        let of_shard = results.range((shard, 0)..=(shard, u64::MAX));
         let waiting = of_shard.filter(|(_, done)| done.is_none());
         waiting.map(|((_, request), _)| *request).collect()
     }
@@ -70,9 +77,9 @@ impl CompactionRequests {
     /// Completes requests for a shard. `damaged` is the number of segments that could not be
     /// compacted.
     pub fn done(&self, shard: ShardId, requests: &[u64], damaged: u32) {
-        let mut by = self.by.lock();
+        let mut results = self.results.lock();
         for request in requests {
-            by.insert((shard, *request), Some(damaged));
+            results.insert((shard, *request), Some(damaged));
         }
         self.is_done.notify_waiters();
     }

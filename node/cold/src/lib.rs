@@ -54,7 +54,7 @@ const DISK_CACHE: &str = "cold-cache";
 /// Initial capacity of the memory cache, in blocks.
 const BLOCKS_EXPECTED: usize = 1_000;
 
-/// Why a node changes nothing in its store, and misses nothing there.
+/// The error of a node whose store is *foreign*: it is not the store in which the cluster keeps its segments.
 const FOREIGN: &str = "the cluster does not keep its segments in the cold.store of this node; see `carillon admin status`";
 
 /// Why old messages could not be read.
@@ -111,10 +111,11 @@ metrics! {
 /// Consecutive blocks: the segment, the offset of the first one, and their number.
 type BlocksKey = (SegmentId, u64, usize);
 
+/// Gives cached blocks their weight: their uncompressed size.
 #[derive(Clone)]
-struct Bytes;
+struct BlockWeighter;
 
-impl Weighter<BlocksKey, Arc<[Block]>> for Bytes {
+impl Weighter<BlocksKey, Arc<[Block]>> for BlockWeighter {
     fn weight(&self, _: &BlocksKey, blocks: &Arc<[Block]>) -> u64 {
         blocks
             .iter()
@@ -149,12 +150,12 @@ pub struct ColdTier {
     /// The cluster of this node. Each cluster needs its own directory, because it deletes
     /// unreferenced segments there.
     identity: Arc<Identity>,
-    blocks: Cache<BlocksKey, Arc<[Block]>, Bytes>,
+    blocks: Cache<BlocksKey, Arc<[Block]>, BlockWeighter>,
     /// The disk cache, unless it is disabled.
     disk_cache: Option<Arc<DiskBlockCache>>,
     metrics: Metrics,
     /// Limits the offloader to one segment in memory at a time.
-    moving: tokio::sync::Mutex<()>,
+    upload_lock: tokio::sync::Mutex<()>,
     compaction_requests: CompactionRequests,
     lost: LostSegments,
     reads: FailureStreak,
@@ -183,13 +184,13 @@ impl ColdTier {
             store,
             prefix,
             identity,
-            blocks: Cache::with_weighter(BLOCKS_EXPECTED, config.cache_bytes, Bytes),
+            blocks: Cache::with_weighter(BLOCKS_EXPECTED, config.cache_bytes, BlockWeighter),
             disk_cache: match config.disk_cache_bytes {
                 0 => None,
                 bytes_max => Some(DiskBlockCache::open(&data_dir.join(DISK_CACHE), bytes_max)?),
             },
             metrics: Metrics::register(registry),
-            moving: tokio::sync::Mutex::default(),
+            upload_lock: tokio::sync::Mutex::default(),
             compaction_requests: CompactionRequests::default(),
             lost: LostSegments::default(),
             reads: FailureStreak::default(),
@@ -304,6 +305,7 @@ impl ColdTier {
                 value: entry.value,
             }));
         }
+
         // Check this here: a value that cannot be decoded would end the process once it is in the
         // state.
         for value in &values {
@@ -316,6 +318,7 @@ impl ColdTier {
         Ok(values)
     }
 
+    /// Reads blocks from the disk cache, or else from the object store.
     async fn fetch(&self, place: &SegmentLocation) -> Result<Arc<[Block]>, ColdError> {
         let key = (place.segment, place.at, place.blocks.len());
         if let Some(disk_cache) = &self.disk_cache
@@ -327,6 +330,7 @@ impl ColdTier {
                 Err(_) => disk_cache.remove(&key),
             }
         }
+
         let range = place.at..place.at + place.bytes();
         let path = self.path(place.segment)?;
         let read = timeout(READ_LIMIT, self.store.get_range(&path, range)).await;
@@ -341,7 +345,8 @@ impl ColdTier {
                 return Ok(blocks);
             }
             Ok(Err(error)) => {
-                // Stores have no common error for a file that ends before the range.
+                // Stores have no common error for a file that ends before the range. So ask for its size, to
+                // tell a loss from an outage.
                 let end = place.at + place.bytes();
                 match timeout(READ_LIMIT, self.store.head(&path)).await {
                     Ok(Err(object_store::Error::NotFound { .. })) => {
@@ -355,6 +360,7 @@ impl ColdTier {
             }
             Err(_) => format!("no answer within {READ_LIMIT:?}"),
         };
+
         self.metrics.read_failures.inc();
         self.reads.failed(&why);
         tracing::warn!(segment = %place.segment, error = why, "cannot read from the cold tier");

@@ -1,8 +1,8 @@
-//! Segments that are missing or damaged, and failures of the object store. `ListProblems` shows
-//! both.
+//! Tracks the segments that are *lost*: missing or damaged in the object store. It tells a loss from a
+//! failure of the store, which a retry can overcome. `ListProblems` shows both.
 //!
 //! Owner of the state: the lost segments that this node has noticed. The node saves them with the
-//! findings of its scrub.
+//! findings of its scrub, the background check of its data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -21,7 +21,8 @@ use crate::{ColdError, ColdTier, FOREIGN, READ_LIMIT, SEGMENTS};
 /// Maximum number of lost segments that a node remembers.
 const LOST_MAX: usize = 10_000;
 
-/// The lost segments, each with the attributes of its file when that was last read and damaged.
+/// The lost segments. Each has the attributes of its damaged file, if known, so that a review reads the file
+/// again only after it has changed.
 #[derive(Default)]
 pub(super) struct LostSegments(Mutex<BTreeMap<SegmentId, Option<ObjectMeta>>>);
 
@@ -91,7 +92,7 @@ impl ColdTier {
     ///
     /// # Errors
     /// When it is lost, or the store does not answer.
-    pub async fn whole(&self, segment: SegmentId) -> Result<Bytes, ColdError> {
+    pub async fn read_segment(&self, segment: SegmentId) -> Result<Bytes, ColdError> {
         let error = match self.inspect(segment).await {
             Ok(Some(bytes)) => return Ok(bytes),
             Ok(None) => self.missing(segment).await,

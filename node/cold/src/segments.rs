@@ -33,7 +33,7 @@ impl ColdTier {
     /// Waits until no other task has a segment in memory. The caller may build one until it drops
     /// the guard.
     pub async fn lock_uploads(&self) -> MutexGuard<'_, ()> {
-        self.moving.lock().await
+        self.upload_lock.lock().await
     }
 
     /// Counts a segment that could not be uploaded or verified.

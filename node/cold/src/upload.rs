@@ -1,12 +1,12 @@
-//! Moves messages from the state of a shard to segments in the object store.
+//! Moves messages from the state of a shard to segments in the object store. That is called *offloading*.
 //!
 //! [`ColdTier::upload_and_offload`] uploads a segment, reads it back, and then removes the ranges
-//! from the state, each with its own command. After any failure, each message is
-//! either in the state or in the segment that the state names. Messages that changed meanwhile stay
-//! in the state.
+//! from the state, each with its own command. A *range* is a run of consecutive messages of one conversation.
+//! After any failure, each message is either in the state or in the segment that the state names. Messages
+//! that changed meanwhile stay in the state.
 //!
-//! Invariant: no command offloads messages to a segment that may already be deleted, because it is
-//! much younger than `cold.orphan_ttl`.
+//! Invariant: no command offloads messages to a segment that may already be deleted. The collector deletes
+//! only segments older than `cold.orphan_ttl`, and commands are sent only while a segment is much younger.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -39,8 +39,7 @@ pub const SEGMENT_BYTES: usize = 32 << 20;
 const OFFLOADS_CONCURRENT_MAX: usize = 8;
 /// Timeout for offloading one range.
 pub(crate) const OFFLOAD_LIMIT: Duration = Duration::from_secs(10);
-/// Messages are offloaded to a segment only within the first part of `cold.orphan_ttl`: one part in
-/// this many.
+/// Messages are offloaded to a segment only while it is younger than `cold.orphan_ttl` divided by this.
 const REFERRED_TO_WITHIN_PARTS: u32 = 4;
 
 /// The messages for one segment, by conversation.
@@ -75,7 +74,7 @@ impl ColdTier {
         };
         let (mut offloaded, mut after) = (0, Seq(0));
         loop {
-            let alone = self.moving.lock().await;
+            let upload_lock = self.upload_lock.lock().await;
             let (scan, of) = (reader.clone(), conversation.clone());
             let gather = move || {
                 let (mut ranges, mut bytes) = (Vec::new(), 0);
@@ -101,7 +100,7 @@ impl ColdTier {
                 "the shard has accepted none of the ranges"
             );
             offloaded += moved;
-            drop(alone);
+            drop(upload_lock);
             after = through;
         }
     }
@@ -121,8 +120,45 @@ impl ColdTier {
         let (began, wall) = (Instant::now(), SystemTime::now());
         let random = rand::random::<u128>() >> (u128::BITS - TIME_SHIFT);
         let segment = SegmentId((clock::now().0 as u128) << TIME_SHIFT | random);
-        let written = tokio::task::spawn_blocking(move || write(segment, gathered)).await?;
+        let written = tokio::task::spawn_blocking(move || build_segment(segment, gathered)).await?;
         let (bytes, index, uploaded) = written?;
+
+        let length = bytes.len() as u64;
+        self.upload_and_verify(segment, bytes, index).await?;
+
+        // If this node was suspended since, the segment may be deleted soon. The monotonic clock may stop
+        // during a suspension, so the wall clock counts, too.
+        let is_young = || {
+            let age = wall.elapsed().unwrap_or(Duration::MAX).max(began.elapsed());
+            age < self.config.orphan_ttl / REFERRED_TO_WITHIN_PARTS
+        };
+        let offloads = uploaded.into_iter().map(async |uploaded| {
+            if !is_young() {
+                return 0;
+            }
+            offload_range(reader, router, uploaded).await
+        });
+        let offloads =
+            futures_util::stream::iter(offloads).buffer_unordered(OFFLOADS_CONCURRENT_MAX);
+        let offloaded = offloads
+            .fold(0, async |sum, offloaded| sum + offloaded)
+            .await;
+        self.metrics.offloaded.inc_by(offloaded);
+        tracing::info!(%segment, bytes = length, messages = offloaded, "offloaded messages to the cold tier");
+
+        // Sleep, so that the uploads of this node stay within their average rate.
+        let pace = length as f64 / UPLOAD_BYTES_PER_S as f64;
+        sleep(Duration::from_secs_f64(pace).saturating_sub(began.elapsed())).await;
+        Ok(offloaded)
+    }
+
+    /// Uploads a new segment, and checks the stored copy. Soon it is the only copy of its messages.
+    async fn upload_and_verify(
+        &self,
+        segment: SegmentId,
+        bytes: Bytes,
+        index: Index,
+    ) -> anyhow::Result<()> {
         let path = self.writable_path(segment)?;
         let length = bytes.len() as u64;
         let once = PutOptions::from(PutMode::Create);
@@ -132,6 +168,7 @@ impl ColdTier {
             .await
             .with_context(|| format!("cannot write {path}"))?;
         failpoint::hit("cold.uploaded");
+
         let stored = self.store.get(&path).await?.bytes().await;
         let stored = stored.with_context(|| format!("cannot read {path} back"))?;
         let check = move || verify(&stored, &index);
@@ -140,50 +177,37 @@ impl ColdTier {
             .with_context(|| format!("{path} differs from the uploaded data"))?;
         self.metrics.uploaded_bytes.inc_by(length);
         failpoint::hit("cold.verified");
-        // If this node was suspended since, the segment may be deleted soon.
-        let is_young = || {
-            let age = wall.elapsed().unwrap_or(Duration::MAX).max(began.elapsed());
-            age < self.config.orphan_ttl / REFERRED_TO_WITHIN_PARTS
-        };
-        let offloads = uploaded.into_iter().map(async |uploaded| {
-            if !is_young() {
-                return 0;
-            }
-            let UploadedRange {
-                conversation,
-                range,
-                place,
-            } = uploaded;
-            let command = Offload {
-                conversation: conversation.clone(),
-                first: range.first,
-                last: range.last,
-                checksum: range.checksum(),
-                location: place.clone(),
-            };
-            let deadline = Instant::now() + OFFLOAD_LIMIT;
-            // The next scan finds ranges that could not be offloaded.
-            let _ = router.command(&command, deadline).await;
-            failpoint::hit("cold.offloaded");
-            let (reader, first) = (reader.clone(), range.first);
-            let find = move || read::offloaded_range_at(&reader, &conversation, first);
-            let now = read_state(find).await.ok().flatten();
-            if now.is_some_and(|now| now.location == place) {
-                messages_of(&range)
-            } else {
-                0
-            }
-        });
-        let offloads =
-            futures_util::stream::iter(offloads).buffer_unordered(OFFLOADS_CONCURRENT_MAX);
-        let offloaded = offloads
-            .fold(0, async |sum, offloaded| sum + offloaded)
-            .await;
-        self.metrics.offloaded.inc_by(offloaded);
-        tracing::info!(%segment, bytes = length, messages = offloaded, "offloaded messages to the cold tier");
-        let pace = length as f64 / UPLOAD_BYTES_PER_S as f64;
-        sleep(Duration::from_secs_f64(pace).saturating_sub(began.elapsed())).await;
-        Ok(offloaded)
+        Ok(())
+    }
+}
+
+/// Removes an uploaded range from the state. Returns the number of its messages, or 0 if it stays there.
+async fn offload_range(reader: &ShardReader, router: &Router, uploaded: UploadedRange) -> u64 {
+    let UploadedRange {
+        conversation,
+        range,
+        place,
+    } = uploaded;
+    let command = Offload {
+        conversation: conversation.clone(),
+        first: range.first,
+        last: range.last,
+        checksum: range.checksum(),
+        location: place.clone(),
+    };
+    let deadline = Instant::now() + OFFLOAD_LIMIT;
+    // The next scan finds ranges that could not be offloaded.
+    let _ = router.command(&command, deadline).await;
+    failpoint::hit("cold.offloaded");
+
+    // The state tells whether the command took effect, even if its reply was lost.
+    let (reader, first) = (reader.clone(), range.first);
+    let find = move || read::offloaded_range_at(&reader, &conversation, first);
+    let now = read_state(find).await.ok().flatten();
+    if now.is_some_and(|now| now.location == place) {
+        messages_of(&range)
+    } else {
+        0
     }
 }
 
@@ -193,7 +217,7 @@ fn messages_of(range: &MessageRange) -> u64 {
 }
 
 /// Builds the segment, and returns it with the location of each range.
-fn write(
+fn build_segment(
     segment: SegmentId,
     gathered: GatheredRanges,
 ) -> anyhow::Result<(Bytes, Index, Vec<UploadedRange>)> {
@@ -219,6 +243,8 @@ fn write(
             bytes.extend(writer.take());
         }
     }
+
+    // Only the finished index has the offsets and sizes of the blocks.
     let (rest, index) = writer.end();
     bytes.extend(rest);
     let uploaded = parts.into_iter().map(|(conversation, range, blocks)| {

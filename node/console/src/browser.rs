@@ -1,4 +1,5 @@
-//! Keeps other sites away from a person's session, and what users wrote from running in the page.
+//! Protects the console in the browser. It rejects requests from other sites, which could use a person's
+//! session. Its headers keep scripts in users' messages from running in the page.
 
 use std::sync::Arc;
 
@@ -36,8 +37,12 @@ pub(crate) async fn protect(
 ) -> Response {
     // A person acts only under their own name, so their records must not name another one.
     request.headers_mut().remove(ACTOR_METADATA_KEY);
-    let is_open = console.security.tls().is_none();
-    let problem = problem(request.headers(), is_open, console.config.url.as_deref());
+    let is_development = console.security.tls().is_none();
+    let problem = problem(
+        request.headers(),
+        is_development,
+        console.config.url.as_deref(),
+    );
     let mut response = match problem {
         None => next.run(request).await,
         Some(problem) => failed(Failure::new(Reason::NotAllowed, problem)),
@@ -51,16 +56,20 @@ pub(crate) async fn protect(
 
 /// Why a request is rejected. Browsers send `Origin` with each request that can change something.
 /// Other clients send none, and no site can use their cookies.
-fn problem(headers: &HeaderMap, is_open: bool, url: Option<&str>) -> Option<&'static str> {
+fn problem(headers: &HeaderMap, is_development: bool, url: Option<&str>) -> Option<&'static str> {
     let host = headers.get(header::HOST).map(HeaderValue::to_str);
     let host = host.and_then(Result::ok).unwrap_or_default();
     // Without TLS, any site can point its own name to this machine.
     let authority = host.parse::<Authority>();
-    if is_open && !authority.is_ok_and(|authority| LOCAL.contains(&authority.host())) {
+    if is_development && !authority.is_ok_and(|authority| LOCAL.contains(&authority.host())) {
         return Some("in development mode, open the console at localhost or 127.0.0.1");
     }
     let origin = headers.get(header::ORIGIN)?.to_str().unwrap_or_default();
-    let scheme = if is_open { "http://" } else { "https://" };
+    let scheme = if is_development {
+        "http://"
+    } else {
+        "https://"
+    };
     let is_own = origin.strip_prefix(scheme) == Some(host) || url == Some(origin);
     let problem = "the request comes from another origin; behind a proxy, set console.url";
     (!is_own).then_some(problem)
@@ -82,7 +91,7 @@ mod tests {
 
     #[test]
     fn only_own_origin_and_local_development_hosts_are_allowed() {
-        for (is_open, host, origin, is_allowed) in [
+        for (is_development, host, origin, is_allowed) in [
             (false, "node:7", None, true),
             (false, "node:7", Some("https://node:7"), true),
             (false, "node:7", Some("https://console.example"), true),
@@ -100,7 +109,7 @@ mod tests {
             if let Some(origin) = origin {
                 headers.insert(header::ORIGIN, HeaderValue::from_static(origin));
             }
-            let problem = problem(&headers, is_open, Some("https://console.example"));
+            let problem = problem(&headers, is_development, Some("https://console.example"));
             assert_eq!(problem.is_none(), is_allowed, "{host} {origin:?}");
         }
     }

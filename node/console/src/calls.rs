@@ -1,4 +1,7 @@
-//! The calls of the API, and the stream of an agent: authorized by their policy, and redacted.
+//! Passes the console's calls to the API, and opens the stream of a support agent.
+//!
+//! The policy of each method says which roles may call it, and how much of what users wrote the response may
+//! keep. This module checks the first, and removes the rest from the response.
 
 use std::sync::Arc;
 
@@ -33,17 +36,18 @@ fn method_at(path: &str) -> Result<&'static Method, Failure> {
 
 /// Answers a unary call.
 pub(crate) async fn answer(State(console): State<Arc<Console>>, request: Request) -> Response {
-    match answered(&console, request).await {
+    match try_answer(&console, request).await {
         Ok(body) => ([JSON], body).into_response(),
         Err(status) => error_response(&status),
     }
 }
 
-async fn answered(console: &Console, request: Request) -> Result<Vec<u8>, Status> {
+async fn try_answer(console: &Console, request: Request) -> Result<Vec<u8>, Status> {
     let (caller, session) = console.identify(&request)?;
     let (mut parts, body) = request.into_parts();
     let method = method_at(parts.uri.path())?;
     let mut request = parse(method, read_json(&parts, body).await?)?;
+
     let allowed = roles::authorize(&session, method).and_then(|content| {
         if content == Content::WithReason {
             require_reason(&parts.headers, &mut request)?;
@@ -54,20 +58,24 @@ async fn answered(console: &Console, request: Request) -> Result<Vec<u8>, Status
     let content = allowed.inspect_err(|failure| {
         services.record_denial(&caller, (method, &parts), Some(&request), failure);
     })?;
+
+    // An agent acts as their own user, unless the request names one.
     if content == Content::OfSupport
         && !session.user_id.is_empty()
         && let Ok(user) = HeaderValue::from_str(&session.user_id)
     {
         parts.headers.entry(USER_METADATA_KEY).or_insert(user);
     }
-    // A person decides under their own name. Only some requests have this field.
+    // The moderator of a decision is always the person who is signed in. Only some requests have this field.
     let _ = request.try_set_field_by_name("moderator", Value::String(session.name.clone()));
+
     let admin = if method.is_read() {
         console.admin.reads.clone()
     } else {
         console.admin.changes.clone()
     };
     let mut response = services.call(admin, (method, &parts), &request).await?;
+
     redact(&session, (method, content), &request, &mut response);
     if matches!(method.name(), "GetMediaUrls" | "ReadMedia") {
         let user = parts.headers.get(USER_METADATA_KEY);

@@ -1,5 +1,8 @@
 //! Serves uploaded files from the console's own origin, so that the page loads nothing from others.
 //!
+//! The console replaces each URL of the store in a response with `/media/TOKEN`. The signed token names the
+//! person and the file, so the URL is useless in another person's session.
+//!
 //! Invariant: a person gets a file only through a URL from their own, recorded call.
 
 use std::sync::Arc;

@@ -1,5 +1,8 @@
 //! Removes from a response what a person must not see. It goes by types and by the names of fields,
 //! so a new method needs no code here.
+//!
+//! *Content* is what users have written. A conversation is *open* if the person may read its content, such as
+//! a support conversation for its agents. A *closed* type or field has content.
 
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, ReflectMessage as _, Value};
 

@@ -41,6 +41,8 @@ impl Media {
             return Ok(None);
         };
         self.check_size(uploaded_bytes)?;
+
+        // The uploader may have replaced the file since, so check the size of the copy, too.
         let own = CopyId(rand::random());
         let (new, copy) = (self.path(FileState::New, id), self.copy_path(id, own));
         if self.found(self.files.copy(&new, &copy).await)?.is_none() {
@@ -52,6 +54,7 @@ impl Media {
             self.discard(&copy).await;
             return Err(error);
         }
+
         let claim = self.path(FileState::Claimed, id);
         let (content, once) = (own.0.to_vec().into(), PutMode::Create.into());
         let first = match self.files.put_opts(&claim, content, once).await {

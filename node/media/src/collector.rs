@@ -17,8 +17,8 @@ pub const COLLECT_INTERVAL: Duration = Duration::from_secs(60 * 60);
 const LISTINGS_PER_RETENTION: u64 = 100;
 
 impl Media {
-    /// Deletes expired files. `run` is 0 at first, and then the result of the previous call. The
-    /// next call retries what has failed.
+    /// Deletes expired files. `run` counts the completed runs: it is 0 at first, and then the result of the
+    /// previous call. Only some runs list all sent files. The next call retries what has failed.
     pub async fn collect(&self, run: u64, meta: MetaWatch) -> u64 {
         if self.check_deletion(meta).await.is_err() {
             return run;

@@ -1,5 +1,12 @@
-//! The records of uploaded files in the shards, and the timers that end their life.
-//! [`carillon_core::files`] describes the steps.
+//! The records of uploaded files in the shards, and the timers that delete unused files.
+//!
+//! A file has a *record* in a shard, and its bytes are an *object* in the store. A *holder*, such as a
+//! conversation, adds a *reference* to the record before it stores its *use* of the file. The two may be in
+//! different shards, so timers compare them later. A file without references is first marked as deleted. Then
+//! its object is deleted, which is called *purging*. [`carillon_core::files`] describes the steps.
+//!
+//! A *rewind* returns a shard to an older state, which may lack references. Until they are rebuilt, no timer
+//! deletes a file.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,9 +67,9 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// See [`Files::owns_store`]. `is_told` is `media.delete_restored_files`.
-fn owns_store(meta: &MetaState, is_told: bool) -> bool {
-    !meta.is_read_only() && (meta.restored_from.is_none() || is_told)
+/// See [`Files::owns_store`]. `may_delete_restored` is `media.delete_restored_files`.
+fn owns_store(meta: &MetaState, may_delete_restored: bool) -> bool {
+    !meta.is_read_only() && (meta.restored_from.is_none() || may_delete_restored)
 }
 
 fn shard_deadline() -> Instant {
@@ -176,8 +183,9 @@ impl Files {
     /// Whether no other cluster needs objects in the store. A restored cluster may share it with
     /// its source. A promoted standby has replaced its source.
     pub fn owns_store(&self) -> bool {
-        let is_told = (self.media.as_ref()).is_some_and(|media| media.config.delete_restored_files);
-        owns_store(&self.cluster.meta(), is_told)
+        let may_delete_restored =
+            (self.media.as_ref()).is_some_and(|media| media.config.delete_restored_files);
+        owns_store(&self.cluster.meta(), may_delete_restored)
     }
 
     /// Whether files are in use, and this node's store has none of the cluster's files. No single
@@ -236,27 +244,32 @@ impl Files {
                 };
                 self.change(file, change, shard_deadline()).await?;
             }
-            FileTimer::Delete(file) => {
-                if self.may_lack_references(file).await? {
-                    let delay_ms = millis(REBUILD_RETRY_INTERVAL);
-                    let change = FileChange::Postpone { delay_ms };
-                    return self.change(file, change, shard_deadline()).await;
-                }
-                self.router.command(&run, shard_deadline()).await??;
-                let delay_ms = match self.purge(file).await {
-                    Ok(Purge::Done) => return Ok(()),
-                    Ok(Purge::Foreign) => millis(FOREIGN_RETRY_INTERVAL),
-                    // A contest may last for days, and each deleted file has a timer.
-                    Err(_) if self.cluster.meta().ownership.pauses_deletions(now()) => {
-                        millis(FOREIGN_RETRY_INTERVAL.min(self.deletion_delay))
-                    }
-                    Err(_) => millis(STORE_RETRY_INTERVAL),
-                };
-                let change = FileChange::Postpone { delay_ms };
-                self.change(file, change, shard_deadline()).await?;
-            }
+            FileTimer::Delete(file) => self.run_delete_timer(file, &run).await?,
         }
         Ok(())
+    }
+
+    /// Runs the timer that deletes a file, and deletes its object. Postpones the timer if that must wait.
+    async fn run_delete_timer(&self, file: MediaId, run: &RunTimer) -> Result<(), Failure> {
+        if self.may_lack_references(file).await? {
+            let delay_ms = millis(REBUILD_RETRY_INTERVAL);
+            let change = FileChange::Postpone { delay_ms };
+            return self.change(file, change, shard_deadline()).await;
+        }
+
+        self.router.command(run, shard_deadline()).await??;
+        let delay_ms = match self.purge(file).await {
+            Ok(Purge::Done) => return Ok(()),
+            Ok(Purge::Foreign) => millis(FOREIGN_RETRY_INTERVAL),
+            // A copy of the cluster may block deletions for days. Each deleted file has a timer, so
+            // retry seldom.
+            Err(_) if self.cluster.meta().ownership.pauses_deletions(now()) => {
+                millis(FOREIGN_RETRY_INTERVAL.min(self.deletion_delay))
+            }
+            Err(_) => millis(STORE_RETRY_INTERVAL),
+        };
+        let change = FileChange::Postpone { delay_ms };
+        self.change(file, change, shard_deadline()).await
     }
 
     /// Whether a file is not yet deleted, and a rewind may have lost its references.

@@ -246,6 +246,7 @@ impl Media {
         let parsed = FileType::parse(mime_type).filter(|kind| kind.is_among(&self.config.types));
         let parsed = parsed.ok_or_else(not_allowed)?;
         let header = HeaderValue::from_str(mime_type).map_err(|_| not_allowed())?;
+
         let id = MediaId(rand::random());
         let mut options = SignedUrlOptions::default().with_signed_header(CONTENT_TYPE, header);
         options.signed_headers.extend(self.encryption.clone());
@@ -254,6 +255,8 @@ impl Media {
             let value = String::from_utf8_lossy(value.as_bytes());
             headers.push((name.to_string(), value.into_owned()));
         }
+
+        // The length is signed, but not among the returned headers: HTTP clients set it themselves.
         let options = options.with_signed_header(CONTENT_LENGTH, size_bytes.into());
         let (path, ttl) = (self.path(FileState::New, id), self.config.url_ttl);
         let expires_at_ms = self.expires_at_ms();

@@ -2,8 +2,9 @@
 //! mode.
 //!
 //! Credentials, region, endpoint and CAs come from environment variables and files (`settings`),
-//! and the encryption from the configuration ([`set_encryption`]). A variable with the prefix of a
-//! purpose applies only to the store of that purpose.
+//! and the encryption from the configuration ([`set_encryption`]). A variable with a prefix such as
+//! [`COLD_VARIABLES`] applies only to the store for that purpose.
+//!
 //! An open store follows changes of the files ([`Reloading`]). [`check_stores`] tries the stores of
 //! a configuration. [`Markers`] show whether a copy of the cluster uses a store, too.
 

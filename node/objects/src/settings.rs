@@ -1,4 +1,9 @@
 //! Reads the settings of a store from the environment, and from the files that it names.
+//!
+//! A *purpose* is what a store is for, and has a prefix for its variables. For example,
+//! `CARILLON_COLD_AWS_REGION` overrides `AWS_REGION` for the cold tier's store.
+//! `CARILLON_COLD_CREDENTIALS_DIR` names a directory with one file for each variable, such as a mounted
+//! Secret of Kubernetes.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -50,10 +50,13 @@ impl Apns {
             let header = json!({"alg": "ES256", "kid": config.key_id});
             (header, json!({"iss": config.team_id, "iat": now_s}))
         })?;
+
+        // Priority 10 delivers at once, and 5 lets the device save power.
         let (mut push_type, mut priority, mut aps) = ("alert", "10", payload.aps());
         match (payload.readable(), payload.is_clear) {
             (Some(readable), false) => aps["alert"] = alert(readable),
             (None, false) => {
+                // The payload is encrypted. `mutable-content` lets the app decrypt it and replace the alert.
                 aps["alert"] = json!({"loc-key": ALERT_KEY});
                 aps["mutable-content"] = 1.into();
             }
@@ -64,6 +67,7 @@ impl Apns {
                 aps["content-available"] = 1.into();
             }
         }
+
         let (data_field, data) = payload.data();
         let mut body = json!({"aps": aps});
         body[data_field] = match payload.readable() {
@@ -71,6 +75,7 @@ impl Apns {
             Some(_) => serde_json::from_str(&data).unwrap_or_default(),
             None => data.into(),
         };
+
         let url = if sandbox {
             &config.sandbox_url
         } else {
@@ -90,13 +95,16 @@ impl Apns {
     }
 }
 
+/// Turns a response of APNs into a result: the outcome, whose fault a failure is, and advice.
 fn classify(response: &Response, sandbox: bool, registered_at_ms: i64) -> SendResult {
     if response.is_success() {
         return Ok(response.status);
     }
+
     let reason = response.body["reason"].as_str().unwrap_or_default();
     let invalid_since_ms = response.body["timestamp"].as_i64();
     let meaning = match (response.status, reason) {
+        // The device token.
         (410, _) if invalid_since_ms.is_some_and(|since_ms| since_ms < registered_at_ms) => (
             Rejected,
             Cause::Target,
@@ -125,6 +133,8 @@ fn classify(response: &Response, sandbox: bool, registered_at_ms: i64) -> SendRe
             Cause::KeyOrTarget,
             "the token is from another app; app_id must be the app's bundle id",
         ),
+
+        // The cluster's key.
         (_, "BadEnvironmentKeyInToken" | "BadEnvironmentKeyIdInToken") => (
             Rejected,
             Cause::KeyOrTarget,
@@ -145,6 +155,8 @@ fn classify(response: &Response, sandbox: bool, registered_at_ms: i64) -> SendRe
             Cause::Key,
             "the key is wrong or revoked; check key_file, key_id and team_id in [push.apps.apns]",
         ),
+
+        // Rate limits, and all other answers.
         (429, "TooManyProviderTokenUpdates") => usual_meaning(429),
         (429, _) => (
             Unavailable,
@@ -153,6 +165,7 @@ fn classify(response: &Response, sandbox: bool, registered_at_ms: i64) -> SendRe
         ),
         (status, _) => usual_meaning(status),
     };
+
     let mut error = response.error(PROVIDER, reason, meaning);
     error.unregistered_since = invalid_since_ms.map(TimestampMs);
     Err(error)

@@ -166,6 +166,7 @@ impl Fcm {
         payload: &Payload,
     ) -> SendResult {
         let (token, age) = self.access_token(client, account).await?;
+
         // Android lowers the priority of an app whose urgent messages show nothing.
         let priority = if payload.is_clear { "NORMAL" } else { "HIGH" };
         let (data_field, data) = payload.data();
@@ -175,6 +176,8 @@ impl Fcm {
             "android": {"priority": priority, "ttl": format!("{}s", payload.time_to_live_s())},
         });
         message[field] = address.into();
+
+        // Without encryption, the system can show the notification without the app.
         if let Some(readable) = payload.readable() {
             if !payload.is_clear {
                 message["notification"] = alert(readable);
@@ -191,6 +194,7 @@ impl Fcm {
                 "payload": {"aps": payload.aps()},
             });
         }
+
         let url = format!(
             "{}/v1/projects/{}/messages:send",
             self.url, account.project_id
@@ -201,6 +205,9 @@ impl Fcm {
         let body = json!({"message": message}).to_string();
         let response = client.send(PROVIDER, request, body.into()).await?;
         let sent = classify(&response);
+
+        // FCM may reject an access token before its announced expiry. Drop it, unless another attempt has
+        // replaced it already.
         let is_token_rejected =
             matches!(&sent, Err(error) if error.status == 401 && error.cause == Cause::Key);
         if is_token_rejected && age >= REPLACE_AFTER {
@@ -213,14 +220,18 @@ impl Fcm {
     }
 }
 
+/// Turns a response of FCM into a result: the outcome, whose fault a failure is, and advice.
 fn classify(response: &Response) -> SendResult {
     if response.is_success() {
         return Ok(response.status);
     }
+
+    // FCM's own error code is more exact than the general status of Google's APIs.
     let error = &response.body["error"];
     let mut details = error["details"].as_array().into_iter().flatten();
     let code = details.find_map(|detail| detail["errorCode"].as_str());
     let code = code.or(error["status"].as_str()).unwrap_or_default();
+
     let meaning = match (response.status, code) {
         (_, "UNREGISTERED") => (
             Unregistered,

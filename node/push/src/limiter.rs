@@ -1,5 +1,9 @@
 //! Limits the requests in flight, and pauses upstreams that fail, so that none delays another.
 //!
+//! An *upstream* is a server that may fail as a whole: APNs or FCM for one app, one host of Web Push, or the
+//! application backend's webhook. Its *window* is the number of requests that it may have in flight. The
+//! window grows with each response. When requests of several users fail, it shrinks, and a back-off begins.
+//!
 //! No I/O; the caller passes the time. Owner of the state: [`crate::Providers`], under a mutex that
 //! is held for one call. Invariant: the state grows only with the requests in flight, and with the
 //! configuration.
@@ -133,6 +137,7 @@ impl<L: Clone> Limiter<L> {
         {
             return Err(Wait::UpstreamDown(until));
         }
+
         let unused = (0, window_min(&ticket.upstream), false);
         let (in_flight, window, has_responded) = state.map_or(unused, |state| {
             (state.in_flight, state.window, state.has_responded)
@@ -143,6 +148,7 @@ impl<L: Clone> Limiter<L> {
             Priority::Group => window - window / 8,
             _ => window - window / 4,
         };
+
         // A host gets fewer requests than remain free, so slow hosts always leave some to others.
         let reserved = if has_responded {
             0
@@ -155,6 +161,7 @@ impl<L: Clone> Limiter<L> {
         {
             return Err(Wait::UpstreamBusy);
         }
+
         // Requests beyond each user's first share a quarter, so a few users cannot fill the window.
         if ticket.upstream == Upstream::Webhook
             && self.webhook_users.contains_key(&ticket.user_id)
@@ -162,6 +169,7 @@ impl<L: Clone> Limiter<L> {
         {
             return Err(Wait::TargetBusy);
         }
+
         if let Some(devices) = self.users.get(&ticket.user_id) {
             let of_target = devices.iter().filter(|id| **id == ticket.device_id).count();
             if devices.len() >= USER_REQUESTS_MAX || of_target >= TARGET_REQUESTS_MAX {
@@ -197,13 +205,15 @@ impl<L: Clone> Limiter<L> {
             failed: FailedUsers::default(),
             back_off: None,
         });
-        // Its connections are closed, and each request of a large window would open one.
+
+        // After a long pause the connections are closed, and each request of a large window would open one.
         if now.saturating_duration_since(state.used_at) >= IDLE_TIMEOUT {
             state.window = window_min(&ticket.upstream);
         }
         state.used_at = now;
         state.in_flight += 1;
         self.web_in_flight += usize::from(is_web(&ticket.upstream));
+
         let devices = self.users.entry(ticket.user_id.clone()).or_default();
         devices.push(ticket.device_id.clone());
         if ticket.upstream == Upstream::Webhook {

@@ -1,4 +1,7 @@
 //! The JSON of a notification, and its encryption by RFC 8291.
+//!
+//! A device that has registered keys gets the JSON encrypted, so that the provider cannot read it. For a
+//! device without keys, the provider gets the texts, and the system shows them.
 
 use std::sync::LazyLock;
 
@@ -229,6 +232,8 @@ fn encrypt(
     let combined = agreement::agree(own, device, Unspecified, |shared| {
         Ok(mac(auth_secret, &[shared]))
     })?;
+
+    // Derive the key and the nonce of the content.
     let info: [&[u8]; 4] = [b"WebPush: info\0", device_key, own_key, &[1]];
     let material = mac(combined.as_ref(), &info);
     let secret = mac(salt, &[material.as_ref()]);
@@ -236,9 +241,12 @@ fn encrypt(
     let nonce = mac(secret.as_ref(), &[b"Content-Encoding: nonce\0\x01"]);
     let key = LessSafeKey::new(UnboundKey::new(&AES_128_GCM, &key.as_ref()[..16])?);
     let nonce = Nonce::try_assume_unique_for_key(&nonce.as_ref()[..12])?;
+
     let mut record = plain.to_vec();
     record.push(LAST_RECORD);
     key.seal_in_place_append_tag(nonce, Aad::empty(), &mut record)?;
+
+    // The header of RFC 8188 precedes the record: the salt, the record size, and the sender's public key.
     let mut body = salt.to_vec();
     body.extend(RECORD_BYTES.to_be_bytes());
     body.push(u8::try_from(own_key.len()).map_err(|_| Unspecified)?);

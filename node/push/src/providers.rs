@@ -1,4 +1,8 @@
-//! The entry point: validates targets, and sends to them within the limits.
+//! The entry point of notifications: validates push targets, and sends to them within the limits.
+//!
+//! A *target* is the address of one device at a provider. An *upstream* is a server that may fail as a whole,
+//! such as APNs for one app. The worker first reserves a [`Permit`] for a target, and then sends one request
+//! with it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -302,12 +306,15 @@ impl Permit {
                 ..outcome::result(Err(error), at)
             };
         }
+
         let sent = match payload {
             Ok(payload) => self.attempt(payload, at_ms, &generation).await,
             Err(error) => Err(SendError::rejected(format!(
                 "cannot encode the notification: {error:#}"
             ))),
         };
+
+        // The limiter gets this when the permit is dropped.
         self.health = match &sent {
             Err(error) if error.cause == Cause::Upstream => Health::Failed(error.retry_after),
             Err(error) if error.status == 0 => Health::Unknown,
@@ -324,6 +331,8 @@ impl Permit {
         outcome::result(sent, at)
     }
 
+    /// Sends one request with the transport of the target. Records for the key whether the provider
+    /// accepts it.
     async fn attempt(&self, payload: Payload, at_ms: i64, generation: &str) -> SendResult {
         let (providers, target, user_id) = (&self.providers, &self.target, &self.ticket.user_id);
         let destination = &target.destination;
@@ -334,6 +343,7 @@ impl Permit {
         if payload.is_clear && !destination.address.can_clear() {
             return Err(SendError::rejected("Web Push carries no CLEAR"));
         }
+
         // The configuration may have changed since the device set the target.
         let missing = || SendError::rejected(not_configured(destination));
         let link = (&self.link.client, &self.link.jwt);
@@ -345,6 +355,7 @@ impl Permit {
                 apns.key.record(&key, user_id, &sent);
                 sent
             }
+
             Address::FcmFid(id) | Address::FcmToken(id) => {
                 let fcm = providers.fcm.get(app_id).ok_or_else(missing)?;
                 let is_fid = matches!(destination.address, Address::FcmFid(_));
@@ -354,6 +365,7 @@ impl Permit {
                 fcm.key.record(&key, user_id, &sent);
                 sent
             }
+
             Address::WebPush(url) => {
                 let web = providers.web.as_ref().ok_or_else(missing)?;
                 let uri = address::parse_url(url.as_str(), &providers.allowed)
@@ -361,11 +373,13 @@ impl Permit {
                 let key = web.key.current()?;
                 let is_trusted = address::is_trusted(&uri, &providers.allowed);
                 let sent = web.send(link, &key, uri, &payload).await;
+                // Another host may belong to a user, so its answer says nothing about the cluster's key.
                 if is_trusted {
                     web.key.record(&key, user_id, &sent);
                 }
                 sent
             }
+
             Address::Webhook(token) => {
                 let client = providers.webhook.as_ref().ok_or_else(missing)?;
                 let created = v1::NotificationCreated {

@@ -30,9 +30,10 @@ struct PendingChanges {
     is_overfull: bool,
     /// When the oldest of these changes was recorded.
     recorded_since: Option<Instant>,
-    /// The age of what the indexer has taken, but not committed.
+    /// When the oldest change was recorded that the indexer has taken, but not committed.
     taken_since: Option<Instant>,
-    ends: bool,
+    /// The indexer must stop.
+    is_stopping: bool,
 }
 
 /// The conversations with entries that the search index has not read yet.
@@ -122,15 +123,15 @@ impl Changes {
                 || pending.is_overfull
                 || !pending.erasures.is_empty();
             let until = began + if has_changed { pace } else { idle };
-            if pending.ends || Instant::now() >= until {
-                return !pending.ends;
+            if pending.is_stopping || Instant::now() >= until {
+                return !pending.is_stopping;
             }
             self.changed.wait_until(&mut pending, until);
         }
     }
 
     pub(super) fn end(&self) {
-        self.pending.lock().ends = true;
+        self.pending.lock().is_stopping = true;
         self.changed.notify_one();
     }
 }

@@ -1,4 +1,7 @@
-//! Which slots the index has read with which parts of its definition.
+//! Tracks the reindexing after a change of the index's definition.
+//!
+//! A *part* of the definition is one declared attribute, or the word forms of one language. If an operator
+//! declares the attribute `price`, all indexed slots *lack* that part until their messages were read again.
 //!
 //! Invariant: in a slot that does not lack a part, all indexed messages have the part. New messages
 //! always get all parts.

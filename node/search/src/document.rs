@@ -26,7 +26,7 @@ pub(super) fn entry(conversation: &ConversationId, seq: Seq, record: &MessageRec
             .map_or(Entry::Remove, |changed| Entry::Changes(changed.seq));
     }
     let content = v1::Content::decode(record.content.clone()).unwrap_or_default();
-    let mut read = Read::default();
+    let mut read = Searchable::default();
     read.content(&content);
     let is_empty = read.texts.is_empty() && read.names.is_empty() && read.has.is_empty();
     if is_empty && content.attributes.is_empty() {
@@ -58,7 +58,7 @@ pub(super) fn has_attribute(record: &MessageRecord, names: &[&str]) -> bool {
 
 /// All readable text of a message, for the snippets of search hits and the price of indexing.
 pub fn text_of(content: &v1::Content) -> String {
-    let mut read = Read::default();
+    let mut read = Searchable::default();
     read.content(content);
     read.texts.extend(read.names);
     read.texts.join("\n")
@@ -67,15 +67,16 @@ pub fn text_of(content: &v1::Content) -> String {
 /// Maximum depth of nested forwarded messages that are read.
 const DEPTH_MAX: usize = 3;
 
+/// The searchable parts of a content, collected from its attachments and forwarded messages, too.
 #[derive(Default)]
-struct Read {
+struct Searchable {
     texts: Vec<String>,
     names: Vec<String>,
     has: Vec<ContentKind>,
     depth: usize,
 }
 
-impl Read {
+impl Searchable {
     fn text(&mut self, text: &str) {
         if !text.is_empty() {
             self.texts.push(text.to_owned());

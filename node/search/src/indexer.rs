@@ -1,11 +1,18 @@
 //! Updates the search index from the shards' state, about a second after messages are stored.
 //!
-//! The code that applies entries records them once they are readable. After a start, and when too
-//! many changes were recorded, the activity index names the changed conversations. The indexer reads
-//! each backward from its end to the watermark. It reads a new shard completely, including its
-//! messages in the cold tier. It skips lost segments, and reads their slots again once they are
-//! repaired or abandoned.
-//! After a change of the index's definition it also reads old messages again ([`reindex`]).
+//! The indexer works in *passes*. Each pass reads what has changed, and commits it together with the
+//! *watermark*: for each slot, the time through which the index is complete. How it reads a shard depends on
+//! what it knows:
+//!
+//! - Usually the shard is *caught up*: the code that applies entries has recorded each changed conversation.
+//!   The indexer reads these conversations forward from their first new entry.
+//! - After a start, or when too many changes were recorded, the shard's activity index names the changed
+//!   conversations. The indexer reads each backward from its end to the watermark.
+//! - It reads a new shard completely, including its messages in the cold tier.
+//!
+//! The indexer skips lost segments, which leaves a *gap* in their slots. It reads these slots again once the
+//! segments are repaired or abandoned. After a change of the index's definition it also reads old messages
+//! again ([`reindex`]).
 //!
 //! Owner of the state: the index's writer and its watermark, which change together.
 
@@ -170,19 +177,19 @@ impl Indexer {
             is_dirty: false,
             has_write_failed: false,
         };
-        indexer.define();
-        indexer.publish();
+        indexer.apply_definition();
+        indexer.publish_progress();
         Ok((indexer, opened.index))
     }
 
     /// Records the definition in a watermark that was read from the index.
-    fn define(&mut self) {
+    fn apply_definition(&mut self) {
         let indexed = self.watermark.slots();
         self.is_dirty |= self.watermark.coverage.define(&self.parts, &indexed);
     }
 
     /// Tells searches what the index lacks. All changes of the index must be committed.
-    fn publish(&self) {
+    fn publish_progress(&self) {
         let coverage = self.watermark.coverage.clone();
         let remaining = coverage.lacking_slots().len();
         self.sources.metrics.reindex_slots.set(remaining as i64);
@@ -254,10 +261,11 @@ impl Indexer {
         self.watermark = committed_watermark(&self.writer)?;
         self.documents.clear();
         (self.is_dirty, self.has_write_failed) = (false, false);
-        self.define();
+        self.apply_definition();
         Ok(())
     }
 
+    /// Indexes the changes of all shards since the last pass, and commits them.
     fn pass(&mut self, runtime: &Handle) -> anyhow::Result<()> {
         // Take the changes before reading, so that all recorded entries are readable.
         let ChangeSet {
@@ -265,12 +273,14 @@ impl Indexer {
             is_overfull,
         } = self.sources.changes.take();
         failpoint::hit_io("search.read")?;
+
         if self.has_write_failed {
             self.roll_back()?;
         }
         if is_overfull {
             self.caught_up.clear();
         }
+
         // A due message that this pass does not read is in a shard that is not caught up. That
         // shard is read from its watermark, which has not passed the message.
         let due = self.backlog.begin_pass();
@@ -281,6 +291,7 @@ impl Indexer {
             .collect();
         let is_here = |shard: &ShardId| readers.iter().any(|reader| reader.id() == *shard);
         self.caught_up.retain(|shard, _| is_here(shard));
+
         let mut here = BTreeSet::new();
         for reader in readers.iter().filter(|reader| reader.id() != META_SHARD) {
             let slots = reader.slots();
@@ -297,13 +308,15 @@ impl Indexer {
                 .keys()
                 .chain(due.iter().map(|due| &due.conversation));
             if !is_new && !ids.any(|id| slots.contains(id.slot())) {
-                // A snapshot would make the replica write its buffered changes.
+                // Nothing has changed. Take no snapshot: it would make the replica write its buffered
+                // changes.
                 continue;
             }
+
             let snapshot = reader.snapshot()?;
             if snapshot.applied().is_some() {
                 let last = last.filter(|_| snapshot.slots() == slots);
-                self.shard(&snapshot, &changed, &due, last, runtime)?;
+                self.index_shard(&snapshot, &changed, &due, last, runtime)?;
                 let (slots, at) = (snapshot.slots(), snapshot.clock().last_ms);
                 self.caught_up
                     .insert(reader.id(), ShardPosition { slots, at });
@@ -311,15 +324,17 @@ impl Indexer {
                 self.caught_up.remove(&reader.id());
             }
         }
+
         self.fill_gaps(&readers, runtime)?;
         self.is_reindexing = self.reindex(&readers, runtime)?;
-        self.prune(&here)?;
+        self.remove_moved_slots(&here)?;
+
         if self.is_dirty {
             failpoint::hit_io("search.commit")?;
             self.writer.commit(&self.watermark.encode())?;
             self.is_dirty = false;
         }
-        self.publish();
+        self.publish_progress();
         self.sources.changes.confirm(self.backlog.waits_since());
         Ok(())
     }
@@ -350,13 +365,13 @@ impl Indexer {
             let gap = self.watermark.gaps.remove_entry(&slot);
             // A change of a repaired message may have loaded its range back into the state.
             let read = self
-                .cold(snapshot.reader(), only, runtime)
-                .and_then(|()| self.conversations(snapshot.reader(), only, None, runtime));
+                .index_cold_tier(snapshot.reader(), only, runtime)
+                .and_then(|()| self.index_conversations(snapshot.reader(), only, None, runtime));
             if read.is_err() {
                 self.watermark.gaps.extend(gap);
             }
             read?;
-            self.put()?;
+            self.write_documents()?;
             self.is_dirty = true;
             if began.elapsed() > COMMIT_INTERVAL {
                 break;
@@ -367,7 +382,7 @@ impl Indexer {
 
     /// Indexes the new entries of a shard. `last` is its position at the last pass, if all changes
     /// since then have been recorded.
-    fn shard(
+    fn index_shard(
         &mut self,
         snapshot: &ShardSnapshot,
         changed: &Conversations,
@@ -380,30 +395,33 @@ impl Indexer {
             (None, _) => {
                 tracing::info!(shard = snapshot.id().0, "adding shard to search index");
                 // The cold tier may fail, so it is read first.
-                self.cold(reader, slots, runtime)?;
-                self.conversations(reader, slots, None, runtime)?;
+                self.index_cold_tier(reader, slots, runtime)?;
+                self.index_conversations(reader, slots, None, runtime)?;
                 self.is_dirty = true;
                 snapshot.clock().last_ms
             }
             (Some(since), None) => {
-                self.conversations(reader, slots, Some(since), runtime)?;
+                self.index_conversations(reader, slots, Some(since), runtime)?;
                 snapshot.clock().last_ms
             }
             (Some(_), Some(last)) => {
                 let due = due.iter();
                 for due in due.filter(|due| slots.contains(due.conversation.slot())) {
-                    self.deferred(reader, due, runtime)?;
+                    self.index_deferred(reader, due, runtime)?;
                 }
                 let changed = changed.iter();
                 for (conversation, first) in changed.filter(|(id, _)| slots.contains(id.slot())) {
-                    self.new_entries(reader, conversation, *first, runtime)?;
+                    self.index_new_entries(reader, conversation, *first, runtime)?;
                 }
                 // The snapshot may be much newer than the changes: the pass may be slow, or the
                 // replica may be catching up. Only the next pass reads those entries.
                 last.at
             }
         };
-        self.put()?;
+
+        self.write_documents()?;
+
+        // The watermark stays behind the entries that may be unrecorded, and behind deferred messages.
         let indexed = TimestampMs(complete_at.0.saturating_sub(REREAD_MS).max(0));
         let deferred = self.backlog.earliest_stored_at(slots);
         let through = deferred.map_or(indexed, |deferred| deferred.min(indexed));
@@ -412,7 +430,7 @@ impl Indexer {
     }
 
     /// Reads the entries that are not older than `since`, or without it all entries in the state.
-    fn conversations(
+    fn index_conversations(
         &mut self,
         reader: &ShardReader,
         slots: SlotRange,
@@ -425,7 +443,7 @@ impl Indexer {
             let page = read::active_conversations(reader, slots, from, after.as_ref(), limit);
             for (conversation, head) in &page.items {
                 if head.last_message_id.at() >= from {
-                    self.conversation(reader, conversation, since, runtime)?;
+                    self.index_conversation(reader, conversation, since, runtime)?;
                 }
             }
             after = page.next;
@@ -437,7 +455,7 @@ impl Indexer {
 
     /// Reads a conversation backward: entries not older than `since`, or without it all entries in
     /// the state.
-    fn conversation(
+    fn index_conversation(
         &mut self,
         reader: &ShardReader,
         conversation: &ConversationId,
@@ -450,7 +468,7 @@ impl Indexer {
             has_new.set(has_new.get() || is_new);
             is_new
         };
-        let known = self.read(
+        let known = self.index_while(
             reader,
             conversation,
             Seq(0),
@@ -466,7 +484,7 @@ impl Indexer {
     }
 
     /// Reads a conversation from the entry `first` on.
-    fn new_entries(
+    fn index_new_entries(
         &mut self,
         reader: &ShardReader,
         conversation: &ConversationId,
@@ -474,7 +492,7 @@ impl Indexer {
         runtime: &Handle,
     ) -> anyhow::Result<()> {
         self.index_offloaded(reader, conversation, first, runtime)?;
-        self.read(
+        self.index_while(
             reader,
             conversation,
             first,
@@ -486,18 +504,18 @@ impl Indexer {
     }
 
     /// Reads a deferred message as it is now: it may have been changed, deleted or offloaded.
-    fn deferred(
+    fn index_deferred(
         &mut self,
         reader: &ShardReader,
         message: &DeferredMessage,
         runtime: &Handle,
     ) -> anyhow::Result<()> {
         let seqs = BTreeMap::from([(message.seq, Deferral::Never)]);
-        self.messages(reader, &message.conversation, seqs, runtime)
+        self.index_messages(reader, &message.conversation, seqs, runtime)
     }
 
     /// Reads messages from the state, or else from the cold tier.
-    fn messages(
+    fn index_messages(
         &mut self,
         reader: &ShardReader,
         conversation: &ConversationId,
@@ -507,7 +525,7 @@ impl Indexer {
         let mut ranges: Vec<OffloadedRange> = Vec::new();
         for (seq, deferral) in seqs {
             if let Some(record) = read::unrestricted::message(reader, conversation, seq) {
-                self.entry(conversation, seq, &record, deferral)?;
+                self.index_entry(conversation, seq, &record, deferral)?;
             } else if ranges.last().is_none_or(|range| range.last < seq) {
                 ranges.extend(read::offloaded_range_at(reader, conversation, seq));
             }
@@ -531,12 +549,13 @@ impl Indexer {
         }
         let mut changed = self.index_ranges_where(ranges, &|_| true, runtime)?;
         changed.retain(|seq, _| *seq < first);
-        self.messages(reader, conversation, changed, runtime)
+        self.index_messages(reader, conversation, changed, runtime)
     }
 
-    /// Reads a conversation while `condition` holds. Returns the entry at which it stopped, or 0.
-    /// Only new entries are read forward, so only they may be deferred.
-    fn read(
+    /// Indexes the entries of a conversation while `condition` holds. Returns the entry at which it
+    /// stopped, or 0 at the end of the conversation. Only new entries are read forward, so only they may
+    /// be deferred.
+    fn index_while(
         &mut self,
         reader: &ShardReader,
         conversation: &ConversationId,
@@ -545,7 +564,8 @@ impl Indexer {
         condition: &dyn Fn(&MessageRecord) -> bool,
         runtime: &Handle,
     ) -> anyhow::Result<Seq> {
-        let (mut different, mut end) = (BTreeMap::new(), Seq(0));
+        // `changed` collects the messages that these entries edit or delete.
+        let (mut changed, mut end) = (BTreeMap::new(), Seq(0));
         let (mut is_trimmed, mut has_system_message) = (false, false);
         'pages: loop {
             let query = MessagesQuery {
@@ -568,8 +588,8 @@ impl Indexer {
                     Direction::Forward => Deferral::BeyondShare(record.message_id.at()),
                     Direction::Backward => Deferral::Never,
                 };
-                if let Some(other) = self.entry(conversation, seq, &record, deferral)? {
-                    different.insert(other, deferral);
+                if let Some(other) = self.index_entry(conversation, seq, &record, deferral)? {
+                    changed.insert(other, deferral);
                 }
             }
             from = page.next_seq;
@@ -577,14 +597,16 @@ impl Indexer {
                 break;
             }
         }
+
         // A changed message may have been offloaded again already.
-        self.messages(reader, conversation, different, runtime)?;
+        self.index_messages(reader, conversation, changed, runtime)?;
+
         // No entry announces the trimming of a group without members, so it leaves the index now.
         if (has_system_message || conversation.is_thread())
             && let Some(head) = ConversationKeys::new(conversation).head().get(reader)
             && (is_trimmed || head.member_count == 0)
         {
-            self.put()?;
+            self.write_documents()?;
             let (id, through) = (conversation.as_str(), head.trimmed_through.0);
             match head.member_count {
                 0 => self.writer.remove_with_threads(id)?,
@@ -595,7 +617,7 @@ impl Indexer {
     }
 
     /// Reads all messages of a shard that are in the cold tier.
-    fn cold(
+    fn index_cold_tier(
         &mut self,
         reader: &ShardReader,
         slots: SlotRange,
@@ -622,7 +644,8 @@ impl Indexer {
             .map(drop)
     }
 
-    /// Returns the entries that those in the ranges change.
+    /// Indexes the entries of offloaded ranges for which `condition` holds. Returns the other messages that
+    /// these entries edit or delete.
     fn index_ranges_where(
         &mut self,
         mut ranges: Vec<OffloadedRange>,
@@ -649,8 +672,12 @@ impl Indexer {
                 for value in values.into_iter().filter(|value| value.part == 0) {
                     let record = MessageRecord::decode(&value.value)?;
                     if condition(&record) {
-                        let other =
-                            self.entry(&range.conversation, value.seq, &record, Deferral::Never)?;
+                        let other = self.index_entry(
+                            &range.conversation,
+                            value.seq,
+                            &record,
+                            Deferral::Never,
+                        )?;
                         changed.extend(other.map(|seq| (seq, Deferral::Never)));
                     }
                 }
@@ -660,7 +687,7 @@ impl Indexer {
     }
 
     /// Indexes an entry. Returns the other entry that it changes, if any.
-    fn entry(
+    fn index_entry(
         &mut self,
         conversation: &ConversationId,
         seq: Seq,
@@ -684,19 +711,20 @@ impl Indexer {
                 return Ok(None);
             }
         }
+
         self.sources.metrics.indexed.inc();
         self.is_dirty = true;
         match entry {
             Entry::Put(document) => {
                 self.documents.push(document);
                 if self.documents.len() >= DOCUMENTS_TOGETHER {
-                    self.put()?;
+                    self.write_documents()?;
                 }
             }
-            // A message that never changed was never indexed.
+            // Only a message that has changed can have lost searchable content. Others were never indexed.
             Entry::Remove if record.countable && record.changes.is_some() => {
                 // Earlier documents must be written first.
-                self.put()?;
+                self.write_documents()?;
                 self.writer.remove(conversation.as_str(), seq.0)?;
             }
             Entry::Remove => {}
@@ -705,7 +733,7 @@ impl Indexer {
         Ok(None)
     }
 
-    fn put(&mut self) -> Result<(), SearchError> {
+    fn write_documents(&mut self) -> Result<(), SearchError> {
         if !self.documents.is_empty() {
             self.writer.put(&self.documents)?;
             self.documents.clear();
@@ -714,7 +742,7 @@ impl Indexer {
     }
 
     /// Removes the slots that are no longer on this node.
-    fn prune(&mut self, here: &BTreeSet<Slot>) -> anyhow::Result<()> {
+    fn remove_moved_slots(&mut self, here: &BTreeSet<Slot>) -> anyhow::Result<()> {
         let removed: Vec<Slot> = self.watermark.slots().difference(here).copied().collect();
         if removed.is_empty() {
             return Ok(());

@@ -122,6 +122,7 @@ impl Search {
         registry: &mut Registry,
     ) -> anyhow::Result<Arc<Self>> {
         let metrics = Arc::new(Metrics::register(registry));
+
         let names = config.languages.iter();
         let languages: BTreeSet<_> = names.filter_map(|name| Language::named(name)).collect();
         let languages = Vec::from_iter(languages);
@@ -135,6 +136,7 @@ impl Search {
             definition,
             ..Options::default()
         };
+
         let changes = Arc::<Changes>::default();
         // The lag also grows while the indexer gets no processor time, so each scrape computes it.
         let waiting = changes.clone();
@@ -146,7 +148,6 @@ impl Search {
             ),
             ComputedGauge::new(move || waiting.lag().as_secs_f64()),
         );
-        let (closes, closed) = watch::channel(false);
         let index = Arc::<OnceLock<Index>>::default();
         let opened = index.clone();
         carillon_metrics::register(
@@ -154,6 +155,7 @@ impl Search {
             ("search_index_messages", "Messages in the search index"),
             ComputedGauge::new(move || opened.get().map_or(0, Index::messages) as f64),
         );
+
         let progress = Arc::<Mutex<Progress>>::default();
         let sources = indexer::Sources {
             store: store.clone(),
@@ -163,8 +165,10 @@ impl Search {
             progress: progress.clone(),
             metrics: metrics.clone(),
         };
+        let (closes, closed) = watch::channel(false);
         let directory = data_dir.join(DIRECTORY);
         indexer::start(directory, options, sources, index.clone(), closes)?;
+
         Ok(Arc::new(Self {
             index,
             changes,

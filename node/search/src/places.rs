@@ -1,4 +1,5 @@
-//! Shares the places for concurrent searches fairly among users.
+//! Limits the number of concurrent searches, and shares them fairly among users. A search needs one of a
+//! few *places* to run.
 //!
 //! A user holds at most one place. A free place goes to the waiting user whose searches have taken
 //! the least time, so a quick search overtakes a queue of slow ones.
@@ -40,7 +41,7 @@ struct State {
 }
 
 impl State {
-    /// Takes a place for the next search, if there are both.
+    /// Takes a free place for the next waiting search. `None` if no place is free, or no search can start.
     fn next(&mut self) -> Option<(Arc<str>, oneshot::Sender<SearchPlace>)> {
         let free = self.free.checked_sub(1)?;
         let all = self.searchers.iter_mut();

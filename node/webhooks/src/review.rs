@@ -1,9 +1,13 @@
 //! Asks the application backend whether it accepts a message, before the message is stored.
 //!
-//! Invariant: only a failed [probe](crate::probe) lets the failure policy decide. Any other failure
+//! If the backend is down, the configured *failure policy* accepts or rejects all messages. A sender must not
+//! be able to bypass the review with a message on which the backend fails. So after a failed review, the node
+//! sends a fixed message, the [probe](crate::probe).
+//!
+//! Invariant: only a failed probe lets the failure policy decide. Any other failure
 //! belongs to the message: it is not accepted, and affects no other sender. Each sender has few
 //! reviews in flight, and a [`Breaker`] of their own. A message that was in flight when an outage
-//! began may have caused it, so the policy accepts nothing of its sender for [`HOLD_TIME`].
+//! began may have caused it. So its sender is *held*: the policy accepts nothing of theirs for [`HOLD_TIME`].
 //!
 //! Owner of the state: [`Review`], and a task for each review in flight.
 
@@ -130,9 +134,10 @@ impl Review {
     pub async fn ask(&self, message: &v1::ReviewRequest) -> ReviewOutcome {
         let shared = self.shared.clone();
         let sender = self.senders.lock().get(&message.sender_id);
-        if shared.is_silent() {
+        if shared.is_unreachable() {
             return shared.by_policy(&sender);
         }
+
         let deadline = Instant::now() + shared.limit;
         let Ok(Ok(own)) = timeout_at(deadline, sender.permits.clone().acquire_owned()).await else {
             return ReviewOutcome::Failed(
@@ -149,6 +154,7 @@ impl Review {
         else {
             return ReviewOutcome::Unavailable;
         };
+
         let Ok(body) = encode(message) else {
             return ReviewOutcome::Rejected("it has no JSON form".to_owned());
         };
@@ -204,7 +210,7 @@ impl Review {
 impl Shared {
     /// Whether a request would only wait in vain. A backend that responds with errors is still
     /// asked: it may fail on the probe alone.
-    fn is_silent(&self) -> bool {
+    fn is_unreachable(&self) -> bool {
         let failure = self.prober.failure();
         failure.is_some_and(|failure| {
             matches!(
@@ -232,6 +238,7 @@ impl Shared {
             }
             Err(failure) => failure,
         };
+
         // An outage does not explain a 413, and a 400 for the probe does not explain a 500.
         let is_rejected = kind == FailureKind::Rejected;
         let probe = self.prober.check().await;
@@ -252,6 +259,8 @@ impl Shared {
             }
             return self.by_policy(sender);
         }
+
+        // The backend works, so the failure belongs to this message.
         self.metrics.failed.inc();
         tracing::warn!(sender = sender_id, error = why, "message review failed");
         if is_rejected {

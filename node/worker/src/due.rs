@@ -1,5 +1,9 @@
-//! Finds the due jobs of a shard, and claims them while they run. It reads only slots that may have
-//! a due job.
+//! Finds the due jobs of a shard, and claims them while they run.
+//!
+//! A *job* is a record in the shard's state, such as a pending notification or a timer. Its key has a slot, a
+//! priority and the time at which it is due. Scanning all slots would be slow. So the leader keeps a
+//! *schedule* in memory of when each slot may next have a due job, and reads only those slots. A
+//! [`Claim`] keeps further scans from returning a job that is running.
 //!
 //! Owner of the state: one [`ShardJobs`] for each replica. Each priority has one worker. Invariant:
 //! while the replica is active, the schedule has the slot of each job, unless the job's priority is
@@ -115,12 +119,14 @@ impl ShardJobs {
         now: TimestampMs,
         limit: usize,
     ) -> Vec<Claim> {
+        // A new leader has no schedule, so it must scan each slot that has data.
         if self.state.lock().unread.remove(&priority) {
             let used =
                 unless_bad_block(|| Vec::from_iter(read::used_slots(view, slots(), Slot(0))));
             let used = used.unwrap_or_else(|| slots().slots().collect());
             self.state.lock().schedule.note_slots(priority, used);
         }
+
         let mut claims = Vec::new();
         for _ in 0..SLOTS_MAX {
             let rest = limit - claims.len();
@@ -133,6 +139,7 @@ impl ShardJobs {
             else {
                 break;
             };
+
             let has_skipped = Cell::new(false);
             let skips = |job: &Job| {
                 let is_claimed = claimed.contains(job);
@@ -144,10 +151,13 @@ impl ShardJobs {
                 self.note(&[start], now.later(BAD_BLOCK_RECHECK_MS));
                 continue;
             };
+
+            // Record where and when the next scan of this slot begins.
             if let Some(first) = found.first {
                 self.state.lock().include(first);
             }
-            // The job may have moved here while it was claimed. Its claim looks only at its old place.
+            // A skipped job may have got a new time while it was claimed. Its claim checks only the old key,
+            // so scan the slot again soon.
             if has_skipped.get() {
                 self.note_slot(slot, priority, clock::now().max(now).later(RECHECK_MS));
             }
@@ -155,6 +165,7 @@ impl ShardJobs {
             let takes_turns = Priority::TIMERS.contains(&priority);
             let earliest = if takes_turns { now } else { TimestampMs(0) };
             self.note(found.next.as_slice(), earliest);
+
             for job in found.jobs {
                 claimed.insert(job.job.clone());
                 claims.push(Claim {

@@ -1,4 +1,8 @@
-//! The JSON files of a backup.
+//! The JSON files of backups and of the log archive.
+//!
+//! A backup has one [`Manifest`], and a [`Part`] for each shard. A part lists the [`Chunk`]s with the shard's
+//! keys and values, and the [`Segment`]s with its old messages. These files may be in the directory of an
+//! earlier backup. The log archive has a [`Checkpoint`] for each time to which a cluster can be restored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,7 +55,7 @@ pub struct Manifest {
     /// this backup.
     #[serde(default)]
     pub is_archive_base: bool,
-    /// Whether the log archive created the backup. It then also deletes the backup when it is old.
+    /// Whether the log archive created the backup. The archive then also deletes the backup when it is old.
     #[serde(default)]
     pub is_automatic: bool,
     /// The names of the segments that the state refers to, but that were lost.
@@ -60,7 +64,8 @@ pub struct Manifest {
     /// Whether the cluster had uploaded files. No backup has them.
     #[serde(default)]
     pub omits_uploads: bool,
-    /// Modulo [`crate::STRIPES`], the last stripe that this backup has stored without deltas.
+    /// Backups take turns to store one range of slots, a stripe, without deltas. Modulo [`crate::STRIPES`],
+    /// this is the last stripe that this backup has stored so.
     #[serde(default)]
     pub turn: u64,
     /// When the last erasure of users ended, in milliseconds since 1970; 0: never.
@@ -76,10 +81,10 @@ pub struct Manifest {
     /// The ledger of the cluster. None before cluster version 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ledger: Option<LedgerLink>,
-    /// The SHA-256 of the file of each of `parts`, in hexadecimal. Empty from release 0.4.
+    /// The SHA-256 of the file of each of `parts`, in hexadecimal. Empty if release 0.4 wrote it.
     #[serde(default)]
     pub part_hashes: Vec<String>,
-    /// The SHA-256 of all other fields, in hexadecimal. Empty from release 0.4.
+    /// The SHA-256 of all other fields, in hexadecimal. Empty if release 0.4 wrote it.
     #[serde(default)]
     pub hash: String,
 }
@@ -370,12 +375,14 @@ impl Manifest {
         self.parts.sort_unstable();
         let clocks = parts.iter().map(|part| ShardClock::from(part.clock));
         self.clock = clocks.fold(ShardClock::default(), ShardClock::after).into();
+
         let chunks = parts.iter().flat_map(|part| &part.chunks);
         // The parts of two former halves of one shard may share segments.
         let segments = parts.iter().flat_map(|part| &part.segments);
         let segments: BTreeMap<&str, &Segment> = segments
             .map(|segment| (segment.name.as_str(), segment))
             .collect();
+
         self.keys = chunks.clone().map(|chunk| chunk.keys).sum();
         let files: BTreeSet<_> = chunks.flat_map(Chunk::files).collect();
         self.state_bytes = files.iter().map(|(.., bytes)| bytes).sum();
@@ -383,6 +390,7 @@ impl Manifest {
         let lost = parts.iter().flat_map(|part| &part.lost_segments);
         self.lost_segments = lost.cloned().collect();
         self.segment_bytes = segments.values().map(|segment| segment.bytes).sum();
+
         let new_chunks = files.iter().filter(|(backup, ..)| *backup == name);
         let new_segments = segments.values().filter(|segment| segment.backup == name);
         self.new_bytes = new_chunks.map(|(.., bytes)| bytes).sum::<u64>()

@@ -1,5 +1,8 @@
 //! Chunks: keys and values of the state in order. A chunk's name is the hash of its content.
 //!
+//! The keys themselves decide where a chunk ends, as in content-defined chunking. So an inserted key changes
+//! one chunk, and does not shift the ends of all later ones.
+//!
 //! Stored format: [`MAGIC`], the length of the content (u32, little-endian), and the content,
 //! compressed with zstd. The content is a sequence of keys and values, each preceded by its length
 //! (varint).

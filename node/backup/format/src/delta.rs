@@ -1,8 +1,12 @@
 //! Deltas: the bytes in which a chunk differs from a chunk of the previous backup.
 //!
-//! A delta is stored like a chunk, and its pairs are steps. The key of a step has two varints: the
-//! number of old bytes to skip, and then to copy. Its value follows the copied bytes. A first pair
-//! without a key has the name of the result.
+//! A delta is a list of *steps*. Each step skips some bytes of the old chunk, copies the following ones, and
+//! then inserts new bytes. For example, (skip 0, copy 2, insert `X`) and (skip 1, copy 1, insert nothing)
+//! turn `abcd` into `abXd`.
+//!
+//! A delta is stored like a chunk, as pairs of a key and a value. The key of a step has two varints: the
+//! numbers of bytes to skip and to copy. Its value has the inserted bytes. The first pair has an empty key,
+//! and the name of the resulting chunk as its value.
 
 use bytes::{Bytes, BytesMut};
 use carillon_codec::{Reader, put_bytes, put_varint};
@@ -60,7 +64,8 @@ impl Chunk {
             while former.next_if(|(other, _)| *other < key).is_some() {}
             let same = former.next_if(|(other, _)| *other == key);
             let (_, [old_start, old_value, old_end]) = same.unwrap_or_default();
-            // Apart, because a value that has grown has another length before it.
+            // Compare the key and the value separately. The value's length stands between them, and would
+            // end the shared bytes whenever a value has grown.
             steps.replace(old_start, &old[old_start..old_value], &new[start..value]);
             steps.replace(old_value, &old[old_value..old_end], &new[value..end]);
         }

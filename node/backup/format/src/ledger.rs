@@ -1,7 +1,8 @@
-//! The objects of the ledger.
+//! The objects of the ledger. The *ledger* lists the erasures and bans that a restore must not undo. Nodes
+//! upload its entries in numbered objects, and each object names those before it.
 //!
 //! The name of an object has the hash of its bytes. So two writers with the same number never
-//! overwrite each other, even in a store that ignores conditions.
+//! overwrite each other, even in a store that ignores the condition that an object must not exist.
 
 use std::fmt;
 

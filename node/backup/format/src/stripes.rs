@@ -1,5 +1,9 @@
-//! Stripes: fixed ranges of slots, which backups store without deltas in turn. That bounds the
-//! files that a restore reads, and the time for which deleted data stays in shared files.
+//! Stripes: the slots are divided into [`STRIPES`] fixed ranges. A backup usually stores a changed chunk as a
+//! delta, but it stores the chunks of one stripe in full. The next backup takes the next stripe, and so on.
+//! The stripe whose chunks get no deltas has its *turn*.
+//!
+//! That limits the number of deltas that a restore reads for a chunk. It also limits how long deleted data
+//! stays in the files below the deltas.
 
 use std::collections::VecDeque;
 
@@ -10,7 +14,8 @@ use crate::{Chunk, ChunkLocation, Cutter, Manifest};
 
 /// The number of stripes. No chunk of a state has keys of two stripes.
 pub const STRIPES: u16 = 32;
-/// A stripe has its turn in each backup, and at least in this interval.
+/// Each backup advances the turn by one stripe for each such interval since the last backup, and by at least
+/// one.
 const TURN_INTERVAL_MS: u64 = 24 * 60 * 60 * 1_000;
 
 fn stripe_of(slot: u16) -> u16 {

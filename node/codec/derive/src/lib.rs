@@ -206,6 +206,7 @@ fn bounded(input: &DeriveInput, bound: &TypeParamBound) -> Generics {
     generics
 }
 
+/// Generates the implementation of `Encode`.
 fn encode(input: &DeriveInput) -> syn::Result<TokenStream> {
     let name = &input.ident;
     let (inline, write) = match &input.data {
@@ -228,6 +229,7 @@ fn encode(input: &DeriveInput) -> syn::Result<TokenStream> {
         }
         Data::Union(_) => return Err(Error::new_spanned(name, "a union has no binary form")),
     };
+
     let generics = bounded(input, &parse_quote!(::carillon_codec::Encode));
     let (impl_generics, generics, bounds) = generics.split_for_impl();
     Ok(quote! {
@@ -240,6 +242,7 @@ fn encode(input: &DeriveInput) -> syn::Result<TokenStream> {
     })
 }
 
+/// Generates the implementation of `Decode`.
 fn decode(input: &DeriveInput) -> syn::Result<TokenStream> {
     let name = &input.ident;
     let Arguments { tag, check, .. } = Arguments::of(&input.attrs)?;
@@ -247,6 +250,7 @@ fn decode(input: &DeriveInput) -> syn::Result<TokenStream> {
         let message = "a type has no tag, only its variants";
         return Err(Error::new_spanned(tag, message));
     }
+
     let mut tags = Vec::new();
     let (inline, read) = match &input.data {
         Data::Struct(data) => {
@@ -270,6 +274,7 @@ fn decode(input: &DeriveInput) -> syn::Result<TokenStream> {
         }
         Data::Union(_) => return Err(Error::new_spanned(name, "a union has no binary form")),
     };
+
     let check = check.map(|check| {
         quote! {
             if let ::core::result::Result::Err(why) = #check(&value) {
@@ -279,11 +284,14 @@ fn decode(input: &DeriveInput) -> syn::Result<TokenStream> {
     });
     let generics = bounded(input, &parse_quote!(::carillon_codec::Decode));
     let (impl_generics, generics, bounds) = generics.split_for_impl();
+
+    // Two variants with the same tag fail at compile time.
     let check_tags = if tags.is_empty() {
         quote!()
     } else {
         quote!(const _: () = ::carillon_codec::check_tags(&[#(#tags),*]);)
     };
+
     Ok(quote! {
         #check_tags
 

@@ -144,7 +144,7 @@ impl Block {
             let entries = reader.count()?;
             let mut seq = Seq(0);
             for _ in 0..entries {
-                seq = later(&mut reader, seq)?;
+                seq = read_seq_after(&mut reader, seq)?;
                 let part = match reader.read::<u32>()? {
                     0 => Part::Message,
                     edit => Part::Edit(edit),
@@ -158,7 +158,7 @@ impl Block {
 }
 
 /// Reads a seq, which is stored as the difference to the previous one.
-pub(crate) fn later(reader: &mut Reader<'_>, before: Seq) -> Result<Seq, DecodeError> {
+pub(crate) fn read_seq_after(reader: &mut Reader<'_>, before: Seq) -> Result<Seq, DecodeError> {
     let more = reader.varint()?;
     let seq = before.0.checked_add(more);
     seq.map(Seq)

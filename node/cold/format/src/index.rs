@@ -7,7 +7,7 @@ use carillon_codec::{DecodeError, Reader, put_bytes, put_varint};
 use carillon_core::offloading::BlockSize;
 use carillon_core::{ConversationId, Seq};
 
-use crate::block::later;
+use crate::block::read_seq_after;
 use crate::{BLOCK_BYTES_MAX, MAGIC, SegmentError, checksum};
 
 const WHAT: &str = "segment index";
@@ -215,7 +215,7 @@ impl Index {
             index.conversation_ranges.push(ConversationRange {
                 conversation,
                 first,
-                last: later(&mut reader, first)?,
+                last: read_seq_after(&mut reader, first)?,
                 messages: reader.varint()?,
             });
         }

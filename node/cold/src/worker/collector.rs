@@ -21,12 +21,10 @@ use tokio::time::Instant;
 
 use crate::ColdTier;
 
-/// Maximum interval between searches for unreferenced segments. There are also this many searches
-/// within [`ColdConfig::orphan_ttl`].
-///
-/// [`ColdConfig::orphan_ttl`]: carillon_config::ColdConfig::orphan_ttl
+/// Maximum interval between searches for unreferenced segments.
 const COLLECT_INTERVAL: Duration = Duration::from_secs(60 * 60);
-const COLLECTS_PER_TIME: u32 = 4;
+/// Minimum number of these searches within `cold.orphan_ttl`.
+const COLLECTS_PER_ORPHAN_TTL: u32 = 4;
 /// Timeout for the answers of all shards.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -52,7 +50,7 @@ impl SegmentCollector {
 
     /// The interval at which [`SegmentCollector::collect`] must be called.
     pub fn interval(&self) -> Duration {
-        COLLECT_INTERVAL.min(self.cold.config().orphan_ttl / COLLECTS_PER_TIME)
+        COLLECT_INTERVAL.min(self.cold.config().orphan_ttl / COLLECTS_PER_ORPHAN_TTL)
     }
 
     /// Deletes unreferenced segments. The next call retries what failed. Their age counts until
@@ -74,7 +72,8 @@ impl SegmentCollector {
         let orphan_ttl = self.cold.config().orphan_ttl;
         let lag_ms = (clock::now().0 - through.0).max(0);
         let before_ms = clock::ago(orphan_ttl).0.saturating_sub(lag_ms);
-        // List the segments first, then read the references.
+        // List the segments first, then read the references. No command adds a reference to a segment that
+        // is already this old, so the references cannot miss one.
         let old = self.cold.segments_before(before_ms);
         let old = old.await?;
         let needed = if old.is_empty() {

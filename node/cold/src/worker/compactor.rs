@@ -68,11 +68,16 @@ impl Offloader {
         let (shard, mut damaged, mut small) = (replica.shard().0, 0, Vec::new());
         let (reader, slots) = (replica.reader().clone(), replica.reader().slots());
         let uses = read_state(move || read::segment_uses(&reader, slots)).await?;
+
+        // An earlier result holds only while the shard has the same slots and messages in the segment.
         let checked = &mut progress.checked;
         checked.retain(|id, then| {
             uses.get(id)
                 .is_some_and(|now| *then == (slots, now.messages))
         });
+
+        // After a split, shards share segments. A request also covers the messages that the others have
+        // deleted there.
         let mut of_all_shards: BTreeMap<SegmentId, u64> = BTreeMap::new();
         if is_requested && !uses.is_empty() {
             let all = shards(&self.context.router, None, Instant::now() + QUERY_TIMEOUT).await?;
@@ -80,10 +85,12 @@ impl Offloader {
                 *of_all_shards.entry(segment).or_default() += messages;
             }
         }
+
         for (segment, needed) in uses {
             if !replica.is_active() {
                 return Ok(damaged);
             }
+
             let is_old = created_at_ms(segment) < before_ms;
             let is_due = if is_requested || (is_old && !checked.contains_key(&segment)) {
                 let messages = (needed.messages, of_all_shards.get(&segment).copied());
@@ -95,6 +102,7 @@ impl Offloader {
             } else {
                 Ok(false)
             };
+
             let rehydrated = match is_due {
                 Ok(false) => {
                     small.extend((needed.bytes < SMALL_BYTES).then_some((needed.bytes, segment)));
@@ -104,6 +112,7 @@ impl Offloader {
                 Err(error @ ColdError::Damaged { .. }) => Err(error.into()),
                 Err(error) => return Err(error.into()),
             };
+
             match rehydrated {
                 Ok(ranges) => {
                     tracing::info!(shard, %segment, ranges = ranges, "rewriting offloaded messages without deleted ones");
@@ -116,10 +125,24 @@ impl Offloader {
                 }
             }
         }
+
+        self.merge_small_segments(replica, small).await?;
+        Ok(damaged)
+    }
+
+    /// Rewrites small segments together, if there are many of similar size. `small` has the size of the
+    /// shard's part of each, in bytes.
+    async fn merge_small_segments(
+        &self,
+        replica: &Arc<dyn LocalReplica>,
+        mut small: Vec<(u64, SegmentId)>,
+    ) -> anyhow::Result<()> {
         retain_similar(&mut small);
         if small.len() < SMALL_SEGMENTS_MIN {
-            return Ok(damaged);
+            return Ok(());
         }
+
+        let shard = replica.shard().0;
         for together in small.chunks(SMALL_SEGMENTS_TOGETHER) {
             for (_, segment) in together {
                 if let Err(error) = self.rehydrate_segment(replica, *segment).await {
@@ -131,14 +154,14 @@ impl Offloader {
             tracing::info!(shard, segments, "merging small cold tier segments");
             self.offload_shard(replica).await?;
         }
-        Ok(damaged)
+        Ok(())
     }
 
     /// Whether a segment has deleted messages of the shard. Unless an erasure `is_requested`,
     /// expired messages count only if there are many, since some expire every day.
     ///
-    /// The shard refers to `messages` in it. If the sum
-    /// `of_all_shards` is known, the deleted messages of other shards count, too.
+    /// `messages` is the number of the segment's messages that this shard still refers to. `of_all_shards` is
+    /// that number for all shards together. If it is known, the deleted messages of other shards count, too.
     async fn is_due(
         &self,
         replica: &Arc<dyn LocalReplica>,
@@ -151,9 +174,10 @@ impl Offloader {
         let scan = move || {
             let (slots, mut written, mut deleted) = (reader.slots(), 0, 0);
             let all = index.conversation_ranges().iter();
-            let in_file: u64 = all.clone().map(|had| had.messages).sum();
-            let own = all.filter(|had| slots.contains(had.conversation.slot()));
-            let own_in_file: u64 = own.clone().map(|had| had.messages).sum();
+            let in_file: u64 = all.clone().map(|stored| stored.messages).sum();
+            let own = all.filter(|stored| slots.contains(stored.conversation.slot()));
+            let own_in_file: u64 = own.clone().map(|stored| stored.messages).sum();
+
             // After a split, this shard must not keep a file that has erased messages of another.
             if of_all_shards.is_some_and(|all| all.saturating_sub(messages) < in_file - own_in_file)
             {
@@ -162,18 +186,19 @@ impl Offloader {
             if own_in_file == messages {
                 return false;
             }
-            for had in own {
-                let conversation = &had.conversation;
-                let range = (had.first, had.last);
+
+            for stored in own {
+                let conversation = &stored.conversation;
+                let range = (stored.first, stored.last);
                 let has = read::offloaded_to(&reader, conversation, range, segment);
                 let has = has.iter().map(|(_, messages)| messages).sum();
-                let missing = had.messages.saturating_sub(has);
-                let is_old = read::trimmed_through(&reader, conversation) >= had.first;
+                let missing = stored.messages.saturating_sub(has);
+                let is_old = read::trimmed_through(&reader, conversation) >= stored.first;
                 // Trimmed messages may be those of an erased user.
                 if missing > 0 && (is_requested || !is_old) {
                     return true;
                 }
-                written += had.messages;
+                written += stored.messages;
                 deleted += missing;
             }
             deleted * DELETED_PARTS >= written.max(1)
@@ -196,9 +221,9 @@ impl Offloader {
         let index = self.cold.index(segment).await?;
         let find = move || {
             let (all, mut ranges) = (index.conversation_ranges().iter(), Vec::new());
-            for had in all.filter(|had| reader.slots().contains(had.conversation.slot())) {
-                let of = &had.conversation;
-                let has = read::offloaded_to(&reader, of, (had.first, had.last), segment);
+            for stored in all.filter(|stored| reader.slots().contains(stored.conversation.slot())) {
+                let of = &stored.conversation;
+                let has = read::offloaded_to(&reader, of, (stored.first, stored.last), segment);
                 ranges.extend(has.into_iter().map(|(last, _)| (of.clone(), last)));
             }
             ranges

@@ -1,8 +1,9 @@
 //! Offloads old messages to the cold tier.
 //!
-//! The leader of a shard periodically takes the due offload timers, and collects the old messages
-//! of their conversations in a segment. [`ColdTier::upload_and_offload`] moves them there. A timer
-//! moves on only when its conversation has nothing left, so the next pass repeats what has failed.
+//! A conversation's *offload timer* is a record in its shard. It is due once the conversation may have
+//! messages that are old enough. The leader of a shard periodically takes the due timers, and collects the
+//! old messages of their conversations in a segment. [`ColdTier::upload_and_offload`] moves them there.
+//! A timer moves on only when its conversation has nothing left, so the next pass repeats what has failed.
 //!
 //! Owner of the state: a [`ShardProgress`] for each shard that this node leads.
 
@@ -86,47 +87,58 @@ impl Offloader {
                 _ = scan.tick() => {}
                 () = compaction_requests.wait_for_new() => {}
             }
-            let compacts = compacted_at.elapsed() >= config.compact_after / COMPACTIONS_PER_PERIOD;
-            if compacts {
+            let is_compaction_due =
+                compacted_at.elapsed() >= config.compact_after / COMPACTIONS_PER_PERIOD;
+            if is_compaction_due {
                 compacted_at = Instant::now();
             }
+
             let replicas = &self.context.replicas;
             shards.retain(|shard, _| replicas.get(*shard).is_some_and(|one| one.is_active()));
             let mut scanned = Ok(());
             for replica in replicas.all() {
-                let moving = async {
-                    let is_idle = replica.shard() == META_SHARD || !replica.is_active();
-                    if is_idle || self.cold.is_foreign() {
-                        return Ok(());
-                    }
-                    let progress = shards.entry(replica.shard()).or_default();
-                    let requests = compaction_requests.waiting(replica.shard());
-                    if compacts || !requests.is_empty() {
-                        let is_requested = !requests.is_empty();
-                        let compacting = self.compact(&replica, progress, is_requested);
-                        let damaged = compacting.await?;
-                        if replica.is_active() {
-                            compaction_requests.done(replica.shard(), &requests, damaged);
-                        }
-                    }
-                    let since = progress.lingers_since;
-                    if since.is_none_or(|since| since.elapsed() >= config.batch_linger) {
-                        let is_small = self.offload_shard(&replica).await?;
-                        progress.lingers_since = is_small.then(Instant::now);
-                    }
-                    anyhow::Ok(())
-                };
-                if let Err(error) = moving.await {
+                let is_idle = replica.shard() == META_SHARD || !replica.is_active();
+                if is_idle || self.cold.is_foreign() {
+                    continue;
+                }
+                let progress = shards.entry(replica.shard()).or_default();
+                if let Err(error) = self.scan_shard(&replica, progress, is_compaction_due).await {
                     self.cold.count_upload_failure();
                     let shard = replica.shard().0;
                     tracing::warn!(shard, error = %format!("{error:#}"), "cannot offload messages to the cold tier; will retry");
-                    // The store may be unavailable: try the other shards at the next scan, too.
+                    // The store may be unavailable, so the other shards also wait for the next scan.
                     scanned = Err(error);
                     break;
                 }
             }
             self.cold.uploads().record(&scanned);
         }
+    }
+
+    /// Compacts the segments of a shard if that is due or requested, and then offloads its old messages.
+    async fn scan_shard(
+        &self,
+        replica: &Arc<dyn LocalReplica>,
+        progress: &mut ShardProgress,
+        is_compaction_due: bool,
+    ) -> anyhow::Result<()> {
+        let compaction_requests = self.cold.compaction_requests();
+        let requests = compaction_requests.waiting(replica.shard());
+        if is_compaction_due || !requests.is_empty() {
+            let is_requested = !requests.is_empty();
+            let damaged = self.compact(replica, progress, is_requested).await?;
+            // The compaction ends early if this node loses the leadership. Then the requests are not done.
+            if replica.is_active() {
+                compaction_requests.done(replica.shard(), &requests, damaged);
+            }
+        }
+
+        let since = progress.lingers_since;
+        if since.is_none_or(|since| since.elapsed() >= self.cold.config().batch_linger) {
+            let is_small = self.offload_shard(replica).await?;
+            progress.lingers_since = is_small.then(Instant::now);
+        }
+        Ok(())
     }
 
     /// Offloads the old messages of one shard. Returns whether they made only one small segment.
@@ -137,10 +149,11 @@ impl Offloader {
         let (cold, context) = (self.cold.clone(), self.context.clone());
         let reader = replica.reader().clone();
         let due = read_state(move || due_timers(&cold, &context, &reader)).await?;
+
         let router = &self.context.router;
         let (mut position, mut total) = ((0, Seq(0)), 0);
         while position.0 < due.len() && replica.is_active() {
-            let _alone = self.cold.lock_uploads().await;
+            let _upload_lock = self.cold.lock_uploads().await;
             let (reader, due) = (replica.reader().clone(), due.clone());
             let (gathered, bytes, next) =
                 read_state(move || gather(&reader, &due, position)).await?;
@@ -151,6 +164,8 @@ impl Offloader {
             }
             (position, total) = (next, total + bytes);
         }
+
+        // Move the timer of each conversation that has no old messages left.
         for timers in due.chunks(MOVES_CONCURRENT_MAX) {
             if !replica.is_active() {
                 break;

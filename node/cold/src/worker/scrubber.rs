@@ -74,7 +74,7 @@ pub async fn find_missing_segments(cold: &ColdTier, router: &Router) -> anyhow::
     }
     // A segment may have been compacted and deleted meanwhile.
     for segment in needed(router).await?.intersection(&missing) {
-        match cold.whole(*segment).await {
+        match cold.read_segment(*segment).await {
             Err(error) if !error.is_loss() => return Err(error.into()),
             _ => {}
         }

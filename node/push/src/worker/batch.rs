@@ -1,5 +1,9 @@
 //! Decides on a batch of pending notifications of one shard, records the attempts, and sends.
 //!
+//! A batch goes through four steps. It looks up the message and the active devices for each notification, and
+//! decides which devices get it. It reserves a permit of the provider for each send. It stores the
+//! attempts in the shard with one command. Then it encrypts and sends.
+//!
 //! Owner of the state: a task for each batch, and one for its sends. Invariants: nothing is sent
 //! before the shard has accepted its attempt; no send waits for the provider of another one.
 
@@ -90,6 +94,8 @@ impl Notifications {
         let worker = self.clone();
         let decide = move || worker.decide(claims, all, sources, active);
         let mut waiting = spawn_blocking(decide).await.unwrap_or_default();
+
+        // Items that get their permits begin at once. The others try again until the deadline.
         let deadline = Instant::now() + PERMIT_WAIT_MAX;
         let mut releases = self.context.providers.watch_releases();
         loop {
@@ -167,6 +173,7 @@ impl Notifications {
         if may_wait && results.iter().all(Result::is_err) && results.iter().any(is_busy) {
             return false;
         }
+
         let mut results = results.into_iter();
         let (pending, permits) = (&item.pending, &mut item.permits);
         let mut postponed = Vec::new();
@@ -191,6 +198,7 @@ impl Notifications {
             postponed.push((send.device.clone(), reason));
             Some(clock::after(wait))
         });
+
         for (device, reason) in postponed {
             let entry = decisions::entry(&item.decision.step, &device);
             decisions::record(entry, reason, "the notification waits for its provider");
@@ -210,6 +218,7 @@ impl Notifications {
             return;
         };
         let ((), names) = tokio::join!(self.complete_badges(&mut badges), self.names(senders));
+
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         let reply = self
             .context
@@ -225,6 +234,7 @@ impl Notifications {
             sleep(RETRY_INTERVAL).await;
             return;
         };
+
         spawn_blocking(move || {
             let mut answers = reply.accepted.into_iter();
             let (badges, mut accepted) = (badges.counts(), Vec::with_capacity(answers.len()));

@@ -1,4 +1,8 @@
 //! Claims due jobs within the node's limits, and reads their pending notifications.
+//!
+//! A *job* is a record in a shard that is due at some time. It is either a pending notification, or work that
+//! creates them, such as going through the members of a large group. A claimed job is not found again while
+//! it runs.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,5 +1,8 @@
 //! The questions of a batch to other shards and nodes. Each has a short deadline, and a default.
 //!
+//! The *source* of a notification is the message that it announces, which the conversation's shard knows. The
+//! batch also asks which devices are active, for the names of senders, and for unread counts (*badges*).
+//!
 //! Has no state.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +37,7 @@ const SUMMARIES_MAX: usize = 512;
 pub(super) type Active = Vec<(DeviceId, TimestampMs)>;
 
 impl Notifications {
-    /// What notifies, for each pending notification.
+    /// The source of each pending notification, if it has one.
     pub(super) async fn sources(&self, all: &[Pending]) -> Vec<Result<Option<Source>, Unanswered>> {
         let mut queries: Vec<SourceQuery> = Vec::new();
         for pending in all {

@@ -59,10 +59,10 @@ use crate::Providers;
 const ROUND_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of jobs in a batch. Its shard applies nothing else during its command.
 const BATCH_JOBS_MAX: usize = 64;
-/// Maximum number of members who are told at once, for the same reason.
-const TOLD_MEMBERS_MAX: usize = 64;
-/// Number of members that a large group tells before it stores its progress, and lets other groups
-/// go on.
+/// Maximum number of members that one command gives a pending notification, for the same reason.
+const MEMBERS_PER_COMMAND_MAX: usize = 64;
+/// Number of members of a large group that get their pending notifications before the job stores its
+/// progress, and lets other groups go on. Such a part of a page of members is a *subpage*.
 const SUBPAGE_MEMBERS: usize = 1_024;
 /// Maximum number of large groups that keep the later subpages of a page in memory. The others read
 /// their members again for each subpage.
@@ -243,6 +243,7 @@ impl Notifications {
                     _ => subpages.truncate(1),
                 }
             }
+
             let Some(plan) = subpages.pop_front() else {
                 return;
             };
@@ -279,7 +280,7 @@ impl Notifications {
         let router = &self.context.router;
         if let Some(notify) = &plan.notify {
             let nodes = self.context.cluster.meta().map.nodes.len();
-            let parts = notify.users.chunks(TOLD_MEMBERS_MAX).map(|users| {
+            let parts = notify.users.chunks(MEMBERS_PER_COMMAND_MAX).map(|users| {
                 let mut at = Instant::now();
                 if notify.priority == Priority::Bulk {
                     at = self.pages.lock().reserve(users.len(), nodes, at);

@@ -1,4 +1,4 @@
-//! The position from which the next page of a search continues.
+//! The position from which the next page of a search continues. Callers get it as a page token in Base64.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -1,4 +1,8 @@
-//! Queries by document range: the messages of conversations or slots, and the messages to remove.
+//! Queries that select messages by conversation, seq or slot, without looking at their words. Searches use
+//! them for their scope, and the writer uses them to remove messages.
+//!
+//! A segment of the index has its messages sorted by slot and conversation. So each selection is a list of
+//! ranges of tantivy's document ids. A *number* is the position of a conversation within one segment.
 
 use std::collections::HashMap;
 use std::fmt;

@@ -99,6 +99,8 @@ impl Comparison {
     ) -> Result<Condition, QueryError> {
         use AttributeType::{Keyword, Number, Text, Time};
         let name = &attribute.name;
+
+        // The range of index keys that a typed value stands for: one key, or all keys of a period.
         let mut keys_of = |value: &str| {
             let keys = period(value).or_else(|| attribute.key(value).map(only));
             keys.ok_or_else(|| {
@@ -109,20 +111,25 @@ impl Comparison {
             })
         };
         let values = |keys| Condition::Values(attribute.clone(), keys);
+
         Ok(match (self, attribute.kind) {
             (Self::Exists(true), _) => values(attribute.keys()),
             (Self::Exists(false), _) => Condition::Not(Box::new(values(attribute.keys()))),
+
             // The index has the exact value of every attribute, also of old messages.
             (Self::Equals(value), Keyword) => {
+                // Only checks the value.
                 keys_of(value)?;
                 Condition::Attribute(name.clone(), value.clone())
             }
             (Self::Equals(value), Number | Time) => values(keys_of(value)?),
+
             (Self::Prefix(prefix), Keyword) => {
                 let start = keys_of(prefix)?.start;
                 let end = [start.as_slice(), &[AFTER_CHARACTERS]].concat();
                 values(start..end)
             }
+
             (Self::Range(lower, upper), Keyword | Number | Time) => {
                 let start = match lower {
                     Bound::Included(value) => keys_of(value)?.start,
@@ -136,6 +143,7 @@ impl Comparison {
                 };
                 values(start..end)
             }
+
             (Self::Words(text), Text) => {
                 let words = typed_words(text).into_iter();
                 let words = words.map(|word| {
@@ -150,6 +158,7 @@ impl Comparison {
                 }
                 Condition::All(words)
             }
+
             (_, kind) => {
                 let instead = match kind {
                     Keyword => "a whole value, a prefix or a range",

@@ -36,18 +36,18 @@ const LETTERS_MAX: usize = 4;
 
 /// Characters below this one have a precomputed table. It covers all alphabets except Chinese and
 /// Korean.
-const READY: u32 = 0x3100;
+const TABLE_END: u32 = 0x3100;
 
 static LETTERS: LazyLock<Vec<Letters>> = LazyLock::new(|| {
     let letters = |number| char::from_u32(number).map_or_else(Letters::default, Letters::find);
-    (0..READY).map(letters).collect()
+    (0..TABLE_END).map(letters).collect()
 });
 
 impl Letters {
     /// Returns the letters of a character.
     pub fn of(character: char) -> Self {
         match u32::from(character) {
-            number if number < READY => LETTERS[number as usize],
+            number if number < TABLE_END => LETTERS[number as usize],
             // Chinese characters stay unchanged.
             0x4E00..=0x9FFF => Self::default().with(character, LetterKind::Alone),
             syllable @ 0xAC00..=0xD7A3 => Self::korean(syllable - 0xAC00),
@@ -66,9 +66,9 @@ impl Letters {
         ];
         let count = if end == 0 { 2 } else { 3 };
         let letters = parts.into_iter().take(count);
-        let letters = letters.filter_map(|(letter, part)| Some((char::from_u32(letter)?, part)));
-        letters.fold(Self::default(), |letters, (letter, part)| {
-            letters.with(letter, part)
+        let letters = letters.filter_map(|(letter, kind)| Some((char::from_u32(letter)?, kind)));
+        letters.fold(Self::default(), |letters, (letter, kind)| {
+            letters.with(letter, kind)
         })
     }
 
@@ -77,9 +77,9 @@ impl Letters {
         self.letters[..usize::from(self.length)].iter().copied()
     }
 
-    fn with(mut self, letter: char, part: LetterKind) -> Self {
+    fn with(mut self, letter: char, kind: LetterKind) -> Self {
         if let Some(entry) = self.letters.get_mut(usize::from(self.length)) {
-            *entry = (letter, part);
+            *entry = (letter, kind);
             self.length += 1;
         }
         self
@@ -100,7 +100,7 @@ impl Letters {
             .fold(Self::default(), |letters, letter| {
                 let plain = plain(letter);
                 if plain.is_empty() {
-                    return letters.with(letter, part(letter));
+                    return letters.with(letter, kind_of(letter));
                 }
                 let add = |letters: Self, letter| letters.with(letter, LetterKind::Word);
                 plain.chars().fold(letters, add)
@@ -161,7 +161,7 @@ fn is_ignored(letter: char) -> bool {
         | '\u{1F3FB}'..='\u{1F3FF}' | '\u{E0000}'..='\u{E01EF}')
 }
 
-fn part(letter: char) -> LetterKind {
+fn kind_of(letter: char) -> LetterKind {
     let category = CodePointMapData::<GeneralCategory>::new().get(letter);
     match letter {
         // The vowels and the final consonants of Korean syllables, and the marks of kana, some of
@@ -172,9 +172,9 @@ fn part(letter: char) -> LetterKind {
             let is_emoji = CodePointSetData::new::<ExtendedPictographic>().contains(letter)
                 || ('\u{1F1E6}'..='\u{1F1FF}').contains(&letter);
             if is_emoji {
-LetterKind::Alone
+                LetterKind::Alone
             } else {
-LetterKind::Between
+                LetterKind::Between
             }
         }
         // Thai and Lao; Burmese; Korean syllables; Khmer.

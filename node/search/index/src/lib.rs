@@ -1,8 +1,8 @@
 //! The full-text index of a node's messages.
 //!
 //! The index is derived data: if it is lost, the node reads the timelines again. It stores the
-//! positions of words and the values of attributes, but no texts. Callers read the messages of the hits and omit those that no
-//! longer exist.
+//! positions of words and the values of attributes, but no texts. Callers read the messages of the hits
+//! and omit those that no longer exist.
 //!
 //! [`open`] returns the only [`Writer`], and an [`Index`] for any number of searches. Invariant: a
 //! commit stores the messages and the caller's watermark atomically.

@@ -109,6 +109,7 @@ fn open_as_is(directory: &Path, options: &Options) -> Result<(Writer, Index), Se
         .settings(Fields::settings())
         .tokenizers(Fields::tokenizers())
         .open_or_create(files)?;
+
     let memory = options.memory_bytes;
     let memory = memory.clamp(Options::MEMORY_BYTES_MIN, Options::MEMORY_BYTES_MAX);
     let threads = IndexWriterOptions::builder()
@@ -117,10 +118,12 @@ fn open_as_is(directory: &Path, options: &Options) -> Result<(Writer, Index), Se
         .num_merge_threads(1)
         .build();
     let writer = index.writer_with_options(threads).map_err(busy)?;
+
     let in_use = InUseMarker::in_directory(directory);
     check(&index, in_use.exists())?;
     in_use.create()?;
     configure(&writer)?;
+
     let reader = index.reader_builder();
     let reader = reader.reload_policy(ReloadPolicy::Manual).try_into()?;
     let writer = Writer {

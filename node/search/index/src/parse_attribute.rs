@@ -67,11 +67,13 @@ fn comparison(text: &str) -> Option<(&str, Comparison, usize)> {
         let (name, value) = both.split_once('=').filter(|(name, _)| !name.is_empty())?;
         return Some((name, Comparison::Equals(value.to_owned()), length));
     }
+
     let ends_name = |letter: char| is_end(letter) || is_quote(letter) || FOREIGN.contains(&letter);
     let (name, rest) = text.split_at(text.find(ends_name).filter(|end| *end > 0)?);
     let operator = OPERATORS.into_iter().find(|one| rest.starts_with(*one))?;
     let rest = &rest[operator.len()..];
-    // An unquoted value has its marks, which only `=` allows, after it.
+
+    // `marks` is what follows the value: `*` for a prefix, or `..HIGH` for a range. Only `=` allows them.
     let (value, after) = match quoted(rest) {
         Some((value, length)) => (value, &rest[length..]),
         None => {
@@ -84,6 +86,7 @@ fn comparison(text: &str) -> Option<(&str, Comparison, usize)> {
         }
     };
     let (marks, unread) = after.split_at(after.find(is_end).unwrap_or(after.len()));
+
     let owned = value.to_owned();
     let comparison = match (operator, marks) {
         ("=", "") => Comparison::Equals(owned),

@@ -1,4 +1,7 @@
 //! Searches for messages.
+//!
+//! The [`Planner`] turns the query and its scope into a query of tantivy. [`Search`] then visits the matches
+//! in each segment of the index, counts them, and keeps those of the requested page.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -139,6 +142,9 @@ impl Index {
         let is_ascending = page.order == Order::Ascending;
         let is_by_attribute = is_ascending || page.order == Order::Descending;
         let sorted_by = query.1.clone().filter(|_| is_by_attribute);
+
+        // A cursor is valid only for the same order: 0 by time, 1 by relevance, or a hash of the attribute.
+        // Setting a bit keeps that hash from being 0 or 1.
         let order = match &sorted_by {
             Some(attribute) => xxh3_64(&attribute.keys().start) as u32 | 2,
             None => u32::from(is_scored),
@@ -146,6 +152,7 @@ impl Index {
         if after.as_ref().is_some_and(|after| after.order != order) {
             return Err(SearchError::Cursor);
         }
+
         let exclusions = Exclusions {
             scope,
             until: Instant::now().checked_add(page.time_max),
@@ -168,6 +175,8 @@ impl Index {
         } else {
             EnableScoring::disabled_from_searcher(&searcher)
         })?;
+
+        // One hit beyond the limit shows whether there is a next page.
         let limit = page.limit.clamp(1, HITS_MAX);
         let mut search = Search {
             exclusions: &exclusions,
@@ -183,6 +192,7 @@ impl Index {
             counts: (page.conversations > 0).then(HashMap::new),
             is_complete: planner.is_complete.get(),
         };
+
         let mut segments = Vec::new();
         for reader in searcher.segment_readers() {
             segments.push(self.segments.get(reader)?);
@@ -218,8 +228,9 @@ struct Search<'a> {
 const SCORE_PARTS: f32 = 256.0;
 
 impl Search<'_> {
-    /// Searches the last of `segments`. Reads the values that sort the hits only for the first hits
-    /// of the segment.
+    /// Searches the last of `segments`. To sort by an attribute, it first ranks the segment's hits by their
+    /// *places*: numbers with the order of the values, which are cheaper to read. It then reads the values of
+    /// only the first hits.
     fn visit_in_order(
         &mut self,
         weight: &dyn Weight,
@@ -254,14 +265,14 @@ impl Search<'_> {
     ) -> tantivy::Result<()> {
         let at = segments.len() - 1;
         let segment = &segments[at];
-        let removed = reader.alive_bitset();
+        let alive = reader.alive_bitset();
         let mut matches = weight.scorer(reader, 1.0)?;
         // The conversation of the last hit, its messages, and its number of hits. The hits of a
         // conversation are consecutive.
         let (mut number, mut messages, mut count) = (0, 0..0, 0);
         let mut message = matches.doc();
         while message != TERMINATED && !self.is_cut_off.load(Ordering::Relaxed) {
-            if removed.is_none_or(|removed| removed.is_alive(message))
+            if alive.is_none_or(|alive| alive.is_alive(message))
                 && !self.exclusions.has(segment, message)?
             {
                 if !messages.contains(&message) {
@@ -290,6 +301,7 @@ impl Search<'_> {
         Ok(())
     }
 
+    /// Adds `more` hits to the conversation with this `number` in the segment at index `at`.
     fn count(&mut self, at: usize, segment: &Segment, number: u32, more: u64) {
         let Some(counts) = self.counts.as_mut().filter(|_| more > 0) else {
             return;
@@ -319,6 +331,7 @@ impl Search<'_> {
         let (is_scored, is_ascending, order) = (self.is_scored, self.is_ascending, self.order);
         let cursor = |last| Cursor { last, order };
         let next = last.map(|last| cursor(last).encode());
+
         let mut counts: Vec<_> = self.counts.unwrap_or_default().into_values().collect();
         counts.sort_unstable_by(|one, other| other.cmp(one));
         counts.truncate(conversations);
@@ -330,6 +343,7 @@ impl Search<'_> {
             .into_iter()
             .map(named)
             .collect::<tantivy::Result<_>>()?;
+
         Ok(SearchResults {
             hits: ranks
                 .into_iter()

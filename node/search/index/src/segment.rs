@@ -60,7 +60,8 @@ fn corrupt(what: &str) -> TantivyError {
     TantivyError::DataCorruption(tantivy::error::DataCorruption::comment_only(what))
 }
 
-fn lowered(seq: u64) -> u32 {
+/// Narrows a seq to 32 bits. All higher seqs become [`u32::MAX`].
+fn saturated(seq: u64) -> u32 {
     u32::try_from(seq).unwrap_or(u32::MAX)
 }
 
@@ -70,6 +71,7 @@ impl Segment {
         let conversation_keys = columns.bytes(CONVERSATION_KEY)?;
         let conversation_keys =
             conversation_keys.ok_or_else(|| corrupt("a segment has no conversations"))?;
+
         let mut hashes = Vec::with_capacity(conversation_keys.num_terms());
         let mut stream = conversation_keys.dictionary().stream()?;
         let (mut threads, mut posts) = (Vec::new(), Vec::<Range<u32>>::new());
@@ -85,11 +87,13 @@ impl Segment {
             }
         }
         threads.sort_unstable();
+
         let seqs = columns.u64(SEQ)?.first_or_default_col(0);
         let (starts, highest) = ranges(&conversation_keys, &*seqs, reader.max_doc(), hashes.len())?;
         let count = u32::try_from(hashes.len()).map_err(|_| corrupt("too many conversations"))?;
         let mut by_hash: Vec<u32> = (0..count).collect();
         by_hash.sort_unstable_by_key(|number| hashes[*number as usize]);
+
         Ok(Self {
             seqs,
             sent: columns.i64(SENT)?.first_or_default_col(0),
@@ -161,7 +165,7 @@ impl Segment {
 
     /// Whether a conversation may have a message with this seq or a higher one.
     pub fn reaches(&self, number: u32, seq: u64) -> bool {
-        self.highest[number as usize] >= lowered(seq)
+        self.highest[number as usize] >= saturated(seq)
     }
 
     /// Returns the id of a conversation.
@@ -218,7 +222,7 @@ fn ranges(
                 _ if starts.len() == number && number < conversations => starts.push(at),
                 _ => return Err(corrupt("messages are not in the order of conversations")),
             }
-            highest[number] = lowered(*seq).max(highest[number]);
+            highest[number] = saturated(*seq).max(highest[number]);
         }
     }
     if starts.len() == conversations {

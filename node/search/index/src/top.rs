@@ -1,4 +1,5 @@
-//! Collects the first hits of a search.
+//! Collects the hits of one page: the first ones in the requested order after the end of the previous page.
+//! It keeps only as many as the page needs.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;

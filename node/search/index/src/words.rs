@@ -83,6 +83,7 @@ impl<'a> Words<'a> {
 
     /// Reads the next word. Returns false at the end of the text.
     pub fn advance(&mut self) -> bool {
+        // The previous call has read a word after `#` or `@`. Return it now with that prefix.
         if let Some(mark) = self.marked.take() {
             self.word.text.insert(0, mark);
             if mark == '#' {
@@ -90,7 +91,9 @@ impl<'a> Words<'a> {
             }
             return true;
         }
+
         self.word.text.clear();
+        // The kind of the word, once its first letter is read.
         let mut kind = None;
         let mut mark = None;
         while let Some((letter, part, start, end)) = self.next_letter() {
@@ -105,6 +108,7 @@ impl<'a> Words<'a> {
                     self.push(letter);
                     self.word.end = end;
                 }
+                // The letter begins the next word.
                 (_, Some(_)) => {
                     self.rest.push((letter, part, start, end));
                     break;
@@ -122,9 +126,11 @@ impl<'a> Words<'a> {
         if kind.is_none() {
             return false;
         }
+
         self.word.is_open = kind == Some(LetterKind::Word);
         self.word.position = self.next_position;
         self.next_position += 1;
+
         let may_be_tag = mark == Some('#') && self.word.text.starts_with(char::is_alphabetic);
         self.marked = mark.filter(|_| self.word.is_open || may_be_tag);
         if self.gives_both {

@@ -1,5 +1,8 @@
 //! Reads old messages again after the definition of the index has got a new part.
 //!
+//! The *definition* says what the index stores beyond words. A *part* of it is one declared attribute, or the
+//! word forms of one language.
+//!
 //! Each pass of the indexer does a little, so new messages do not wait for all of it. The old
 //! documents stay searchable until their replacements are committed.
 
@@ -35,7 +38,7 @@ impl Indexer {
         self.reindex_failure = None;
         let mut done = BTreeSet::new();
         let result = self.reindex_slots(readers, &mut done, runtime);
-        self.put()?;
+        self.write_documents()?;
         if !done.is_empty() {
             self.watermark.coverage.finish(|slot| done.contains(&slot));
         }
@@ -145,6 +148,8 @@ impl Indexer {
         parts: &[Part],
         runtime: &Handle,
     ) -> anyhow::Result<Option<Seq>> {
+        // The page ends after a limited number of offloaded ranges. `to` stays 0, which means no end, if the
+        // conversation has fewer.
         let (mut ranges, mut to, mut rest) = (Vec::new(), Seq(0), from);
         while let Some(range) = read::next_offloaded_range(reader, conversation, rest) {
             let last = range.last;
@@ -155,6 +160,7 @@ impl Indexer {
                 break;
             }
         }
+
         let query = MessagesQuery {
             from,
             to,
@@ -170,6 +176,7 @@ impl Indexer {
             (next, _) => Some(next),
         };
         ranges.retain(|range| next.is_none_or(|next| range.first < next));
+
         // `None` if a part applies to all messages.
         let names = parts
             .iter()
@@ -181,10 +188,11 @@ impl Indexer {
             let names = names.as_deref();
             names.is_none_or(|names| has_attribute(record, names))
         };
+
         self.index_ranges_where(ranges, &is_affected, runtime)?;
         for (seq, record) in page.messages {
             if is_affected(&record) {
-                self.entry(conversation, seq, &record, Deferral::Never)?;
+                self.index_entry(conversation, seq, &record, Deferral::Never)?;
             }
         }
         Ok(next)

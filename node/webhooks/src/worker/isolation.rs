@@ -1,5 +1,8 @@
 //! Keeps the events on which the application backend fails from delaying other events.
 //!
+//! A *timeline* is a conversation, an inbox or a report. A *strike* is a failed retry of an event, before
+//! which the backend has accepted other events of its kind.
+//!
 //! The timelines of a failed request are set aside, and each is retried in requests of its own. So
 //! are the timelines with new events of a suspected sender. An event that keeps failing while the
 //! backend accepts others becomes a dead letter. Invariant: a backend that accepts no event of a

@@ -1,7 +1,10 @@
 //! Sends the events of this node's shards to the application backend: entries of conversations,
 //! messages that users miss, and reports. `docs/backend/webhooks.md` describes the events.
 //!
-//! The webhook markers in a shard's state are the source of truth. A worker on the shard's leader
+//! A *timeline* is a conversation, an inbox or a report. Its *webhook marker* is a record in the shard that
+//! says through which entry its events are done.
+//!
+//! The markers are the source of truth. A worker on the shard's leader
 //! processes them. Applying entries notifies the worker of new ones, and it reads all markers when
 //! the node becomes leader. It advances a marker after the backend has accepted or rejected the
 //! events before it. So a node failure loses no events, but some may be sent again. Rejected events
@@ -26,7 +29,7 @@ use carillon_clock::now;
 use carillon_clock::time_zones::is_quiet;
 use carillon_config::{WebhookEventKind, WebhooksConfig};
 use carillon_core::command::{AdvanceWebhooks, ChangeDeadLetter, TypedCommand};
-use carillon_core::read::{MissedMessage, is_blocked};
+use carillon_core::read::{MissedMessage, MissedMessagesPage, is_blocked};
 use carillon_core::reports::ReportId;
 use carillon_core::view::ReadView;
 use carillon_core::webhooks::{
@@ -170,7 +173,8 @@ impl Webhooks {
             move || collect_round(worker.clone(), replica.clone(), only.clone())
         };
         let mut round = retry_collect(worker, collect).await?;
-        self.resolve(worker, replica.reader(), &mut round).await;
+        self.resolve_missed(worker, replica.reader(), &mut round)
+            .await;
         for event in &mut round.events {
             events::set_generation(event, &generation);
         }
@@ -178,7 +182,7 @@ impl Webhooks {
     }
 
     /// Reads the messages that users have missed. If this fails for a user, it is retried later.
-    async fn resolve(&self, worker: &ShardWorker, view: &impl ReadView, round: &mut Round) {
+    async fn resolve_missed(&self, worker: &ShardWorker, view: &impl ReadView, round: &mut Round) {
         for (user, missed, badge) in std::mem::take(&mut round.missed) {
             let reference = |message: &MissedMessage| (message.conversation.clone(), message.seq);
             let refs: Vec<_> = missed.messages.iter().map(reference).collect();
@@ -198,49 +202,7 @@ impl Webhooks {
                     continue;
                 }
             };
-            let mut through = missed.through;
-            let mut is_end = missed.is_end;
-            if resolved.messages.len() < missed.messages.len() {
-                // The messages exceeded the size of a page.
-                through = missed.messages[resolved.messages.len() - 1].inbox_seq;
-                is_end = false;
-            }
-            for (message, known) in resolved.messages.into_iter().zip(missed.messages) {
-                // Messages that were deleted meanwhile cause no event.
-                let Some(message) = message.filter(|message| message.content().is_some()) else {
-                    continue;
-                };
-                let origin = Origin {
-                    id: EventId {
-                        timeline: TimelineId::Inbox(user.clone()),
-                        seq: known.inbox_seq.0,
-                    },
-                    sender: message.sender_id.clone(),
-                    at_ms: message.sent_at_ms,
-                };
-                let event = v1::MissedMessage {
-                    user_id: user.as_str().to_owned(),
-                    conversation: resolved
-                        .conversations
-                        .get(&message.conversation_id)
-                        .cloned(),
-                    message: Some(message),
-                    mentions_user: known.mentions_user,
-                    badge,
-                    quiet: is_quiet(&missed.settings, now()),
-                };
-                round.add(
-                    events::message_missed(&user, known.inbox_seq, event),
-                    origin,
-                );
-            }
-            round.positions.push(WebhookPosition {
-                timeline: TimelineId::Inbox(user.clone()),
-                through: through.0,
-            });
-            if !is_end {
-                round.remaining.push(TimelineId::Inbox(user));
-            }
+            add_missed_events(round, user, missed, resolved, badge);
         }
     }
 
@@ -254,7 +216,7 @@ impl Webhooks {
         let stored = dead_letters.into_iter().map(|(event, status)| {
             let slot = event.slot();
             let change = DeadLetterChange::Store { status };
-            self.note(worker, slot, ChangeDeadLetter { event, change })
+            self.submit(worker, slot, ChangeDeadLetter { event, change })
         });
         join_all(stored)
             .await
@@ -263,15 +225,15 @@ impl Webhooks {
     }
 
     /// Advances the webhook markers. Returns false if this node loses the leadership first.
-    async fn advance(&self, worker: &ShardWorker, told: Vec<WebhookPosition>) -> bool {
-        let slot = told[0].timeline.slot();
-        self.note(worker, slot, AdvanceWebhooks { positions: told })
+    async fn advance(&self, worker: &ShardWorker, positions: Vec<WebhookPosition>) -> bool {
+        let slot = positions[0].timeline.slot();
+        self.submit(worker, slot, AdvanceWebhooks { positions })
             .await
     }
 
     /// Submits a command until the shard accepts it. Returns false if this node loses the
     /// leadership first.
-    async fn note(&self, worker: &ShardWorker, slot: Slot, command: impl TypedCommand) -> bool {
+    async fn submit(&self, worker: &ShardWorker, slot: Slot, command: impl TypedCommand) -> bool {
         while !worker.has_ended() {
             let deadline = Instant::now() + SHARD_LIMIT;
             match self.router.command_at(slot, &command, deadline).await {
@@ -304,9 +266,9 @@ impl ShardObserver for Webhooks {
         let Some(me) = self.me.upgrade().filter(|_| is_leader) else {
             return;
         };
-        let now = Arc::new(ShardWorker::new(shard));
-        workers.insert(shard, now.clone());
-        tokio::spawn(me.run(now));
+        let worker = Arc::new(ShardWorker::new(shard));
+        workers.insert(shard, worker.clone());
+        tokio::spawn(me.run(worker));
     }
 
     fn stored(&self, shard: ShardId, conversations: &mut dyn Iterator<Item = &ConversationId>) {
@@ -404,6 +366,62 @@ async fn collect_round(
         }
     });
     Ok(round.await?)
+}
+
+/// Adds an event for each missed message of a user, and the inbox position after them. `resolved` has the
+/// messages that `missed` refers to, or the first of them.
+fn add_missed_events(
+    round: &mut Round,
+    user: UserId,
+    missed: MissedMessagesPage,
+    resolved: ResolvedMessages,
+    badge: u64,
+) {
+    let mut through = missed.through;
+    let mut is_end = missed.is_end;
+    if resolved.messages.len() < missed.messages.len() {
+        // The messages exceeded the size of a page.
+        through = missed.messages[resolved.messages.len() - 1].inbox_seq;
+        is_end = false;
+    }
+
+    for (message, known) in resolved.messages.into_iter().zip(missed.messages) {
+        // Messages that were deleted meanwhile cause no event.
+        let Some(message) = message.filter(|message| message.content().is_some()) else {
+            continue;
+        };
+        let origin = Origin {
+            id: EventId {
+                timeline: TimelineId::Inbox(user.clone()),
+                seq: known.inbox_seq.0,
+            },
+            sender: message.sender_id.clone(),
+            at_ms: message.sent_at_ms,
+        };
+        let event = v1::MissedMessage {
+            user_id: user.as_str().to_owned(),
+            conversation: resolved
+                .conversations
+                .get(&message.conversation_id)
+                .cloned(),
+            message: Some(message),
+            mentions_user: known.mentions_user,
+            badge,
+            quiet: is_quiet(&missed.settings, now()),
+        };
+        round.add(
+            events::message_missed(&user, known.inbox_seq, event),
+            origin,
+        );
+    }
+
+    round.positions.push(WebhookPosition {
+        timeline: TimelineId::Inbox(user.clone()),
+        through: through.0,
+    });
+    if !is_end {
+        round.remaining.push(TimelineId::Inbox(user));
+    }
 }
 
 /// Drops the messages of senders whom a user blocks. An inbox entry does not name its sender.

@@ -1,4 +1,5 @@
-//! The timelines of a shard that may have new events, as far as its leader knows.
+//! The timelines of a shard that may have new events, as far as its leader knows. A *timeline* is a
+//! conversation, an inbox or a report. Its *webhook marker* in the shard says which events are done.
 //!
 //! Owner of the state: the shard's worker, under a mutex. The list only contains hints; the webhook
 //! markers in the shard's state are the source of truth. The worker reads them again when there

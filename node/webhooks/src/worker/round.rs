@@ -1,4 +1,7 @@
-//! Reads the next events of a shard from its state.
+//! Reads the next events of a shard from its state. The events of one read are a *round*.
+//!
+//! A *timeline* is a conversation, an inbox or a report. A round has the new events of some timelines,
+//! and the position to store for each timeline once the application backend has accepted its events.
 //!
 //! Has no state.
 
@@ -132,9 +135,9 @@ pub fn read_timeline(replica: &dyn LocalReplica, timeline: TimelineId, round: &m
     }
     // Each of these reads before it changes the round. The events in a bad block keep their marker.
     unless_bad_block(|| match timeline {
-        TimelineId::Conversation(conversation) => entries(reader, conversation, round),
-        TimelineId::Inbox(user) => inbox(replica, user, round),
-        TimelineId::Report(id) => report(reader, id, round),
+        TimelineId::Conversation(conversation) => read_entries(reader, conversation, round),
+        TimelineId::Inbox(user) => read_inbox(replica, user, round),
+        TimelineId::Report(id) => read_report(reader, id, round),
     });
 }
 
@@ -153,7 +156,7 @@ fn read_markers(pending: &Mutex<PendingTimelines>, reader: &ShardReader) {
     }
 }
 
-fn entries(reader: &ShardReader, conversation: ConversationId, round: &mut Round) {
+fn read_entries(reader: &ShardReader, conversation: ConversationId, round: &mut Round) {
     let max = EVENTS_MAX.saturating_sub(round.events.len()).max(1);
     let mut bytes = EVENT_BYTES_MAX.saturating_sub(round.event_bytes);
     let Some(page) = read::pending_webhook_entries(reader, &conversation, max, bytes) else {
@@ -194,7 +197,7 @@ fn entries(reader: &ShardReader, conversation: ConversationId, round: &mut Round
     }
 }
 
-fn report(reader: &ShardReader, id: ReportId, round: &mut Round) {
+fn read_report(reader: &ShardReader, id: ReportId, round: &mut Round) {
     if !read::has_pending_report_event(reader, id) {
         return;
     }
@@ -214,7 +217,7 @@ fn report(reader: &ShardReader, id: ReportId, round: &mut Round) {
     });
 }
 
-fn inbox(replica: &dyn LocalReplica, user: UserId, round: &mut Round) {
+fn read_inbox(replica: &dyn LocalReplica, user: UserId, round: &mut Round) {
     let reader = replica.reader();
     let Some(missed) = read::missed(reader, &user, now(), INBOX_ENTRIES_MAX) else {
         return;

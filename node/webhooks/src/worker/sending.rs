@@ -1,6 +1,9 @@
 //! Posts the events of a shard: most of them in shared requests, and those of the timelines that are
 //! set aside in requests of their own.
 //!
+//! A *timeline* is a conversation, an inbox or a report. It is *set aside* when a request with its events has
+//! failed, so that it cannot delay the others. A *round* has the events of one read of the shard.
+//!
 //! Owner of the state: two tasks for each shard, and one for each retry. Invariant: only one task at
 //! a time posts the events of a timeline, so they stay in order.
 
@@ -74,6 +77,7 @@ impl Webhooks {
             worker
                 .oldest_pending_ms
                 .store(oldest_ms.unwrap_or(0), Ordering::Relaxed);
+
             let Sent {
                 done,
                 dead_letters,
@@ -82,6 +86,7 @@ impl Webhooks {
             self.suspects
                 .lock()
                 .count_round(&round.origins, failure.is_none());
+
             let failed = round.hold_back(|index, _| index >= done);
             if !self.record(&worker, &mut round, dead_letters).await {
                 break;
@@ -92,12 +97,14 @@ impl Webhooks {
                 }
             }
             worker.oldest_pending_ms.store(0, Ordering::Relaxed);
+
             if let Some(status) = failure {
                 let failures = outage.add_failure(status, self.metrics.accepted.get());
                 worker.pause(back_off(failures)).await;
             } else if done > 0 {
                 outage.failures = 0;
             }
+
             let next_at = {
                 let mut pending = worker.pending.lock();
                 for timeline in round.remaining {
@@ -159,6 +166,8 @@ impl Webhooks {
             Mode::Alone
         };
         let mut sent = self.send(&worker, &round, mode).await;
+
+        // The event that has failed either becomes a dead letter, or waits for the next retry.
         let mut postponed = None;
         if let (Some(status), Some(event)) = (sent.failure, round.origins.get(sent.done)) {
             let (stuck, now) = (Stuck::failed(before, event.id.seq, balance), Instant::now());
@@ -174,6 +183,8 @@ impl Webhooks {
                 postponed = Some((event.clone(), stuck));
             }
         }
+
+        // Store the progress up to that event.
         let Sent {
             done, dead_letters, ..
         } = sent;
@@ -185,6 +196,7 @@ impl Webhooks {
         if !self.record(&worker, &mut round, dead_letters).await {
             return;
         }
+
         if let Some((event, stuck)) = postponed {
             let due_at = Instant::now() + back_off(stuck.failures);
             worker.aside.lock().postpone(event, stuck, due_at);
@@ -205,6 +217,7 @@ impl Webhooks {
         if mode == Mode::Stuck && round.events.len() > 1 {
             ends.push(1);
         }
+
         while let Some(end) = ends
             .pop()
             .filter(|end| *end > sent.done && !worker.has_ended())
@@ -215,8 +228,9 @@ impl Webhooks {
             );
             let (id, began) = (format!("{:032x}", rand::random::<u128>()), Instant::now());
             let outcome = self.client.post(&id, events).await;
+
             let (mut suspects, now) = (self.suspects.lock(), Instant::now());
-            // Only one of the events may be the cause of a failure.
+            // A single event may be the cause of a failure. To find it, send each half on its own.
             let halves = [end, sent.done + events.len() / 2];
             match outcome {
                 PostOutcome::Accepted => {
