@@ -1,5 +1,8 @@
 //! System messages for readers who may not see the members of a group.
 //!
+//! For example, Ann adds Bob and Eve. Ann gets the whole message. Bob gets one that names only Ann
+//! and him. All other readers get one without any user id.
+//!
 //! The stored entry is the same for all. Pages, inboxes and pushes pass it through
 //! [`ConcealedEntry`], with the rule that the group has at that time.
 

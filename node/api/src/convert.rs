@@ -25,8 +25,8 @@ use prost::Message;
 
 use crate::error::{Failure, Reason};
 
-/// Mirror of an unchanged `v1::Message` of a user that shares the record's memory. Only used for
-/// encoding.
+/// The fields of `v1::Message` that a user's message has until it is changed. They share the memory
+/// of the record, so encoding needs no copy of it.
 #[derive(Clone, PartialEq, Message)]
 struct SharedMessage {
     #[prost(bytes = "bytes", tag = "1")]
@@ -53,9 +53,9 @@ struct SharedMessage {
 pub struct Envelope {
     /// The id of the message, from which its trace derives.
     pub message_id: MessageId,
-    /// It is a direct message in a watched conversation, so the node reports its delivery.
+    /// The message is a direct one in a watched conversation, so the node reports its delivery.
     pub is_watched: bool,
-    /// It has been in a delivery buffer, so its age is not a time for which a device has waited.
+    /// The message has been in a delivery buffer, so its age does not count as delivery latency.
     pub was_buffered: bool,
 }
 
@@ -111,7 +111,7 @@ pub fn encode_message(
     message.encode_raw(out);
 }
 
-/// When a message expires: a time in milliseconds, or a number of seconds after it was read.
+/// The fields `expires_at_ms` and `expires_after_read_s` of a message. An unused one is 0.
 fn expires(record: &MessageRecord) -> (i64, u32) {
     match record.expires {
         None => (0, 0),
@@ -280,19 +280,23 @@ pub fn message(conversation: &ConversationId, seq: Seq, record: MessageRecord) -
             ..removed_message(conversation.as_str(), seq, deletion::Reason::Unavailable)
         };
     }
+
     let (expires_at_ms, expires_after_read_s) = expires(&record);
     let changes = record.changes();
+
+    // A record that is not `countable` is a system message.
     let body = match &changes.deleted {
         Some(deleted) => Some(Body::Deletion(deletion(&record, deleted))),
         None if record.countable => {
-            content(conversation, seq, record.content.clone()).map(Body::Content)
+            decode_content(conversation, seq, record.content.clone()).map(Body::Content)
         }
-        None => content(conversation, seq, record.content.clone()).map(Body::System),
+        None => decode_content(conversation, seq, record.content.clone()).map(Body::System),
     };
     let annotations = v1::Annotations {
         revision: changes.revision.0,
         ..Default::default()
     };
+
     v1::Message {
         conversation_id: conversation.as_str().to_owned(),
         seq: seq.0,
@@ -326,12 +330,13 @@ pub fn annotated_message(
     seq: Seq,
     record: MessageRecord,
 ) -> v1::Message {
-    let may_have = record.countable && !record.is_unavailable();
+    let may_have_annotations = record.countable && !record.is_unavailable();
     let is_deleted = record.changes().deleted.is_some();
-    let stored = may_have
+    let stored = may_have_annotations
         .then(|| read::annotations(view, conversation, seq))
         .flatten()
         .filter(|stored| !is_deleted || stored.thread.is_some());
+
     let record_revision = record.changes().revision;
     let mut message = message(conversation, seq, record);
     if let Some(stored) = stored {
@@ -396,7 +401,8 @@ fn deletion(record: &MessageRecord, deleted: &Deletion) -> v1::Deletion {
     }
 }
 
-fn content<M: Message + Default>(
+/// Decodes a stored content. Logs the error and returns `None` if the bytes are invalid.
+fn decode_content<M: Message + Default>(
     conversation: &ConversationId,
     seq: Seq,
     encoded: Bytes,
@@ -411,7 +417,7 @@ fn content<M: Message + Default>(
 /// Converts the former content of an edited message.
 pub fn edit(conversation: &ConversationId, seq: Seq, former: EditRecord) -> v1::Edit {
     v1::Edit {
-        content: content(conversation, seq, former.content),
+        content: decode_content(conversation, seq, former.content),
         replaced_at_ms: former.until.0,
     }
 }
@@ -437,6 +443,7 @@ pub fn conversation(summary: &ConversationSummary) -> v1::Conversation {
         | ConversationKind::Thread => v1::GroupPermission::Unspecified,
         _ => group_permission(summary.rules.of_threads().send_permission),
     };
+
     v1::Conversation {
         conversation_id: summary.conversation.as_str().to_owned(),
         kind: kind.into(),
@@ -489,7 +496,7 @@ pub fn conversation(summary: &ConversationSummary) -> v1::Conversation {
 pub fn scheduled(id: &ClientMessageId, record: ScheduledRecord) -> v1::ScheduledMessage {
     let scheduled = record.scheduled;
     v1::ScheduledMessage {
-        content: content(&scheduled.conversation, Seq(0), scheduled.content),
+        content: decode_content(&scheduled.conversation, Seq(0), scheduled.content),
         conversation_id: scheduled.conversation.as_str().to_owned(),
         client_message_id: id.as_str().to_owned(),
         expiry: scheduled.expiry.map(|expiry| v1::Expiry {

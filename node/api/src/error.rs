@@ -291,13 +291,15 @@ impl From<ParseIdError> for Failure {
 }
 
 impl From<CommandError> for Failure {
+    #[expect(clippy::too_many_lines, reason = "a table with one row for each error")]
     fn from(error: CommandError) -> Self {
         let of = |reason| Self::new(reason, error.to_string());
-        let full = |limit: &'static str, max: &u32| {
+        let quota = |limit: &'static str, max: &u32| {
             of(Reason::QuotaReached)
                 .with("limit", limit)
                 .with("max", max)
         };
+
         match &error {
             CommandError::ConversationNotFound => of(Reason::ConversationNotFound),
             // Outsiders must not learn that the conversation exists.
@@ -305,13 +307,13 @@ impl From<CommandError> for Failure {
             CommandError::ConversationExists => of(Reason::ConversationExists),
             CommandError::InsufficientRole => of(Reason::InsufficientRole),
             CommandError::MembersLimit { max, actual } => {
-                full("members_max", max).with("actual", actual)
+                quota("members_max", max).with("actual", actual)
             }
             CommandError::NotAGroup | CommandError::NoThreads => of(Reason::NotAGroup),
             CommandError::SeqBeyondEnd { end } => of(Reason::SeqBeyondEnd).with("end", end),
             CommandError::NotDeliveredYet => of(Reason::NotDeliveredYet),
             CommandError::AttributesLimit { max, actual } => {
-                full("attributes_bytes_max", max).with("actual", actual)
+                quota("attributes_bytes_max", max).with("actual", actual)
             }
             CommandError::Muted { until } => of(Reason::Muted).with("until_ms", until),
             CommandError::SlowMode { until } => of(Reason::SlowMode).with("until_ms", until),
@@ -324,10 +326,10 @@ impl From<CommandError> for Failure {
             CommandError::NotSender => of(Reason::NotSender),
             CommandError::MessageDeleted => of(Reason::MessageDeleted),
             CommandError::ChangeWindowExpired => of(Reason::ChangeWindowExpired),
-            CommandError::ReactionsLimit { max } => full("reactions_max", max),
-            CommandError::OwnReactionsLimit { max } => full("own_reactions_max", max),
-            CommandError::BansLimit { max } => full("bans_max", max),
-            CommandError::PinsLimit { max } => full("pins_max", max),
+            CommandError::ReactionsLimit { max } => quota("reactions_max", max),
+            CommandError::OwnReactionsLimit { max } => quota("own_reactions_max", max),
+            CommandError::BansLimit { max } => quota("bans_max", max),
+            CommandError::PinsLimit { max } => quota("pins_max", max),
             CommandError::BlockedByRecipient => of(Reason::BlockedByRecipient),
             CommandError::RecipientBlocked => of(Reason::RecipientBlocked),
             CommandError::NotAContact => of(Reason::NotAContact),
@@ -347,8 +349,8 @@ impl From<CommandError> for Failure {
             CommandError::ImportOutOfOrder { next } => {
                 of(Reason::ImportOutOfOrder).with("next", next)
             }
-            CommandError::AwaitingReadersLimit { max } => full("awaiting_readers_max", max),
-            CommandError::ScheduledLimit { max } => full("scheduled_max", max),
+            CommandError::AwaitingReadersLimit { max } => quota("awaiting_readers_max", max),
+            CommandError::ScheduledLimit { max } => quota("scheduled_max", max),
             CommandError::NotScheduled => of(Reason::NotScheduled),
             CommandError::AlreadySending => of(Reason::AlreadySending),
             CommandError::CredentialRevoked => of(Reason::CredentialInvalid),
@@ -360,7 +362,7 @@ impl From<CommandError> for Failure {
             CommandError::SegmentLost { segment } => {
                 of(Reason::SegmentLost).with("segment", segment)
             }
-            CommandError::EditsLimit { max } => full("edits_max", max),
+            CommandError::EditsLimit { max } => quota("edits_max", max),
             CommandError::RetryTooOld => of(Reason::RetryTooOld),
             CommandError::IdempotencyKeyExpired { now } => {
                 of(Reason::IdempotencyKeyExpired).with("server_time_ms", now)
@@ -369,17 +371,17 @@ impl From<CommandError> for Failure {
             CommandError::AlreadyRejected => of(Reason::AlreadyRejected),
             CommandError::ReservedKind => of(Reason::NotAllowed),
             CommandError::FirstMessage | CommandError::CopiesUnpaid { .. } => of(Reason::Internal),
-            CommandError::InvitationsLimit { max } => full("invitations_max", max),
+            CommandError::InvitationsLimit { max } => quota("invitations_max", max),
             CommandError::NewContactsLimit { max, until } => {
-                full("new_contacts_per_day", max).with("until_ms", until)
+                quota("new_contacts_per_day", max).with("until_ms", until)
             }
             CommandError::ReportNotFound => of(Reason::ReportNotFound),
             CommandError::NotReportable => of(Reason::MessageNotFound),
             CommandError::ReportsLimit { max, until } => {
-                full("reports_per_day", max).with("until_ms", until)
+                quota("reports_per_day", max).with("until_ms", until)
             }
-            CommandError::LargeGroupsLimit { max } => full("large_groups_max", max),
-            CommandError::BroadcastsLimit { max } => full("broadcasts_max", max),
+            CommandError::LargeGroupsLimit { max } => quota("large_groups_max", max),
+            CommandError::BroadcastsLimit { max } => quota("broadcasts_max", max),
             CommandError::StorageLimit { max, until } => of(Reason::QuotaReached)
                 .with("limit", "stored_bytes_per_day")
                 .with("max", max)
@@ -389,9 +391,11 @@ impl From<CommandError> for Failure {
                 .with("max", max)
                 .with("until_ms", until),
             CommandError::FileNotFound { file } => of(Reason::MediaNotFound).with("url", file),
-            CommandError::InvitedTooOften { user, max, until } => full("invitations_per_week", max)
-                .with("user_id", user)
-                .with("until_ms", until),
+            CommandError::InvitedTooOften { user, max, until } => {
+                quota("invitations_per_week", max)
+                    .with("user_id", user)
+                    .with("until_ms", until)
+            }
         }
     }
 }

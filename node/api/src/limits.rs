@@ -41,7 +41,7 @@ pub const USER_TAGS_MAX: usize = carillon_core::users::USER_TAGS_MAX;
 /// Number of messages that are requested at a time to fill a page.
 pub const RESOLVE_CHUNK: usize = 128;
 
-/// Checks a time that responses will have; `None` for 0.
+/// Checks a time in the request's field `field`. 0 means no time, and gives `None`.
 pub fn time(field: &str, ms: i64) -> Result<Option<TimestampMs>, Failure> {
     match ms {
         0 => Ok(None),

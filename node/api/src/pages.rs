@@ -22,7 +22,7 @@ const TOKEN_CHARACTERS_MAX: usize = 25_600;
 
 /// The tokens of `ListReceipts`, which the gateway checks and the shard creates.
 pub const RECEIPTS: PageToken<UserId> = PageToken::new(5);
-/// The same for `InspectConversation`.
+/// The tokens of `InspectConversation`, which the gateway checks and the shard creates.
 pub const INSPECTED_MEMBERS: PageToken<UserId> = PageToken::new(119);
 
 /// The maximum number of entries on a page: `default` for 0, and never more than
@@ -56,7 +56,8 @@ pub struct PageToken<K> {
 }
 
 impl<K: Decode + Encode> PageToken<K> {
-    /// Each list has its own `kind`. Kinds from 100 are the tags of clients' reads in `queries!`.
+    /// Creates the token of a list. Each list has its own `kind`. Kinds from 100 belong to the
+    /// reads of one shard, and are their tags in the macro `queries!` of `carillon_routing`.
     pub const fn new(kind: u8) -> Self {
         Self {
             kind,

@@ -96,7 +96,7 @@ fn without_markdown(text: &str) -> String {
     plain
 }
 
-/// A user and a kind.
+/// A user id and a [`Kind`]. Each has its own limit of entries, so one user cannot fill the log.
 type Owner = (String, i32);
 
 /// A bounded list of entries.
@@ -123,20 +123,26 @@ impl Log {
         let owner = (entry.user_id.clone(), entry.kind);
         let numbers = self.owners.entry(owner).or_default();
         let entries = &mut self.entries;
+
         let mut hasher = DefaultHasher::new();
         subject(&entry).hash(&mut hasher);
         let hash = hasher.finish();
         let is_same = |(number, of_old): &(u64, u64)| {
             *of_old == hash && entries.get(number).map(subject) == Some(subject(&entry))
         };
+
+        // The entry replaces an equal one, or else the oldest one of an owner at its limit.
         let same = numbers.iter().rposition(is_same);
         let replaced = same.or((numbers.len() >= USER_ENTRIES_MAX).then_some(0));
         let replaced = replaced.and_then(|index| entries.remove(&numbers.remove(index)?.0));
         let before = replaced.filter(|_| same.is_some());
         entry.count = before.map_or(1, |old| old.count.saturating_add(1));
+
         self.last_number += 1;
         numbers.push_back((self.last_number, hash));
         entries.insert(self.last_number, entry);
+
+        // The oldest entry of the log is also the oldest one of its owner.
         if self.entries.len() > ENTRIES_MAX
             && let Some((_, oldest)) = self.entries.pop_first()
         {

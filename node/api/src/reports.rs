@@ -1,4 +1,7 @@
-//! Converts reports to protobuf messages.
+//! Converts the reports for moderators to protobuf messages.
+//!
+//! A report is about a user, a conversation or messages. It has a statement of each reporter, and
+//! copies of the reported messages.
 
 use carillon_core::records::{ReportRecord, ReportedMessageRecord, StatementRecord};
 use carillon_core::reports::{ReportId, ReportReason, Resolution};

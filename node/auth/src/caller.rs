@@ -53,7 +53,7 @@ pub enum AuthenticationError {
     KeyExpired(String),
     /// The API key is unknown or was removed.
     #[error("this cluster does not know the API key")]
-    Secret,
+    UnknownApiKey,
     /// This cluster has no keys to verify tokens.
     #[error("this cluster accepts no tokens: it has neither auth.jwks nor auth.issuers")]
     NoTokens,
@@ -161,7 +161,7 @@ impl Caller {
         }
     }
 
-    /// The caller's API key, if it is bound to users or conversations.
+    /// The caller's API key, if it is bound: limited to a list of users or conversations.
     #[must_use]
     pub fn bound_key(&self) -> Option<&ApiKey> {
         match self {
@@ -188,7 +188,9 @@ impl Caller {
         match self {
             Self::Anyone | Self::Local => Ok(()),
             Self::Console(_) if access == Access::Read => Ok(()),
-            Self::Console(session) => needs(session, &[ConsoleRole::Admin, ConsoleRole::Auditor]),
+            Self::Console(session) => {
+                require_any_role(session, &[ConsoleRole::Admin, ConsoleRole::Auditor])
+            }
             Self::Operator(identity) => match (identity.role, access) {
                 (Role::Admin, _) | (Role::Viewer, Access::Read) => Ok(()),
                 (Role::Viewer, Access::Write) => Err(AuthorizationError::Kind(
@@ -212,7 +214,7 @@ impl Caller {
     pub fn may_manage_users(&self) -> Result<(), AuthorizationError> {
         match self {
             Self::Anyone => Ok(()),
-            Self::Console(session) => needs(session, &INSPECTORS),
+            Self::Console(session) => require_any_role(session, &INSPECTORS),
             Self::Backend(key) if key.scopes.contains(&Scope::Users) => Ok(()),
             Self::Backend(key) => Err(AuthorizationError::Scope {
                 name: key.name.clone(),
@@ -231,7 +233,7 @@ impl Caller {
     pub fn may_moderate(&self) -> Result<(), AuthorizationError> {
         match self {
             Self::Anyone => Ok(()),
-            Self::Console(session) => needs(session, &[ConsoleRole::Moderator]),
+            Self::Console(session) => require_any_role(session, &[ConsoleRole::Moderator]),
             Self::Backend(key) if key.scopes.contains(&Scope::Moderation) => Ok(()),
             Self::Backend(key) => Err(AuthorizationError::Scope {
                 name: key.name.clone(),
@@ -251,7 +253,7 @@ impl Caller {
         match self {
             Self::Anyone => Ok(()),
             // The console removes the content from what a developer reads.
-            Self::Console(session) => needs(session, &INSPECTORS),
+            Self::Console(session) => require_any_role(session, &INSPECTORS),
             Self::Backend(key) => key.may(Access::Read),
             Self::User(_) | Self::Operator(_) | Self::Local => Err(AuthorizationError::Kind(
                 "reading the messages of all users needs an API key with the scope chat.read",
@@ -276,7 +278,10 @@ impl Caller {
 /// The roles of the console that inspect users and conversations.
 const INSPECTORS: [ConsoleRole; 2] = [ConsoleRole::Developer, ConsoleRole::Moderator];
 
-fn needs(session: &ConsoleSession, roles: &[ConsoleRole]) -> Result<(), AuthorizationError> {
+fn require_any_role(
+    session: &ConsoleSession,
+    roles: &[ConsoleRole],
+) -> Result<(), AuthorizationError> {
     if session.has_any(roles) {
         return Ok(());
     }
@@ -388,7 +393,7 @@ struct LoadedFile<T> {
 pub struct Credentials {
     files: CredentialFiles,
     issuers: Issuers,
-    servers: ArcSwap<LoadedFile<ApiKeys>>,
+    api_keys: ArcSwap<LoadedFile<ApiKeys>>,
     session_keys_file: Option<PathBuf>,
     session_keys: ArcSwap<LoadedFile<Arc<SessionKeys>>>,
 }
@@ -401,7 +406,7 @@ impl Credentials {
     pub fn load(files: CredentialFiles, rules: TokenRules) -> Result<Self, CredentialsError> {
         Ok(Self {
             issuers: Issuers::load(files.jwks.clone(), rules)?,
-            servers: ArcSwap::from_pointee(servers(&files)?),
+            api_keys: ArcSwap::from_pointee(load_api_keys(&files)?),
             session_keys_file: None,
             session_keys: ArcSwap::from_pointee(session_keys(None)?),
             files,
@@ -427,8 +432,8 @@ impl Credentials {
     /// Whether an API key can sign in to the console.
     #[must_use]
     pub fn has_console_keys(&self) -> bool {
-        let servers = self.servers.load();
-        let keys = servers.content.as_ref();
+        let api_keys = self.api_keys.load();
+        let keys = api_keys.content.as_ref();
         keys.is_some_and(ApiKeys::has_console_roles)
     }
 
@@ -473,11 +478,15 @@ impl Credentials {
         if session.expires_at_s <= now_s {
             return Err(SessionError::Expired.into());
         }
+
         let signed = self.session_keys().zip(session.signer);
         let mut is_valid = signed.is_some_and(|(keys, signer)| keys.has(&signer));
+
+        // A session from an API key ends when the key is removed, renamed or expired, or loses a
+        // role.
         if let Login::ApiKey(digest) = &session.login {
-            let servers = self.servers.load();
-            let keys = servers.content.as_ref();
+            let api_keys = self.api_keys.load();
+            let keys = api_keys.content.as_ref();
             let key = keys.and_then(|keys| keys.get(&KeyThumbprint(*digest)));
             is_valid &= key.is_some_and(|key| {
                 let mut roles = session.roles.iter();
@@ -486,6 +495,7 @@ impl Credentials {
                     && roles.all(|role| key.console_roles.contains(role))
             });
         }
+
         if is_valid {
             Ok(())
         } else {
@@ -494,9 +504,9 @@ impl Credentials {
     }
 
     fn api_key(&self, secret: &str, now_s: u64) -> Result<ApiKey, AuthenticationError> {
-        let servers = self.servers.load();
-        let found = servers.content.as_ref().and_then(|keys| keys.find(secret));
-        let key = found.ok_or(AuthenticationError::Secret)?;
+        let api_keys = self.api_keys.load();
+        let found = api_keys.content.as_ref().and_then(|keys| keys.find(secret));
+        let key = found.ok_or(AuthenticationError::UnknownApiKey)?;
         if key.restrictions.has_expired(now_s) {
             return Err(AuthenticationError::KeyExpired(key.name.clone()));
         }
@@ -527,14 +537,14 @@ impl Credentials {
     /// [`CredentialsError`]. The previous content of the invalid file stays valid.
     pub fn reload(&self) -> Result<bool, CredentialsError> {
         let tokens = self.issuers.reload();
-        let servers = update(&self.servers, servers(&self.files));
+        let api_keys = store_if_changed(&self.api_keys, load_api_keys(&self.files));
         let read = session_keys(self.session_keys_file.as_deref());
-        let sessions = update(&self.session_keys, read);
-        Ok(tokens? | servers? | sessions?)
+        let sessions = store_if_changed(&self.session_keys, read);
+        Ok(tokens? | api_keys? | sessions?)
     }
 
-    /// Whether the records that an API key has set up may still act. The key must be valid or retired,
-    /// and its entry must still allow the call.
+    /// Whether something that an API key has set up, such as a scheduled message or a push target,
+    /// may still act. The key must be valid or retired, and its entry must still allow the call.
     #[must_use]
     pub fn trusts_api_key(
         &self,
@@ -543,8 +553,8 @@ impl Credentials {
         conversation_id: Option<&str>,
         now_s: u64,
     ) -> bool {
-        let servers = self.servers.load();
-        let keys = servers.content.as_ref();
+        let api_keys = self.api_keys.load();
+        let keys = api_keys.content.as_ref();
         let Some(key) = keys.and_then(|keys| keys.listed(digest)) else {
             return false;
         };
@@ -557,8 +567,8 @@ impl Credentials {
     /// See [`ApiKeys::expiries`].
     #[must_use]
     pub fn api_key_expiries(&self) -> Vec<(String, u64)> {
-        let servers = self.servers.load();
-        servers
+        let api_keys = self.api_keys.load();
+        api_keys
             .content
             .as_ref()
             .map(ApiKeys::expiries)
@@ -582,6 +592,7 @@ impl Credentials {
         if !scheme.eq_ignore_ascii_case("bearer") {
             return Err(AuthenticationError::Malformed);
         }
+
         if credential.starts_with(SECRET_PREFIX) {
             return self.api_key(credential, now_s).map(Caller::Backend);
         }
@@ -623,10 +634,10 @@ impl Credentials {
             Caller::User(token) if self.issuers.has_key_of(token) => Ok(()),
             Caller::User(_) => Err(TokenError::UnknownKey.into()),
             Caller::Backend(key) => {
-                let servers = self.servers.load();
-                let known = servers.content.as_ref().is_some_and(|keys| keys.has(key));
+                let api_keys = self.api_keys.load();
+                let known = api_keys.content.as_ref().is_some_and(|keys| keys.has(key));
                 if !known {
-                    Err(AuthenticationError::Secret)
+                    Err(AuthenticationError::UnknownApiKey)
                 } else if key.restrictions.has_expired(now_s) {
                     Err(AuthenticationError::KeyExpired(key.name.clone()))
                 } else {
@@ -640,7 +651,7 @@ impl Credentials {
 }
 
 /// Stores the newly read content if it is valid, and returns whether it has changed.
-fn update<T>(
+fn store_if_changed<T>(
     file: &ArcSwap<LoadedFile<T>>,
     read: Result<LoadedFile<T>, CredentialsError>,
 ) -> Result<bool, CredentialsError> {
@@ -652,7 +663,7 @@ fn update<T>(
     Ok(changed)
 }
 
-fn servers(files: &CredentialFiles) -> Result<LoadedFile<ApiKeys>, CredentialsError> {
+fn load_api_keys(files: &CredentialFiles) -> Result<LoadedFile<ApiKeys>, CredentialsError> {
     let bytes = read(files.api_keys.as_deref())?;
     let content = match &files.api_keys {
         None => None,

@@ -1,8 +1,12 @@
 //! The issuers of tokens: the application backend and identity providers, each with its keys.
 //!
 //! Owner of the state: each [`Issuer`] has its current keys. This module reads files; the node
-//! fetches the keys at URLs. Invariants: a token is verified only with the keys of the issuer that
-//! it names. A user id belongs to the issuers with the longest prefix that it has. No check waits.
+//! fetches the keys at URLs.
+//!
+//! Invariants: a token is verified only with the keys of the issuer that it names. No check waits
+//! for a fetch. Each issuer puts its `user_prefix` before the ids of its users, and an id belongs
+//! to the issuers with the longest matching prefix. So an issuer without a prefix cannot sign for
+//! `partner-ann` if another has the prefix `partner-`.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -111,6 +115,7 @@ pub struct Issuer {
     name_digest: u64,
     revoked_digests: Vec<u64>,
     current: ArcSwap<CurrentKeys>,
+    /// Notified by a token that no current key verifies, so that the node fetches the keys again.
     demand: Notify,
 }
 
@@ -212,7 +217,8 @@ impl Issuer {
         self.revoked_digests.contains(&key.key_id) || self.revoked_digests.contains(&key.thumbprint)
     }
 
-    /// Whether the records that a token of this key has set up for a user may still act.
+    /// Whether something that a token of this key has set up for a user, such as a push target, may
+    /// still act.
     #[must_use]
     pub fn trusts(&self, key: SigningKey, user_id: &str) -> bool {
         // A provider drops its old keys without notice, so a missing key is no sign of a leak.
@@ -242,7 +248,8 @@ impl Issuer {
         Some(problem)
     }
 
-    /// Waits for a token that new keys might verify. One since the last call counts, too.
+    /// Waits until a token arrives that new keys might verify. Returns at once if one has arrived
+    /// since the last call.
     pub async fn wait_for_demand(&self) {
         self.demand.notified().await;
     }
@@ -351,7 +358,7 @@ impl Issuers {
         self.check_in_steps(token, now_s, &mut Steps::default())
     }
 
-    /// Does [`Self::check`], and announces each step after that of the format.
+    /// Does [`Self::check`], and describes each step after the first to `steps`, for `CheckToken`.
     pub(crate) fn check_in_steps(
         &self,
         token: &str,
@@ -361,6 +368,8 @@ impl Issuers {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::Unreadable);
         }
+
+        // The unverified claim `iss` only selects the keys that must verify the token.
         let (default, named) = self.all.split_at(usize::from(self.has_default));
         let claims: Unverified = if named.is_empty() {
             Unverified::default()
@@ -377,6 +386,7 @@ impl Issuers {
             });
             return Err(TokenError::NotForUs);
         };
+
         let mut token = issuer.check(token, &claims, now_s, steps)?;
         token.signing_key.issuer = issuer.name_digest;
         token.signing_key.is_fetched = issuer.remote().is_some();
@@ -384,6 +394,7 @@ impl Issuers {
             steps.begin("revoked key", || "revoked_keys names it".to_owned());
             return Err(TokenError::UnknownKey);
         }
+
         steps.begin("prefix", || {
             let (name, prefix) = (issuer.name(), &issuer.settings.user_prefix);
             format!("{name} puts {prefix:?} before the id {:?}", token.user_id)
@@ -393,6 +404,8 @@ impl Issuers {
         }
         let prefix = &issuer.settings.user_prefix;
         token.user_id.insert_str(0, prefix);
+
+        // An issuer must not create an id that begins with the longer prefix of another issuer.
         let mut prefixes = named
             .iter()
             .map(|other| other.settings.user_prefix.as_str());

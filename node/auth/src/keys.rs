@@ -1,6 +1,8 @@
 //! API keys of application backends. The file contains the name of each key, the digest of its
 //! secret, its scopes, and its [`Restrictions`].
 //!
+//! A retired key makes no calls, but what it has set up, such as a scheduled message, stays valid.
+//!
 //! The secrets are long and random, so a plain digest is safe: a person who can read the file
 //! cannot use the keys.
 
@@ -145,6 +147,7 @@ struct File {
     keys: Vec<Entry>,
 }
 
+/// One `[[keys]]` table of the file.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Entry {
@@ -159,6 +162,40 @@ struct Entry {
     expires_at: Option<toml::Value>,
     users: Option<Vec<String>>,
     conversations: Option<Vec<String>>,
+}
+
+impl Entry {
+    /// Checks the entry. An error says what is wrong with it, without quoting it.
+    fn into_key(self) -> Result<ApiKey, &'static str> {
+        let name = self.name;
+        // Names appear in logs.
+        if name.starts_with(SECRET_PREFIX) && name.len() > SECRET_PREFIX.len() + SECRET_BYTES {
+            return Err("the name looks like a secret; choose another one");
+        }
+        if !crate::identity::is_name(&name) {
+            return Err("the name must have 1 to 128 letters, digits, '.', '_' or '-'");
+        }
+
+        if self.scopes.is_empty() && self.console_roles.is_empty() {
+            return Err("the key has no scopes and no console_roles");
+        }
+        let is_bound = self.users.is_some() || self.conversations.is_some();
+        if !self.console_roles.is_empty() && is_bound {
+            return Err("a key with console_roles cannot be bound to users or conversations");
+        }
+
+        let thumbprint = parse_hex(&self.sha256).ok_or("sha256 must have 64 hex digits")?;
+        // What a retired key has set up outlasts its expiry.
+        let expires_at = self.expires_at.filter(|_| !self.retired);
+        let restrictions = Restrictions::parse(expires_at, self.users, self.conversations)?;
+        Ok(ApiKey {
+            name,
+            scopes: self.scopes,
+            console_roles: self.console_roles,
+            thumbprint,
+            restrictions: Arc::new(restrictions),
+        })
+    }
 }
 
 impl ApiKeys {
@@ -177,53 +214,18 @@ impl ApiKeys {
         if keys.len() > API_KEYS_MAX {
             return Err(ApiKeysError::Count(keys.len()));
         }
+
         let mut by_thumbprint = HashMap::with_capacity(keys.len());
         let mut listed = HashMap::with_capacity(keys.len());
         for (number, entry) in (1..).zip(keys) {
-            let Entry {
-                name,
-                sha256,
-                scopes,
-                console_roles,
-                retired,
-                expires_at,
-                users,
-                conversations,
-            } = entry;
             let rejected = |problem| ApiKeysError::Key { number, problem };
-            // Names appear in logs.
-            if name.starts_with(SECRET_PREFIX) && name.len() > SECRET_PREFIX.len() + SECRET_BYTES {
-                return Err(rejected("the name looks like a secret; choose another one"));
-            }
-            if !crate::identity::is_name(&name) {
-                return Err(rejected(
-                    "the name must have 1 to 128 letters, digits, '.', '_' or '-'",
-                ));
-            }
-            if scopes.is_empty() && console_roles.is_empty() {
-                return Err(rejected("the key has no scopes and no console_roles"));
-            }
-            if !console_roles.is_empty() && (users.is_some() || conversations.is_some()) {
-                return Err(rejected(
-                    "a key with console_roles cannot be bound to users or conversations",
-                ));
-            }
-            let thumbprint =
-                parse_hex(&sha256).ok_or_else(|| rejected("sha256 must have 64 hex digits"))?;
-            // What a retired key has set up outlasts its expiry.
-            let expires_at = expires_at.filter(|_| !retired);
-            let restrictions = Restrictions::parse(expires_at, users, conversations);
-            let key = ApiKey {
-                name,
-                scopes,
-                console_roles,
-                thumbprint,
-                restrictions: Arc::new(restrictions.map_err(rejected)?),
-            };
+            let is_retired = entry.retired;
+            let key = entry.into_key().map_err(rejected)?;
+            let thumbprint = key.thumbprint;
             if listed.insert(thumbprint.short(), key.clone()).is_some() {
                 return Err(rejected("another key has the same secret"));
             }
-            if !retired {
+            if !is_retired {
                 by_thumbprint.insert(thumbprint, key);
             }
         }
@@ -248,6 +250,7 @@ impl ApiKeys {
         self.by_thumbprint.get(thumbprint)
     }
 
+    /// Finds a key, in use or retired, by its [`KeyThumbprint::short`].
     pub(crate) fn listed(&self, digest: u64) -> Option<&ApiKey> {
         self.listed.get(&digest)
     }

@@ -1,5 +1,8 @@
 //! How stored records name the key that has signed a token.
 //!
+//! A user's call can set up something that acts later, such as a push target. Its record names the
+//! key, so that it stops acting when the key is revoked.
+//!
 //! The digests are on disk, so their functions never change.
 
 use std::collections::BTreeMap;

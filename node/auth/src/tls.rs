@@ -26,9 +26,9 @@ struct TlsConfigs {
     closed: Arc<ServerConfig>,
     /// For client ports: a client certificate is optional.
     open: Arc<ServerConfig>,
-    /// For browsers.
+    /// For browsers: no client certificate, and only HTTP/1.1.
     pages: Arc<ServerConfig>,
-    /// The same, with HTTP/2.
+    /// For the web port: like `pages`, but also with HTTP/2.
     web: Arc<ServerConfig>,
     /// For connections to other nodes.
     dial: Arc<ClientConfig>,

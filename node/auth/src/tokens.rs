@@ -254,6 +254,32 @@ struct Claims {
 }
 
 impl Claims {
+    /// Checks `exp`, `nbf` and `iat`, with a tolerance of `skew_s`. Returns [`Token::expires_at_s`].
+    fn check_times(&self, now_s: u64, skew_s: u64, steps: &mut Steps) -> Result<u64, TokenError> {
+        let time = |date: Option<NumericDate>| shown(date.map(|date| date.0));
+        let clock = || format!("the cluster's time is {now_s}, with a tolerance of {skew_s} s");
+
+        steps.begin("expiry", || {
+            format!("exp is {}; {}", time(self.exp), clock())
+        });
+        let exp = self.exp.ok_or(TokenError::Incomplete)?;
+        let expires_at_s = exp.seconds()?.saturating_add(skew_s);
+        if expires_at_s <= now_s {
+            return Err(TokenError::Expired);
+        }
+
+        steps.begin("start", || {
+            let (nbf, iat) = (time(self.nbf), time(self.iat));
+            format!("nbf is {nbf} and iat is {iat}; {}", clock())
+        });
+        for begins in [self.nbf, self.iat].into_iter().flatten() {
+            if begins.seconds()? > now_s.saturating_add(skew_s) {
+                return Err(TokenError::NotYet);
+            }
+        }
+        Ok(expires_at_s)
+    }
+
     /// Whether the token names this issuer.
     fn is_from(&self, issuer: &str) -> bool {
         let is_named = |value: &Value| value.as_str() == Some(issuer);
@@ -294,6 +320,7 @@ impl TokenKeys {
             line: error.line(),
             column: error.column(),
         })?;
+
         let mut found = Self::default();
         for (index, jwk) in set.keys.iter().enumerate() {
             if is_for_encryption(jwk) {
@@ -312,6 +339,7 @@ impl TokenKeys {
                 found.skipped.push(problem);
             }
         }
+
         if found.keys.len() > 1 {
             for _ in found.keys.extract_if(.., |key| key.id.is_none()) {
                 let problem = "a key needs a kid, because the set has several keys";
@@ -370,7 +398,8 @@ impl TokenKeys {
         self.keys.iter().any(|key| key.thumbprint == *thumbprint)
     }
 
-    /// Whether the set has this key, in use or retired.
+    /// Whether the set has this key, in use or retired. A key with `"retired": true` verifies no
+    /// token.
     pub(crate) fn lists(&self, wanted: SigningKey) -> bool {
         let is_wanted = |key: &Key| key.signing_key.thumbprint == wanted.thumbprint;
         self.retired.contains(&wanted.thumbprint) || self.keys.iter().any(is_wanted)
@@ -390,7 +419,8 @@ impl TokenKeys {
         self.check_in_steps(token, rules, now_s, &mut Steps::default())
     }
 
-    /// Does [`Self::check`], and announces each step after that of the format.
+    /// Does [`Self::check`], and describes each step to `steps`, so that `CheckToken` can explain a
+    /// rejection. The caller describes the first step, which checks the format.
     pub(crate) fn check_in_steps(
         &self,
         token: &str,
@@ -398,30 +428,8 @@ impl TokenKeys {
         now_s: u64,
         steps: &mut Steps,
     ) -> Result<Token, TokenError> {
-        if token.len() > TOKEN_BYTES_MAX {
-            return Err(TokenError::Unreadable);
-        }
-        let (message, signature) = token.rsplit_once('.').ok_or(TokenError::Unreadable)?;
-        let (header, claims) = message.split_once('.').ok_or(TokenError::Unreadable)?;
-        let header: Header = decode_part(header)?;
-        // A token with critical extensions that the receiver does not support is invalid (RFC 7515,
-        // section 4.1.11).
-        if header.crit.is_some() || !is_supported(&header.alg) {
-            return Err(TokenError::Unreadable);
-        }
-        steps.begin("key", || {
-            let keys = self.keys.iter();
-            let keys = keys.map(|key| format!("{} {:?}", shown(key.id.as_ref()), key.algorithms));
-            let (id, keys) = (shown(header.kid.as_ref()), Vec::from_iter(keys).join(", "));
-            let (algorithm, count) = (&header.alg, self.keys.len());
-            format!("kid is {id} and alg is {algorithm}; the issuer's {count} keys are: {keys}")
-        });
-        let key = self.find(header.kid.as_deref(), &header.alg)?;
-        steps.begin("signature", || {
-            "the signer must use this key, and the token must be unchanged".to_owned()
-        });
-        key.verifier
-            .verify(&header.alg, message.as_bytes(), signature)?;
+        let (key, claims) = self.check_signature(token, steps)?;
+
         steps.begin("claims", || {
             "they must be JSON, with numbers in exp, nbf and iat, and a text in device_id"
                 .to_owned()
@@ -429,6 +437,7 @@ impl TokenKeys {
         let claims: Claims = decode_part(claims)?;
         let claim =
             |name: &str| format!("{name} is {}", shown(claims::claim(&claims.others, name)));
+
         steps.begin("issuer", || {
             let expected = rules.issuer.as_deref().unwrap_or("any");
             format!("{}; the cluster accepts {expected}", claim("iss"))
@@ -440,6 +449,7 @@ impl TokenKeys {
         {
             return Err(TokenError::NotForUs);
         }
+
         steps.begin("audience", || match rules.audiences.as_slice() {
             [] => format!("{}; the cluster accepts any", claim("aud")),
             all => format!("{}; the cluster accepts {}", claim("aud"), all.join(", ")),
@@ -447,32 +457,15 @@ impl TokenKeys {
         if !rules.audiences.is_empty() && !claims.is_for(&rules.audiences) {
             return Err(TokenError::NotForUs);
         }
+
         steps.begin("user", || claim(&rules.user_claim));
         let user_id = claims::identifier(&claims.others, &rules.user_claim);
         let user_id = user_id.map_err(|error| match error {
             ClaimError::Missing => TokenError::Incomplete,
             ClaimError::Unverified => TokenError::Unverified,
         })?;
-        let skew_s = rules.clock_skew.as_secs();
-        let time = |date: Option<NumericDate>| shown(date.map(|date| date.0));
-        let clock = || format!("the cluster's time is {now_s}, with a tolerance of {skew_s} s");
-        steps.begin("expiry", || {
-            format!("exp is {}; {}", time(claims.exp), clock())
-        });
-        let exp = claims.exp.ok_or(TokenError::Incomplete)?;
-        let expires_at_s = exp.seconds()?.saturating_add(skew_s);
-        if expires_at_s <= now_s {
-            return Err(TokenError::Expired);
-        }
-        steps.begin("start", || {
-            let (nbf, iat) = (time(claims.nbf), time(claims.iat));
-            format!("nbf is {nbf} and iat is {iat}; {}", clock())
-        });
-        for begins in [claims.nbf, claims.iat].into_iter().flatten() {
-            if begins.seconds()? > now_s.saturating_add(skew_s) {
-                return Err(TokenError::NotYet);
-            }
-        }
+
+        let expires_at_s = claims.check_times(now_s, rules.clock_skew.as_secs(), steps)?;
         Ok(Token {
             user_id,
             device_id: claims.device_id,
@@ -481,6 +474,42 @@ impl TokenKeys {
             key: key.thumbprint,
             signing_key: key.signing_key,
         })
+    }
+
+    /// Checks the format and the signature of a token, `header.claims.signature`. Returns the key
+    /// that has signed it, and its claims in base64url.
+    fn check_signature<'t>(
+        &self,
+        token: &'t str,
+        steps: &mut Steps,
+    ) -> Result<(&Key, &'t str), TokenError> {
+        if token.len() > TOKEN_BYTES_MAX {
+            return Err(TokenError::Unreadable);
+        }
+        let (message, signature) = token.rsplit_once('.').ok_or(TokenError::Unreadable)?;
+        let (header, claims) = message.split_once('.').ok_or(TokenError::Unreadable)?;
+        let header: Header = decode_part(header)?;
+        // A token with critical extensions that the receiver does not support is invalid (RFC 7515,
+        // section 4.1.11).
+        if header.crit.is_some() || !is_supported(&header.alg) {
+            return Err(TokenError::Unreadable);
+        }
+
+        steps.begin("key", || {
+            let keys = self.keys.iter();
+            let keys = keys.map(|key| format!("{} {:?}", shown(key.id.as_ref()), key.algorithms));
+            let (id, keys) = (shown(header.kid.as_ref()), Vec::from_iter(keys).join(", "));
+            let (algorithm, count) = (&header.alg, self.keys.len());
+            format!("kid is {id} and alg is {algorithm}; the issuer's {count} keys are: {keys}")
+        });
+        let key = self.find(header.kid.as_deref(), &header.alg)?;
+
+        steps.begin("signature", || {
+            "the signer must use this key, and the token must be unchanged".to_owned()
+        });
+        key.verifier
+            .verify(&header.alg, message.as_bytes(), signature)?;
+        Ok((key, claims))
     }
 }
 
@@ -503,6 +532,8 @@ impl Key {
         let text = with_base64url(text.clone());
         // The parser's message could repeat a secret.
         let jwk = Jwk::deserialize(&text).map_err(|_| "it is not a JSON Web Key".to_owned())?;
+
+        // A key that names its algorithm allows only that one.
         let (verifier, mut algorithms) = key_material(&jwk, visibility)?;
         if let Some(named) = text["alg"].as_str() {
             let Some(algorithm) = algorithms.iter().copied().find(|own| *own == named) else {
@@ -517,6 +548,7 @@ impl Key {
             };
             algorithms = vec![algorithm];
         }
+
         let all = serde_json::to_vec(&jwk).map_err(|error| error.to_string())?;
         let jwk_thumbprint = jwk_thumbprint(&text);
         let signing_key = SigningKey {

@@ -1,5 +1,5 @@
-//! The history generation, which changes with each event that can rewind history. The cursors,
-//! positions and revisions of one generation mean nothing in another.
+//! The history generation: a text that changes with each event that can rewind history, such as a
+//! restore. The cursors, positions and revisions of one generation mean nothing in another.
 //!
 //! Has no state. Invariant: a stream or a call reads the generation before its data. So data from
 //! before a rewind never has the generation from after it.

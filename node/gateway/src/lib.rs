@@ -105,7 +105,7 @@ use crate::shards::Shards;
 /// Maximum number of `TestPushTargets` calls that run on a node. No other limit covers their requests
 /// to the providers.
 const PUSH_TESTS_CONCURRENT_MAX: usize = 16;
-/// The same for the calls of `TestWebhook` and `RetryDeadLetters`.
+/// Maximum number of `TestWebhook` and `RetryDeadLetters` calls that run on a node.
 const WEBHOOK_CALLS_CONCURRENT_MAX: usize = 16;
 
 /// The parts of a [`Gateway`].
@@ -174,6 +174,7 @@ pub struct Gateway {
     webhook: Option<Arc<WebhookClient>>,
     /// Each running `TestWebhook` and `RetryDeadLetters` has a permit.
     webhook_calls: Semaphore,
+    /// See [`Gateway::set_awaits_role`].
     awaits_role: AtomicBool,
 }
 
@@ -203,126 +204,113 @@ carillon_process::shareable! {
     }
 }
 
+/// Creates the parts that streams and unary calls share. Each part needs only earlier ones.
+fn create_shared_parts(options: GatewayOptions) -> Streams {
+    let (node, cluster, metrics) = (options.node_id, options.cluster, options.metrics);
+    let (router, tracer, limits) = (options.router, options.tracer, Arc::new(options.limits));
+    let shards = Shards { router };
+
+    // The way in: callers, and what they send.
+    let audit = Audit::new(
+        options.audit,
+        limits.op_timeout,
+        shards.router.clone(),
+        cluster.clone(),
+        metrics.clone(),
+    );
+    let call_log = admission::call_log::CallLog::new(node, tracer.clone());
+    let admission = Admission::new(limits.clone(), options.security, audit, call_log);
+    let admission = Arc::new(admission);
+    let accounts = Arc::new(Accounts {
+        node,
+        cluster: cluster.clone(),
+        calls: options.calls,
+        shards: shards.clone(),
+        cache: Arc::default(),
+    });
+    let intake = Arc::new(Intake {
+        admission: admission.clone(),
+        shards: shards.clone(),
+        filters: Filters::new(cluster.clone(), shards.clone()),
+        reports: FilterReports::new(accounts.cache.active_users.clone(), metrics.clone()),
+        webhook: options.review,
+        media: options.media,
+        files: options.files,
+        has_search: options.features.is_configured("search"),
+        attributes: options.attributes,
+    });
+
+    // The way out: streams, and what is pushed to them.
+    let sessions = SessionTable::new(node, limits.clone(), metrics.clone(), tracer.clone());
+    let sessions = Arc::new(sessions);
+    let redirects = Arc::new(Redirects::new(
+        options.scheduler,
+        cluster.clone(),
+        sessions.clone(),
+        metrics.clone(),
+    ));
+    let live = Arc::new(Live::new(LiveOptions {
+        redirects: redirects.clone(),
+        cluster: cluster.clone(),
+        shards: shards.clone(),
+        limits: limits.clone(),
+        accounts: accounts.cache.clone(),
+        metrics: metrics.clone(),
+        tracer,
+        overload: options.overload.clone(),
+    }));
+    let transient_events = options.transient_events.map(Arc::new);
+    let read_marks = Arc::new(ReadMarks {
+        cluster: cluster.clone(),
+        shards: shards.clone(),
+        live: live.clone(),
+        transient_events: transient_events.clone(),
+    });
+
+    Streams {
+        node,
+        limits,
+        features: options.features,
+        cluster,
+        shards,
+        start_queue: StartQueue::new(options.overload, metrics.clone()),
+        metrics,
+        transient_events,
+        admission,
+        intake,
+        sessions,
+        live,
+        accounts,
+        cursors: Cursors::default(),
+        read_marks,
+        redirects,
+        cut_off: watch::Sender::default(),
+    }
+}
+
 impl Gateway {
     /// Creates a gateway without streams.
     pub fn new(options: GatewayOptions) -> Arc<Self> {
-        let GatewayOptions {
-            node_id,
-            limits,
-            audit,
-            features,
-            attributes,
-            router,
-            cluster,
-            calls,
-            metrics,
-            overload,
-            security,
-            tracer,
-            review,
-            transient_events,
-            webhook,
-            media,
-            files,
-            scheduler,
-            providers,
-        } = options;
-        let limits = Arc::new(limits);
-        let transient_events = transient_events.map(Arc::new);
-        let shards = Shards {
-            router: router.clone(),
-        };
-        let audit = Audit::new(
-            audit,
-            limits.op_timeout,
-            router.clone(),
-            cluster.clone(),
-            metrics.clone(),
-        );
-        let call_log = admission::call_log::CallLog::new(node_id, tracer.clone());
-        let admission = Arc::new(Admission::new(limits.clone(), security, audit, call_log));
-        let cache = Arc::<accounts::cache::AccountCache>::default();
-        let intake = Arc::new(Intake {
-            admission: admission.clone(),
-            shards: shards.clone(),
-            filters: Filters::new(cluster.clone(), shards.clone()),
-            reports: FilterReports::new(cache.active_users.clone(), metrics.clone()),
-            webhook: review,
-            media,
-            files,
-            has_search: features.is_configured("search"),
-            attributes,
-        });
-        let sessions = Arc::new(SessionTable::new(
-            node_id,
-            limits.clone(),
-            metrics.clone(),
-            tracer.clone(),
-        ));
-        let accounts = Arc::new(Accounts {
-            node: node_id,
-            cluster: cluster.clone(),
-            calls,
-            shards: shards.clone(),
-            cache,
-        });
-        let redirects = Arc::new(Redirects::new(
-            scheduler,
-            cluster.clone(),
-            sessions.clone(),
-            metrics.clone(),
-        ));
-        let live = Arc::new(Live::new(LiveOptions {
-            redirects: redirects.clone(),
-            cluster: cluster.clone(),
-            shards: shards.clone(),
-            limits: limits.clone(),
-            accounts: accounts.cache.clone(),
-            metrics: metrics.clone(),
-            tracer: tracer.clone(),
-            overload: overload.clone(),
-        }));
-        let read_marks = Arc::new(ReadMarks {
-            cluster: cluster.clone(),
-            shards: shards.clone(),
-            live: live.clone(),
-            transient_events: transient_events.clone(),
-        });
-        let streams = Arc::new(Streams {
-            node: node_id,
-            limits: limits.clone(),
-            features: features.clone(),
-            cluster: cluster.clone(),
-            shards: shards.clone(),
-            metrics: metrics.clone(),
-            transient_events: transient_events.clone(),
-            admission: admission.clone(),
-            intake: intake.clone(),
-            sessions: sessions.clone(),
-            live: live.clone(),
-            accounts: accounts.clone(),
-            start_queue: StartQueue::new(overload.clone(), metrics.clone()),
-            cursors: Cursors::default(),
-            read_marks: read_marks.clone(),
-            redirects,
-            cut_off: watch::Sender::default(),
-        });
+        let (overload, tracer) = (options.overload.clone(), options.tracer.clone());
+        let (providers, webhook) = (options.providers.clone(), options.webhook.clone());
+        let streams = Arc::new(create_shared_parts(options));
+
         Arc::new(Self {
-            limits,
-            features,
-            router,
-            shards,
-            cluster,
-            metrics,
+            limits: streams.limits.clone(),
+            features: streams.features.clone(),
+            router: streams.shards.router.clone(),
+            shards: streams.shards.clone(),
+            cluster: streams.cluster.clone(),
+            metrics: streams.metrics.clone(),
             overload,
             tracer,
-            transient_events,
-            admission,
-            intake,
-            sessions,
-            live,
-            accounts,
-            read_marks,
+            transient_events: streams.transient_events.clone(),
+            admission: streams.admission.clone(),
+            intake: streams.intake.clone(),
+            sessions: streams.sessions.clone(),
+            live: streams.live.clone(),
+            accounts: streams.accounts.clone(),
+            read_marks: streams.read_marks.clone(),
             streams,
             providers,
             push_tests: Semaphore::new(PUSH_TESTS_CONCURRENT_MAX),
@@ -348,7 +336,9 @@ impl Gateway {
         if meta.is_read_only() && !is_read {
             return Err(Failure::standby());
         }
-        // Such a call would wait for its shard, and run there before a demotion or the ledger does.
+        // This node does not know yet whether a standby has taken over. An admitted call would wait
+        // for its shard, and could run there before a demotion, or before the erasures and bans
+        // after a restore.
         if (is_user || !is_read || !meta.exists()) && self.awaits_role.load(Ordering::Acquire) {
             let message =
                 "this node has not confirmed yet that its cluster is the primary; try again";

@@ -71,8 +71,10 @@ fn position_after(hits: &[NameHit]) -> NamePosition {
 }
 
 impl Gateway {
-    /// Like [`Gateway::search_name_index`], but the best hits of a page come first. The first page
-    /// also has the whole names of later slots: no longer query finds Jo among many Johns.
+    /// Like [`Gateway::search_name_index`], but the best hits of a page come first.
+    ///
+    /// The first page also has the hits of later slots whose whole name is the query. Otherwise a
+    /// user named Jo would be hard to find: each query that matches Jo matches all Johns, too.
     pub(crate) async fn search_names_by_rank(
         &self,
         search: &NameSearch,
@@ -87,10 +89,14 @@ impl Gateway {
             after,
             mut whole_through,
         } = position.unwrap_or_default();
+
         let (mut hits, mut next) = self
             .search_name_index(search, after, limit, deadline)
             .await?;
+
+        // The first page has already returned the whole names through `whole_through`.
         hits.retain(|hit| hit.key > whole_through.0 || !is_whole(hit));
+
         let mut later = Vec::new();
         if seeks_whole_names && let Some(rest) = next.clone() {
             let search = NameSearch {
@@ -102,6 +108,8 @@ impl Gateway {
                 .await?
                 .0;
         }
+
+        // Whole names take the places of other hits, which move to the next page.
         if !later.is_empty() {
             let (mut whole, mut others): (Vec<_>, Vec<_>) = hits.into_iter().partition(is_whole);
             whole.append(&mut later);
@@ -112,6 +120,7 @@ impl Gateway {
             whole.append(&mut others);
             hits = whole;
         }
+
         hits.sort_by_cached_key(|hit| query.rank(name_of(hit)));
         let next = next.map(|after| RankedPosition {
             after,
@@ -132,6 +141,7 @@ impl Gateway {
         let mut start = slot_of(&position.0).map_or(0, |slot| slot.0);
         let has_two_lists = search.index == NameIndex::Profiles { by_default: true };
         let lists = 1 + usize::from(has_two_lists);
+
         for count in ROUND_SLOTS {
             let end = SLOTS.min(start + count);
             let slots = SlotRange {
@@ -139,6 +149,7 @@ impl Gateway {
                 last: Slot(end - 1),
             };
             work::add(work::price(SEEK_PRICE, lists * usize::from(end - start)));
+
             // One more hit tells whether there is a next page.
             let (after, wanted) = (position.0.clone(), limit - hits.len() + 1);
             let ask = |slots| {
@@ -150,6 +161,7 @@ impl Gateway {
                 };
                 self.query(query, deadline)
             };
+
             for page in self.router.ask_range(slots, deadline, ask).await? {
                 for hit in page.items {
                     bytes += hit.bytes();
@@ -164,6 +176,7 @@ impl Gateway {
                     return Ok((hits, Some(NamePosition(key))));
                 }
             }
+
             if end == SLOTS {
                 break;
             }

@@ -74,6 +74,7 @@ impl ReadMarks {
             let (read_seq, unread) = (mark.seq.0, 0);
             return Ok((v1::MarkReadResponse { read_seq, unread }, None));
         };
+
         let is_private = mark.is_private || marked.hides_receipts;
         // Direct conversations have no events during a block. In groups, a user who blocks too many
         // users to name them gives no live receipts.
@@ -92,6 +93,7 @@ impl ReadMarks {
             },
             except: blocked.filter(|_| !is_private),
         };
+
         let pending = if may_start_expiry {
             self.store_receipt(receipt, deadline).await?;
             None
@@ -99,11 +101,13 @@ impl ReadMarks {
             // A private receipt does nothing but start expiries.
             (!is_private).then_some(receipt)
         };
+
         let state = conversation_state(&mark.conversation, &marked.state);
         let (read_seq, mut unread) = (state.read_seq, state.unread);
         if marked.state.row.timeline_only_through != Seq(0) {
             unread += self.unread_outside_inbox(mark, read_seq, deadline).await?;
         }
+
         if let Some(transient_events) = &self.transient_events {
             let read = v1::ReadPosition {
                 user_id: mark.user.as_str().to_owned(),
@@ -152,6 +156,7 @@ impl ReadMarks {
         let verified_end = check.as_ref().ok().map(|check| check.last_seq);
         let found = check.as_ref().ok().filter(|check| seq <= check.last_seq);
         let may_start_expiry = found.is_none_or(|found| found.awaits_readers);
+
         let command = MarkRead {
             user: mark.user.clone(),
             conversation: mark.conversation.clone(),
@@ -167,6 +172,7 @@ impl ReadMarks {
         } else {
             router.command(&command, deadline).await?
         };
+
         match result {
             Ok(marked) => Ok(Some((marked, may_start_expiry))),
             Err(CommandError::ConversationNotFound)

@@ -1,5 +1,6 @@
-//! Sends streams to other nodes for balance, proximity or a canary. The [`Scheduler`] decides; this
-//! module gives it the streams and the reports of the other nodes, and executes its plans.
+//! Sends streams to other nodes: to even out the load, to bring a client nearer, or for a canary (a
+//! node that tries a new release). The [`Scheduler`] decides. This module gives it the streams and
+//! the reports of the other nodes, and executes its plans.
 //!
 //! Owner of the state: the mutex around the scheduler. No session is locked while it is held.
 
@@ -97,13 +98,16 @@ impl Redirects {
         self.scheduler.lock().set_measured(number, proximity);
     }
 
-    /// The nodes for a client's `Welcome`. It measures one of each zone, unless that has no use.
+    /// The nodes for a client's `Welcome`. The client must measure the round trip to one node of
+    /// each zone, unless it is pinned, has a preference, or there is only one zone.
     pub fn nodes(&self, client: &Client) -> Vec<v1::NodeAddress> {
         let mut nodes: Vec<_> = {
             let scheduler = self.scheduler.lock();
             scheduler.nodes_for(client).filter_map(address).collect()
         };
         nodes.shuffle(&mut rand::rng());
+
+        // One node of each zone comes first.
         let (mut listed, mut rest) = (Vec::<v1::NodeAddress>::new(), Vec::new());
         for node in nodes {
             if listed.len() < NODES_LISTED_MAX && listed.iter().all(|one| one.zone != node.zone) {
@@ -115,6 +119,7 @@ impl Redirects {
         if listed.len() > 1 && !client.is_pinned && client.proximity == Proximity::ANY {
             listed.iter_mut().for_each(|node| node.measure = true);
         }
+
         listed.append(&mut rest);
         listed.truncate(NODES_LISTED_MAX);
         listed

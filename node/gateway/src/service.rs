@@ -131,6 +131,8 @@ impl Dispatcher {
         let is_chat = method.is_of(CHAT);
         let user = named_user(call.head.headers()).filter(|_| is_chat);
         let began = Instant::now();
+
+        // The ids at the start of the request are kept, for the list of recent errors.
         let mut start = Vec::new();
         let answer = match message.await {
             Ok(request) => {
@@ -141,6 +143,7 @@ impl Dispatcher {
             }
             Err(status) => Err(status),
         };
+
         let metrics = &self.gateway.metrics;
         match &answer {
             _ if method.is_of(ADMIN) => {}
@@ -187,8 +190,11 @@ impl Dispatcher {
                 None => Box::pin(ready(Err(unknown_call().into()))),
             };
         }
+
         let gateway = self.gateway.clone();
         let key = KeyHeaders::of(&gateway, method, head.headers());
+
+        // A call of `Backend` or `Moderation`.
         if !method.is_of(CHAT) {
             return Box::pin(async move {
                 tenants::check_backend_call(gateway.limits.tenancy, method, &request)?;
@@ -196,7 +202,7 @@ impl Dispatcher {
                 let call = backend::Call {
                     deadline: deadline(timeout, gateway.limits.op_timeout),
                     gateway,
-                    by: caller,
+                    caller,
                 };
                 match keyed.transpose()? {
                     Some(keyed) => keyed.run(call.start(method, request)).await,
@@ -204,6 +210,7 @@ impl Dispatcher {
                 }
             });
         }
+
         let user = unary::user_of(head.headers());
         Box::pin(async move {
             pay_request(meter.as_ref(), method, &request)?;
@@ -215,6 +222,7 @@ impl Dispatcher {
             if let Some(keyed) = keyed.transpose()? {
                 call = Box::pin(keyed.run_for_user(timeout, call));
             }
+
             let answer = match meter {
                 Some(meter) => meter.run(method, call).await??,
                 None => call.await?,
@@ -282,6 +290,7 @@ impl Dispatcher {
             }
             Ok((caller, meter))
         });
+
         admitted.map_err(|failure| {
             let caller = request.extensions().get::<Caller>();
             rejections::record_unadmitted(caller, request, &failure);

@@ -1,4 +1,5 @@
-//! Keeps each call and frame within the tenant of its user (decision 0125).
+//! Keeps each call and frame within the tenant of its user (decision 0125). A tenant is a prefix of
+//! ids: with the separator `.`, the user `acme.ann` may name only ids that begin with `acme.`.
 //!
 //! The check reads only the request, so its answer does not tell whether an id exists. It finds the
 //! ids by the names of their fields, at any depth.
@@ -143,6 +144,8 @@ pub(crate) fn check_backend_call(
     if tenancy.separator().is_none() || method.is_read() {
         return Ok(());
     }
+
+    // First pass: each id must have a tenant. Note that of the conversation.
     let (input, mut of_conversation) = (method.descriptor().input(), None);
     for_each_text(&input, encoded, 0, &mut |name, text| {
         for id in ids_of(Field::named(name), text) {
@@ -154,6 +157,7 @@ pub(crate) fn check_backend_call(
         Ok(())
     })?;
     for_each_text(&input, encoded, 0, &mut |name, text| {
+        // Second pass: all ids must be in the conversation's tenant, if the call names one.
         let tenant = of_conversation.filter(|_| Field::named(name).is_some());
         tenant.map_or(Ok(()), |tenant| check_field(tenant, name, text))
     })

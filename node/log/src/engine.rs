@@ -66,6 +66,7 @@ impl<E: LogEntry> LogEngine<E> {
             .into_iter()
             .map(|(id, written)| (id, Group::recovered(id, written)));
         let groups: HashMap<GroupId, Arc<Group<E>>> = groups.collect();
+
         let shared = Arc::new(Shared {
             queue: Queue::new(options.queue_bytes_max),
             poison: Arc::new(Poison::new(Arc::clone(&options.on_fatal))),
@@ -73,6 +74,7 @@ impl<E: LogEntry> LogEngine<E> {
             counters: Counters::default(),
             groups: Mutex::new(groups.clone()),
         });
+
         let writer = Writer::new(Arc::clone(&shared), &options, recovered.files, groups)?;
         let writer = std::thread::Builder::new()
             .name("carillon-log".to_owned())

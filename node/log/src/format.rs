@@ -234,6 +234,7 @@ pub(crate) fn split_entry(payload: &[u8]) -> Option<(GroupId, u64, &[u8])> {
     ))
 }
 
+/// Writes the length plus one, and the bytes. A length field of 0 means `None`.
 fn put_optional(buffer: &mut BytesMut, value: Option<&Bytes>) {
     match value {
         Some(bytes) => {
@@ -267,6 +268,7 @@ impl Record {
             Record::Remove => KIND_REMOVE,
             Record::Checkpoint(_) => KIND_CHECKPOINT,
         };
+
         buffer.put_u8(kind);
         buffer.put_u32_le(group.0);
         match self {
@@ -424,6 +426,10 @@ impl BatchBuffer {
 
     /// Completes the batch and returns its bytes.
     pub(crate) fn finish(&mut self, sequence: u64, durable: Position) -> &[u8] {
+        debug_assert!(
+            self.base.is_multiple_of(SECTOR_BYTES),
+            "a batch shares no sector with an older one"
+        );
         let body_len = self.buffer.len() - BATCH_HEADER_BYTES;
         let mut header = [0; BATCH_HEADER_BYTES];
         let mut fields = &mut header[8..];
@@ -436,6 +442,7 @@ impl BatchBuffer {
         header[..4].copy_from_slice(&BATCH_MAGIC.to_le_bytes());
         header[4..8].copy_from_slice(&crc.to_le_bytes());
         self.buffer[..BATCH_HEADER_BYTES].copy_from_slice(&header);
+
         let padded = self.buffer.len().next_multiple_of(SECTOR_BYTES as usize);
         self.buffer.resize(padded, 0);
         &self.buffer

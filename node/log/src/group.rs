@@ -1,4 +1,8 @@
-//! The state of one Raft group's log.
+//! The state of one Raft group's log as readers see it, with the changes that still wait for the disk.
+//!
+//! The log has the entries `first..next`. The newest of them, the *tail*, are in memory. For example,
+//! with `first` 10, `tail_first` 90, `durable_next` 98 and `next` 100, the entries 10 to 89 are only on
+//! disk, and 98 and 99 only in memory.
 //!
 //! The group's lock protects the state. Invariants: `first ≤ tail_first ≤ next` and
 //! `first ≤ durable_next`. Entries from `tail_first` on are in memory. Entries before `tail_first`
@@ -21,7 +25,9 @@ pub(crate) struct Group<E> {
 }
 
 pub(crate) struct GroupState<E> {
+    /// The index of the first entry.
     pub(crate) first: u64,
+    /// The index of `tail[0]`.
     pub(crate) tail_first: u64,
     pub(crate) tail: VecDeque<E>,
     pub(crate) tail_bytes: u64,
@@ -32,8 +38,10 @@ pub(crate) struct GroupState<E> {
     pub(crate) generation: u64,
     pub(crate) vote: Option<Bytes>,
     pub(crate) committed: Option<Bytes>,
+    /// The last purged index, and its log id.
     pub(crate) purged: Option<(u64, Bytes)>,
     removed: bool,
+    /// The state on disk, which follows the state above.
     pub(crate) written: WrittenState,
 }
 
@@ -69,6 +77,25 @@ impl<E: LogEntry> GroupState<E> {
         self.removed
     }
 
+    fn debug_check(&self) {
+        debug_assert!(
+            self.first <= self.tail_first,
+            "no purged entry is in memory"
+        );
+        debug_assert!(
+            self.tail_first <= self.durable_next,
+            "an entry leaves memory only after it is durable"
+        );
+        debug_assert!(
+            self.durable_next <= self.next() || self.removed,
+            "only entries of the log count as durable"
+        );
+        debug_assert!(
+            self.tail_bytes == 0 || !self.tail.is_empty(),
+            "`tail_bytes` counts the entries in memory"
+        );
+    }
+
     fn push(&mut self, entry: E, counters: &Counters) {
         let bytes = entry.weight_bytes() as u64;
         self.tail_bytes += bytes;
@@ -76,8 +103,9 @@ impl<E: LogEntry> GroupState<E> {
         self.tail.push_back(entry);
     }
 
-    fn forget(&mut self, entry: Option<E>, counters: &Counters) -> u64 {
-        let bytes = entry.map_or(0, |entry| entry.weight_bytes() as u64);
+    /// Subtracts an entry that has left the tail from the memory in use. Returns its bytes.
+    fn uncount(&mut self, entry: &E, counters: &Counters) -> u64 {
+        let bytes = entry.weight_bytes() as u64;
         self.tail_bytes -= bytes;
         counters.memory_tail_bytes.fetch_sub(bytes, Relaxed);
         bytes
@@ -93,6 +121,8 @@ impl<E: LogEntry> GroupState<E> {
         let Some(start) = entries.first().map(LogEntry::index) else {
             return Ok(());
         };
+
+        // An empty log may begin at any index that is not purged.
         let empty = self.first == self.next();
         if !empty || start < self.first {
             self.require_index(id, self.next(), start)?;
@@ -100,12 +130,14 @@ impl<E: LogEntry> GroupState<E> {
         for (expected, entry) in (start..).zip(entries) {
             self.require_index(id, expected, entry.index())?;
         }
+
         if empty {
             (self.first, self.tail_first, self.durable_next) = (start, start, start);
         }
         entries
             .iter()
             .for_each(|entry| self.push(entry.clone(), counters));
+        self.debug_check();
         Ok(())
     }
 
@@ -127,12 +159,13 @@ impl<E: LogEntry> GroupState<E> {
             .clamp(self.first, self.next());
         while self.next() > next {
             match self.tail.pop_back() {
-                Some(entry) => _ = self.forget(Some(entry), counters),
+                Some(entry) => _ = self.uncount(&entry, counters),
                 None => self.tail_first = next,
             }
         }
         self.durable_next = self.durable_next.min(next);
         self.generation += 1;
+        self.debug_check();
     }
 
     pub(crate) fn purge(&mut self, through: u64, log_id: Bytes, counters: &Counters) {
@@ -140,7 +173,7 @@ impl<E: LogEntry> GroupState<E> {
         while self.tail_first < self.first {
             match self.tail.pop_front() {
                 Some(entry) => {
-                    self.forget(Some(entry), counters);
+                    self.uncount(&entry, counters);
                     self.tail_first += 1;
                 }
                 None => self.tail_first = self.first,
@@ -148,6 +181,7 @@ impl<E: LogEntry> GroupState<E> {
         }
         self.durable_next = self.durable_next.max(self.first);
         self.purged = Some((through, log_id));
+        self.debug_check();
     }
 
     pub(crate) fn remove(&mut self, counters: &Counters) {
@@ -162,10 +196,11 @@ impl<E: LogEntry> GroupState<E> {
 
     /// Records that a change is durable. The change was made visible in `generation` and ended the
     /// log at `next`.
-    pub(crate) fn durable(&mut self, generation: u64, next: u64) {
+    pub(crate) fn mark_durable(&mut self, generation: u64, next: u64) {
         if self.generation == generation {
             self.durable_next = self.durable_next.max(next);
         }
+        self.debug_check();
     }
 
     pub(crate) fn publish_vote(&mut self, vote: Bytes) {
@@ -192,7 +227,11 @@ impl<E: LogEntry> GroupState<E> {
             let Some(entry) = self.tail.pop_front() else {
                 return;
             };
-            freed += self.forget(Some(entry), counters);
+            debug_assert!(
+                self.written.location(self.tail_first).is_some(),
+                "an evicted entry can be read from disk"
+            );
+            freed += self.uncount(&entry, counters);
             self.tail_first += 1;
         }
     }

@@ -201,7 +201,13 @@ impl<E> Queue<E> {
             self.work.wait(&mut waiting);
         }
         waiting.writer_waiting = false;
+
         let dequeued_bytes: u64 = waiting.requests.iter().map(Request::queue_bytes).sum();
+        debug_assert_eq!(
+            self.bytes.load(Relaxed),
+            dequeued_bytes,
+            "`bytes` counts the waiting requests"
+        );
         self.bytes.fetch_sub(dequeued_bytes, Relaxed);
         if requests.is_empty() {
             std::mem::swap(requests, &mut waiting.requests);
@@ -211,6 +217,7 @@ impl<E> Queue<E> {
         if !requests.is_empty() || waiting.closed {
             committed.extend(waiting.committed.drain().map(|(_, committed)| committed));
         }
+
         if waiting.callers_waiting > 0 {
             self.space.notify_all();
         }

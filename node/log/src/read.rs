@@ -27,6 +27,7 @@ struct Run {
 }
 
 impl Run {
+    /// Whether the record follows closely enough to be read with the same call.
     fn takes(&self, location: Location) -> bool {
         let offset = u64::from(location.offset);
         self.file.number() == location.segment
@@ -46,6 +47,8 @@ pub(crate) fn entries<E: LogEntry>(
     shared.poison.check()?;
     let state = group.state.lock();
     let range = range.start.max(state.first)..range.end.min(state.next());
+
+    // Plan the reads of the entries that are only on disk.
     let mut bytes = 0;
     let mut runs: Vec<Run> = Vec::new();
     for index in range.start..range.end.min(state.tail_first) {
@@ -71,6 +74,8 @@ pub(crate) fn entries<E: LogEntry>(
             }),
         }
     }
+
+    // Take the rest from memory.
     let mut newest = Vec::new();
     for index in range.start.max(state.tail_first)..range.end {
         let entry = &state.tail[(index - state.tail_first) as usize];
@@ -81,6 +86,8 @@ pub(crate) fn entries<E: LogEntry>(
         bytes += entry_bytes;
         newest.push(entry.clone());
     }
+
+    // The writer needs the lock, so the disk is read without it.
     drop(state);
     if runs.is_empty() {
         return Ok(newest);

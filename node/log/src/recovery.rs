@@ -3,8 +3,8 @@
 //! Recovery replays the batches, starting with the oldest segment. If no batch follows the first
 //! damaged one, a crash interrupted that write. Recovery then drops and zeroes the rest, because
 //! the log never reported it as durable. If a later batch exists, the damaged position was durable
-//! before that batch was written. Recovery then rejects the log as corrupt. So it does if the log
-//! ends before its watermark.
+//! before that batch was written. Recovery then rejects the log as corrupt. It also rejects a log
+//! that ends before its watermark, the separately stored number of the last durable batch.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{File, TryLockError};
@@ -46,12 +46,66 @@ pub(crate) fn recover(options: &LogOptions) -> Result<RecoveredLog, LogError> {
     crate::directory::create(dir).map_err(LogError::io("create", dir))?;
     let lock = DirLock::acquire(dir)?;
     let files = open_segments(dir)?;
+
     let mut replay = Replay::default();
+    let segments = replay_segments(&files, &mut replay)?;
+
+    // Only the watermark tells a lost end from an interrupted write. Check it before changing a segment.
+    let (found, durable) = (replay.sequence, watermark::read(dir)?);
+    if found < durable && !options.accepts_lost_end {
+        let last = segments.last();
+        return Err(LogError::Corrupt {
+            path: last
+                .map_or(dir.as_path(), |(file, _)| file.path())
+                .to_owned(),
+            offset: last.map_or(0, |(_, end)| *end),
+            detail: format!("the log ends with batch {found}, but batch {durable} was durable"),
+        });
+    }
+
+    // Remove what an interrupted write has left after the end of the log.
+    for file in &files[segments.len()..] {
+        remove_unused(
+            file,
+            file.number()
+                == segments
+                    .last()
+                    .map_or(SegmentNumber(1), |(last, _)| last.number().next()),
+        )?;
+    }
+    if let Some((file, end)) = segments.last() {
+        replay.check_complete(file, *end)?;
+        settle_tail(file, replay.last_batch, *end)?;
+    }
+
+    let watermark = WatermarkFile::create(dir, replay.sequence)?;
+    segment::sync_dir(dir)?;
+
+    let next_sequence = replay.sequence + 1;
+    let files = RecoveredFiles {
+        lock,
+        segments,
+        live: replay.live,
+        next_sequence,
+        watermark,
+    };
+    Ok(RecoveredLog {
+        groups: replay.groups,
+        files,
+    })
+}
+
+/// Replays the segments up to the end of the log. Returns each with the end of its batches.
+fn replay_segments(
+    files: &[Arc<SegmentFile>],
+    replay: &mut Replay,
+) -> Result<Vec<(Arc<SegmentFile>, u64)>, LogError> {
     let mut segments: Vec<(Arc<SegmentFile>, u64)> = Vec::new();
     for (at, file) in files.iter().enumerate() {
         let data = file.read_at(0, usize::try_from(file.bytes()?).unwrap_or(usize::MAX))?;
         let oldest = at == 0;
         let end = replay.segment(file, &data, oldest)?;
+
         if let Some(later) = later_batch(file.epoch(), &data, end + SECTOR_BYTES) {
             return Err(damaged(
                 file,
@@ -71,6 +125,7 @@ pub(crate) fn recover(options: &LogOptions) -> Result<RecoveredLog, LogError> {
             }
             break;
         }
+
         let data_end = Position {
             segment: file.number(),
             offset: end,
@@ -80,44 +135,7 @@ pub(crate) fn recover(options: &LogOptions) -> Result<RecoveredLog, LogError> {
         }
         segments.push((Arc::clone(file), end));
     }
-    let (found, durable) = (replay.sequence, watermark::read(dir)?);
-    if found < durable && !options.accepts_lost_end {
-        let last = segments.last();
-        return Err(LogError::Corrupt {
-            path: last
-                .map_or(dir.as_path(), |(file, _)| file.path())
-                .to_owned(),
-            offset: last.map_or(0, |(_, end)| *end),
-            detail: format!("the log ends with batch {found}, but batch {durable} was durable"),
-        });
-    }
-    for file in &files[segments.len()..] {
-        remove_unused(
-            file,
-            file.number()
-                == segments
-                    .last()
-                    .map_or(SegmentNumber(1), |(last, _)| last.number().next()),
-        )?;
-    }
-    if let Some((file, end)) = segments.last() {
-        replay.check_complete(file, *end)?;
-        settle_tail(file, replay.last_batch, *end)?;
-    }
-    let watermark = WatermarkFile::create(dir, replay.sequence)?;
-    segment::sync_dir(dir)?;
-    let next_sequence = replay.sequence + 1;
-    let files = RecoveredFiles {
-        lock,
-        segments,
-        live: replay.live,
-        next_sequence,
-        watermark,
-    };
-    Ok(RecoveredLog {
-        groups: replay.groups,
-        files,
-    })
+    Ok(segments)
 }
 
 fn damaged(file: &SegmentFile, offset: u64, detail: String) -> LogError {
@@ -288,12 +306,15 @@ impl Replay {
             let Some(records) = format::decode_batch(epoch, &header, batch) else {
                 break;
             };
+
+            // The batches before the oldest segment are deleted, so its first batch may have any number.
             let first = offset == DATA_START;
             let unknown = oldest && first && file.number() != SegmentNumber(1);
             if !unknown && header.sequence != self.sequence + 1 {
                 let detail = format!("batch {} follows batch {}", header.sequence, self.sequence);
                 return Err(damaged(file, offset, detail));
             }
+
             for (at, len) in records {
                 let payload = &batch[at + RECORD_HEADER_BYTES..at + RECORD_HEADER_BYTES + len];
                 let at = offset + at as u64;
@@ -312,6 +333,7 @@ impl Replay {
                     ));
                 }
             }
+
             self.sequence = header.sequence;
             self.last_batch = offset;
             offset += header.batch_bytes();

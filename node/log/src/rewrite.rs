@@ -65,6 +65,7 @@ impl<E: LogEntry> Rewrite<E> {
             else {
                 continue;
             };
+
             let payload = self.source.read_payload(source)?;
             let (_, _, encoded) =
                 format::split_entry(&payload).ok_or_else(|| LogError::Corrupt {
@@ -72,6 +73,7 @@ impl<E: LogEntry> Rewrite<E> {
                     offset: u64::from(source.offset),
                     detail: format!("expected entry {index} of group {}", group.id),
                 })?;
+
             let location = batch.record(|buffer| {
                 format::put_entry_prefix(buffer, group.id, index, true);
                 buffer.put_slice(encoded);
@@ -83,6 +85,7 @@ impl<E: LogEntry> Rewrite<E> {
                 location,
             });
         }
+
         while self
             .pending
             .front()

@@ -35,6 +35,7 @@ impl LogScrub {
             // The writer has disposed of the segments before it.
             return Ok(Some(self.at_start_of(&file)));
         }
+
         let corrupt = |offset, detail: &str| LogError::Corrupt {
             path: file.path().to_owned(),
             offset,
@@ -49,9 +50,12 @@ impl LogScrub {
         if !file.path().exists() && is_in_use() == Some(file.number()) {
             return Err(corrupt(0, "the segment is missing"));
         }
+
         let end = self.position.offset.saturating_add(bytes_max);
         while self.position.offset < end {
             let Some(header) = batch_at(&file, self.position.offset)? else {
+                // This is the segment's end if the next segment says so, or has been disposed of.
+                // Otherwise a batch is damaged.
                 let next = segments.first_from(file.number().next());
                 let next = next.filter(|next| {
                     let first = batch_at(next, DATA_START).ok().flatten();

@@ -67,6 +67,7 @@ impl SegmentFile {
             }
             None => create_zeroed(&preparing, bytes, pause)?,
         };
+
         let epoch = Epoch {
             number,
             salt: RandomState::new().build_hasher().finish(),
@@ -74,6 +75,7 @@ impl SegmentFile {
         file.write_all_at(&epoch.encode_segment_header(), 0)
             .and_then(|()| file.sync_all())
             .map_err(LogError::io("write the header of", &preparing))?;
+
         let path = path(dir, number, SEGMENT_SUFFIX);
         std::fs::rename(&preparing, &path).map_err(LogError::io("rename", &preparing))?;
         sync_dir(dir)?;
@@ -103,6 +105,7 @@ impl SegmentFile {
         }
         file.read_exact_at(&mut sector, 0)
             .map_err(LogError::io("read", &path))?;
+
         match format::decode_segment_header(&sector) {
             Ok(epoch) if epoch.number == number => Ok(SegmentFile { file, path, epoch }),
             Ok(_) => Err(damaged("the header belongs to a segment of another number")),

@@ -84,6 +84,7 @@ impl<E: LogEntry> Writer<E> {
             .for_each(|(file, _)| shared.segments.insert(Arc::clone(file)));
         let (active, offset) = segments.pop().expect("at least one segment");
         allocator.prepare(active.number().next())?;
+
         let writer = Writer {
             shared,
             allocator,
@@ -129,6 +130,8 @@ impl<E: LogEntry> Writer<E> {
                 source,
             })
         });
+
+        // After a failure, all waiting requests get the error.
         if let Err(error) = outcome {
             self.shared.poison.set(&error);
             self.shared.queue.close();
@@ -144,6 +147,8 @@ impl<E: LogEntry> Writer<E> {
         self.allocator.stop();
     }
 
+    /// Writes batches until the queue is closed. `backlog` and `writing` belong to the caller, which
+    /// fails their requests after an error or a panic.
     fn serve(
         &mut self,
         backlog: &mut VecDeque<Request<E>>,
@@ -157,18 +162,26 @@ impl<E: LogEntry> Writer<E> {
                     .queue
                     .dequeue(backlog, &mut committed, self.rewrite.is_none());
             self.shared.poison.check()?;
+
             while !backlog.is_empty() {
                 writing.extend(backlog.drain(..self.batch_len(backlog)));
-                let ride = if backlog.is_empty() {
+                // Committed values join the last batch, so they never reach the disk before their
+                // entries.
+                let values = if backlog.is_empty() {
                     std::mem::take(&mut committed)
                 } else {
                     Vec::new()
                 };
-                self.write(writing, ride)?;
+                self.write(writing, values)?;
             }
             if queue_state == QueueState::Closed {
                 return self.close(writing, committed);
             }
+            debug_assert!(
+                committed.is_empty(),
+                "committed values are written with the requests that were queued before them"
+            );
+
             if let Some(step) = self.shared.queue.take_rewrite_step() {
                 self.run_rewrite_step(step)?;
             }
@@ -220,6 +233,7 @@ impl<E: LogEntry> Writer<E> {
             self.hurried = true;
             self.allocator.hurry();
         }
+
         self.batch.start(self.active.epoch(), self.offset);
         requests.iter().for_each(|request| self.encode(request));
         committed
@@ -239,11 +253,14 @@ impl<E: LogEntry> Writer<E> {
             .counters
             .requests
             .fetch_add(requests.len() as u64, Relaxed);
+
+        // The batch is durable now.
         for request in requests.iter_mut() {
             self.publish(request);
             request.complete(Ok(()));
         }
         requests.clear();
+
         self.finish_moves(moved);
         self.evict();
         self.reclaim()
@@ -267,6 +284,7 @@ impl<E: LogEntry> Writer<E> {
             self.groups.insert(id, Arc::clone(&request.group));
         }
         let mut put = |record: Record| _ = batch.record(|buffer| record.put(buffer, id));
+
         match &request.operation {
             Operation::Append { entries, .. } => {
                 for entry in entries {
@@ -334,13 +352,13 @@ impl<E: LogEntry> Writer<E> {
                         .group
                         .state
                         .lock()
-                        .durable(*generation, last.index() + 1);
+                        .mark_durable(*generation, last.index() + 1);
                 }
             }
             Operation::Truncate {
                 next, generation, ..
             } => {
-                request.group.state.lock().durable(*generation, *next);
+                request.group.state.lock().mark_durable(*generation, *next);
             }
             Operation::Vote(vote) => request.group.state.lock().publish_vote(vote.clone()),
             Operation::Purge { .. } | Operation::Remove => {}
@@ -349,9 +367,18 @@ impl<E: LogEntry> Writer<E> {
 
     /// Writes the batch to the end of the active segment and syncs the segment.
     fn write_batch(&mut self) -> Result<(), LogError> {
+        debug_assert!(
+            if self.durable.segment == self.active.number() {
+                self.durable.offset == self.offset
+            } else {
+                self.durable.segment.next() == self.active.number() && self.offset == DATA_START
+            },
+            "a write starts where the previous, durable one has ended"
+        );
         let data = self.batch.finish(self.next_sequence, self.durable);
         let file = &self.active;
         let point = |name| failpoint::hit_io(name).map_err(LogError::io("write to", file.path()));
+
         point("log.before_write")?;
         if let Some(action) = failpoint::due("log.after_partial_write") {
             file.write_at(&data[..data.len() / 2], self.offset)?;
@@ -362,6 +389,7 @@ impl<E: LogEntry> Writer<E> {
         file.write_at(data, self.offset)?;
         point("log.after_write")?;
         point("log.before_sync")?;
+
         let begun = Instant::now();
         file.sync()?;
         self.shared.counters.syncs.observe(begun.elapsed(), 1);
@@ -370,6 +398,7 @@ impl<E: LogEntry> Writer<E> {
             .counters
             .bytes
             .fetch_add(data.len() as u64, Relaxed);
+
         self.watermark.set(self.next_sequence)?;
         let durable_sequence = &self.shared.counters.durable_sequence;
         durable_sequence.store(self.next_sequence, Release);
@@ -394,6 +423,7 @@ impl<E: LogEntry> Writer<E> {
             self.batch
                 .record(|buffer| Record::Checkpoint(checkpoint).put(buffer, *id));
         }
+
         self.shared.segments.insert(Arc::clone(&file));
         let full = std::mem::replace(&mut self.active, file);
         self.sealed.push_back(SealedSegment {
@@ -403,6 +433,7 @@ impl<E: LogEntry> Writer<E> {
         self.offset = DATA_START;
         self.hurried = false;
         self.write_batch()?;
+
         self.shared.counters.rotations.fetch_add(1, Relaxed);
         self.shared
             .counters
@@ -464,14 +495,21 @@ impl<E: LogEntry> Writer<E> {
         if self.rewrite.as_ref().is_some_and(Rewrite::is_done) {
             self.rewrite = None;
         }
+
         while self.rewrite.is_none()
             && let Some(oldest) = self
                 .sealed
                 .pop_front_if(|oldest| self.live.of(oldest.file.number()) == 0)
         {
+            debug_assert!(
+                self.durable.segment == self.active.number() && self.durable.offset > DATA_START,
+                "a segment is deleted only after a later checkpoint is durable"
+            );
             self.shared.segments.remove(oldest.file.number());
             self.allocator.dispose(oldest.file)?;
         }
+
+        // A requested rewrite of the whole log is done when no segment from before it is left.
         let first = self
             .sealed
             .front()
@@ -481,6 +519,7 @@ impl<E: LogEntry> Writer<E> {
             self.allocator.set_recycling(true)?;
             self.allocator.confirm(done)?;
         }
+
         if self.rewrite.is_none()
             && let Some(oldest) = self.sealed.front()
         {

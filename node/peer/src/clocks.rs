@@ -1,4 +1,6 @@
-//! Asks the reference nodes for their clocks over the relay links, and answers such requests.
+//! Compares this node's clock with those of the *reference nodes*, the voters of the meta group. It asks them
+//! over the relay links, and answers such requests. `carillon_clock` derives the cluster time from the
+//! answers.
 //!
 //! Frame bodies are little-endian i64 milliseconds. A request has the monotonic clock of its
 //! sender. The answer repeats it, then has the wall clock and, if it is confirmed, the cluster

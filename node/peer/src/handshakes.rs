@@ -1,5 +1,9 @@
-//! Exchanges handshakes when a link connects, and watermarks while it runs. See
-//! `carillon_routing::watermarks`, which has the state.
+//! Exchanges handshakes when a link connects, and watermarks while it runs. They detect a node that runs from
+//! an old copy of its disk, and two processes that run as the same node.
+//!
+//! A node's *watermark* is the number of the last durable batch of its log, with the id of the process that
+//! wrote it. Its peers remember the last one that they have seen, and show it in the handshake.
+//! `carillon_routing::watermarks` has that state.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -97,12 +97,15 @@ impl Peers {
         let mut changes = self.cluster.watch_meta();
         loop {
             let meta = changes.borrow_and_update().clone();
+
+            // Until this node has the cluster's map, it uses the peers that its identity lists.
             if meta.map.nodes.is_empty() {
                 self.identity
                     .peers()
                     .keys()
                     .for_each(|peer| self.add(*peer));
             }
+
             // A node that lost its disk and returned at its old address has a new id. The old id
             // has no links.
             let is_current =
@@ -118,8 +121,9 @@ impl Peers {
                     .filter(|peer| !is_current(*peer))
                     .for_each(|peer| self.remove(peer));
                 let is_removed = |peer| peer < meta.next_node_id && meta.map.node(peer).is_none();
-                self.watermarks.forget(is_removed);
+                self.watermarks.remove_peers(is_removed);
             }
+
             if changes.changed().await.is_err() {
                 return;
             }
@@ -166,27 +170,27 @@ impl Peers {
     /// Keeps a link to a peer connected, at its current address, until the peer leaves the cluster.
     async fn dial(self: Arc<Self>, kind: LinkKind, link: Arc<Link>) {
         let peer = link.peer();
-        let mut waits = 0;
+        let mut attempts = 0;
         let mut reported = String::new();
         while let Some(address) = self.identity.peer_address(peer, &self.cluster.meta()) {
             match self.connect(kind, &link, &address).await {
                 Ok((epoch, inbound)) => {
-                    waits = 0;
+                    attempts = 0;
                     reported.clear();
                     self.clone().serve(kind, link.clone(), epoch, inbound).await;
                 }
                 Err(error) => {
                     // The first attempts fail at each restart of the peer.
                     let error = error.root_cause().to_string();
-                    if DIAL_BACKOFF.wait(waits) == DIAL_BACKOFF.max() && error != reported {
+                    if DIAL_BACKOFF.wait(attempts) == DIAL_BACKOFF.max() && error != reported {
                         let peer = peer.0;
                         tracing::warn!(peer, ?kind, address, error, "cannot connect to peer");
                         reported = error;
                     }
                 }
             }
-            tokio::time::sleep(DIAL_BACKOFF.wait(waits)).await;
-            waits += 1;
+            tokio::time::sleep(DIAL_BACKOFF.wait(attempts)).await;
+            attempts += 1;
         }
         tracing::info!(peer = peer.0, ?kind, "closed link: peer left the cluster");
         self.cluster.remove_relay(peer);
@@ -242,7 +246,7 @@ impl Peers {
                 tracing::debug!(peer = peer.0, reason = %end, "Raft link closed");
             }
             LinkKind::Relay => {
-                self.introduce(&link);
+                self.announce_leaderships(&link);
                 self.resubscribe(peer);
                 self.relay(&link, epoch, inbound).await;
             }
@@ -290,7 +294,7 @@ impl Peers {
 
     /// Announces all shards that this node leads. Later ones are announced when this node becomes
     /// leader.
-    fn introduce(&self, link: &Link) {
+    fn announce_leaderships(&self, link: &Link) {
         for replica in self.replicas.all() {
             if let Some(epoch) = replica.leader_epoch() {
                 frames::send_leadership(link, replica.shard(), epoch);
@@ -312,6 +316,7 @@ impl Peers {
         }
     }
 
+    /// Handles the frames of one connection of a relay link, until it ends or is replaced.
     async fn relay(
         &self,
         link: &Arc<Link>,
@@ -338,59 +343,54 @@ impl Peers {
         }
     }
 
+    /// Handles one frame of a relay link.
     fn on_frame(&self, link: &Arc<Link>, frame: carillon_raft::Frame) {
-        let make = match frame.kind {
-            frames::COMMAND => Payload::Command,
-            frames::QUERY => Payload::Query,
-            frames::DELIVER => Payload::Deliver,
-            frames::ANSWER => {
-                match read_attempt_result(frame.body) {
-                    Some(result) => self.router.settle(frame.shard, frame.correlation, result),
-                    None => tracing::error!(
-                        peer = link.peer().0,
-                        "malformed response from peer; the operation will time out"
-                    ),
-                }
-                return;
-            }
+        match frame.kind {
+            frames::COMMAND => self.on_operation(link, frame, Payload::Command),
+            frames::QUERY => self.on_operation(link, frame, Payload::Query),
+            frames::DELIVER => self.on_operation(link, frame, Payload::Deliver),
+            frames::ANSWER => match read_attempt_result(frame.body) {
+                Some(result) => self.router.settle(frame.shard, frame.correlation, result),
+                None => tracing::error!(
+                    peer = link.peer().0,
+                    "malformed response from peer; the operation will time out"
+                ),
+            },
+            frames::LEADERSHIP => self.on_leadership(link, frame),
+
             frames::PUSH => {
                 if let Some(push) = ReceivedPush::read(frame.body) {
                     self.sessions.on_push(push.as_push());
                 }
-                return;
             }
             frames::EPHEMERAL | frames::EPHEMERAL_STREAMS => {
                 let sessions = &self.sessions;
                 sessions.on_ephemeral_frame(frame.kind, frame.shard, frame.body);
-                return;
             }
-            frames::STREAMS => return self.sessions.on_streams_frame(link.peer(), frame.body),
-            frames::THROTTLES => return self.router.throttles.record(link.peer(), frame.body),
-            frames::CLOCK_REQUEST => return clocks::on_request(link, frame.body),
-            frames::CLOCK_ANSWER => return clocks::on_answer(link, frame.body),
-            frames::ECHO_REQUEST => return round_trips::on_request(link, frame.body),
-            frames::ECHO_ANSWER => return round_trips::on_answer(link, frame.body),
-            frames::LEADERSHIP => {
-                let mut body = frame.body;
-                let Some(epoch) = LeaderEpoch::read(&mut body) else {
-                    return;
-                };
-                let node = link.peer();
-                if self.cluster.announced(frame.shard, Route { node, epoch }) {
-                    self.router.on_leader_changed(frame.shard);
-                    self.sessions.on_leader_changed(frame.shard);
-                }
-                return;
-            }
+            frames::STREAMS => self.sessions.on_streams_frame(link.peer(), frame.body),
+            frames::THROTTLES => self.router.throttles.record(link.peer(), frame.body),
+
+            frames::CLOCK_REQUEST => clocks::on_request(link, frame.body),
+            frames::CLOCK_ANSWER => clocks::on_answer(link, frame.body),
+            frames::ECHO_REQUEST => round_trips::on_request(link, frame.body),
+            frames::ECHO_ANSWER => round_trips::on_answer(link, frame.body),
             other => {
                 tracing::debug!(
                     peer = link.peer().0,
                     kind = other.0,
                     "ignored frame of unknown kind"
                 );
-                return;
             }
-        };
+        }
+    }
+
+    /// Passes an operation of a peer to the local replica of its shard. Answers at once if that fails.
+    fn on_operation(
+        &self,
+        link: &Arc<Link>,
+        frame: carillon_raft::Frame,
+        payload_of: fn(Bytes) -> Payload,
+    ) {
         let mut body = frame.body;
         let Some(epoch) = LeaderEpoch::read(&mut body) else {
             return;
@@ -400,9 +400,22 @@ impl Peers {
             link: link.clone(),
             correlation,
         };
-        let accepted = self.cluster.accept(shard, epoch, &make(body), source);
+        let accepted = self.cluster.accept(shard, epoch, &payload_of(body), source);
         if let Err(error) = accepted {
             send_attempt_result(link, shard, correlation, &Err(error));
+        }
+    }
+
+    /// Records a peer's announcement that it leads a shard.
+    fn on_leadership(&self, link: &Link, frame: carillon_raft::Frame) {
+        let mut body = frame.body;
+        let Some(epoch) = LeaderEpoch::read(&mut body) else {
+            return;
+        };
+        let node = link.peer();
+        if self.cluster.announced(frame.shard, Route { node, epoch }) {
+            self.router.on_leader_changed(frame.shard);
+            self.sessions.on_leader_changed(frame.shard);
         }
     }
 
@@ -413,6 +426,7 @@ impl Peers {
         let Some(address) = self.identity.peer_address(peer, &self.cluster.meta()) else {
             return;
         };
+
         let mut has_exited = false;
         for _ in 0..CONNECT_ATTEMPTS_MAX {
             match tokio::net::TcpStream::connect(&address).await {
@@ -427,13 +441,14 @@ impl Peers {
         if !has_exited {
             return;
         }
+
         tracing::warn!(peer = peer.0, "peer process exited");
         for replica in self.replicas.all() {
             let was_leader = replica.leader().is_some_and(|route| route.node == peer);
             if !was_leader {
                 continue;
             }
-            let turn = self.turn(&replica, peer);
+            let turn = self.election_turn(&replica, peer);
             task::spawn(async move {
                 tokio::time::sleep(ELECTION_TURN * turn).await;
                 if replica.leader().is_some_and(|route| route.node == peer) {
@@ -455,7 +470,7 @@ impl Peers {
     /// The position of this node among the surviving voters of a shard. The order rotates with the
     /// shard, so that each survivor is first for about as many shards. A node with a skewed clock
     /// comes after all others.
-    fn turn(&self, replica: &Replica, dead: NodeId) -> u32 {
+    fn election_turn(&self, replica: &Replica, dead: NodeId) -> u32 {
         let mut survivors: Vec<NodeId> = replica
             .group()
             .status()

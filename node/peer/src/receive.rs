@@ -50,7 +50,7 @@ impl<S: Stream<Item = Result<SnapshotChunk, Status>> + Unpin> Chunks for S {}
 pub async fn read_header(chunks: &mut impl Chunks, from: NodeId) -> Result<SnapshotHeader, Status> {
     let Some(SnapshotChunk {
         part: Some(Part::Header(header)),
-    }) = next(chunks).await?
+    }) = next_chunk(chunks).await?
     else {
         return Err(Status::invalid_argument(
             "a snapshot must begin with its header",
@@ -62,8 +62,8 @@ pub async fn read_header(chunks: &mut impl Chunks, from: NodeId) -> Result<Snaps
             from.0, header.sender_node_id
         )));
     }
-    within("snapshot_files_max", FILES_MAX, header.files.len() as u64)?;
-    within(
+    check_limit("snapshot_files_max", FILES_MAX, header.files.len() as u64)?;
+    check_limit(
         "snapshot_record_bytes_max",
         RECORD_BYTES_MAX,
         header.clock.len() as u64,
@@ -72,13 +72,13 @@ pub async fn read_header(chunks: &mut impl Chunks, from: NodeId) -> Result<Snaps
         if file.size_bytes == 0 {
             return Err(Status::invalid_argument("the snapshot has an empty file"));
         }
-        within("snapshot_file_bytes_max", FILE_BYTES_MAX, file.size_bytes)?;
+        check_limit("snapshot_file_bytes_max", FILE_BYTES_MAX, file.size_bytes)?;
     }
-    within("snapshot_bytes_max", SNAPSHOT_BYTES_MAX, bytes_of(&header))?;
+    check_limit("snapshot_bytes_max", SNAPSHOT_BYTES_MAX, bytes_of(&header))?;
     Ok(header)
 }
 
-fn within(limit: &'static str, max: u64, actual: u64) -> Result<(), Status> {
+fn check_limit(limit: &'static str, max: u64, actual: u64) -> Result<(), Status> {
     if actual > max {
         return Err(Failure::quota_reached(limit, max, actual).into_status());
     }
@@ -103,7 +103,7 @@ fn bytes_of(header: &SnapshotHeader) -> u64 {
     header.files.iter().map(|file| file.size_bytes).sum()
 }
 
-async fn next(chunks: &mut impl Chunks) -> Result<Option<SnapshotChunk>, Status> {
+async fn next_chunk(chunks: &mut impl Chunks) -> Result<Option<SnapshotChunk>, Status> {
     tokio::time::timeout(CHUNK_TIMEOUT, chunks.next())
         .await
         .map_err(|_| {
@@ -112,7 +112,7 @@ async fn next(chunks: &mut impl Chunks) -> Result<Option<SnapshotChunk>, Status>
         .transpose()
 }
 
-fn disk(error: io::Error) -> Status {
+fn disk_error(error: io::Error) -> Status {
     Status::internal(format!("cannot write the snapshot: {error}"))
 }
 
@@ -167,8 +167,8 @@ impl SnapshotInbox {
             all: Arc::clone(&self.reserved_bytes),
         };
         if bytes > 0 {
-            let space = space_bytes(Disk::of(&self.directory).map_err(disk)?);
-            within("snapshot_disk_bytes_max", space, reserved)?;
+            let space = space_bytes(Disk::of(&self.directory).map_err(disk_error)?);
+            check_limit("snapshot_disk_bytes_max", space, reserved)?;
         }
         Ok(reservation)
     }
@@ -186,15 +186,16 @@ impl SnapshotInbox {
             clock: header.clock.clone(),
             slots: slots(header)?,
             merges: merge_state_from_proto(header.merge_state),
-            directory: new_directory(&self.directory, shard).map_err(disk)?,
+            directory: new_directory(&self.directory, shard).map_err(disk_error)?,
         };
         let mut rest = Bytes::new();
         for (index, announced) in header.files.iter().enumerate() {
             let path = received.directory.join(format!("{index:06}.sst"));
-            let file = file(&path, announced, &mut chunks, &mut rest, &mut reservation).await?;
+            let file =
+                receive_file(&path, announced, &mut chunks, &mut rest, &mut reservation).await?;
             received.files.push(file);
         }
-        if !rest.is_empty() || next(&mut chunks).await?.is_some() {
+        if !rest.is_empty() || next_chunk(&mut chunks).await?.is_some() {
             return Err(Status::data_loss(
                 "the snapshot has more data than announced",
             ));
@@ -204,18 +205,18 @@ impl SnapshotInbox {
 }
 
 /// Writes one file. `rest` has received data that is not written yet.
-async fn file(
+async fn receive_file(
     path: &Path,
     announced: &FileHeader,
     chunks: &mut impl Chunks,
     rest: &mut Bytes,
     reservation: &mut SpaceReservation,
 ) -> Result<SnapshotFile, Status> {
-    let mut file = tokio::fs::File::create(path).await.map_err(disk)?;
+    let mut file = tokio::fs::File::create(path).await.map_err(disk_error)?;
     let mut remaining = announced.size_bytes;
     while remaining > 0 {
         if rest.is_empty() {
-            *rest = match next(chunks).await?.and_then(|chunk| chunk.part) {
+            *rest = match next_chunk(chunks).await?.and_then(|chunk| chunk.part) {
                 Some(Part::Data(data)) if !data.is_empty() => data,
                 Some(_) => {
                     return Err(Status::invalid_argument(
@@ -232,11 +233,13 @@ async fn file(
         let length = rest
             .len()
             .min(usize::try_from(remaining).unwrap_or(usize::MAX));
-        file.write_all(&rest.split_to(length)).await.map_err(disk)?;
+        file.write_all(&rest.split_to(length))
+            .await
+            .map_err(disk_error)?;
         reservation.arrived(length as u64);
         remaining -= length as u64;
     }
-    file.sync_all().await.map_err(disk)?;
+    file.sync_all().await.map_err(disk_error)?;
     Ok(SnapshotFile {
         path: path.to_owned(),
         size_bytes: announced.size_bytes,

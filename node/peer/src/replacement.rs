@@ -54,7 +54,7 @@ pub fn shard_that_needs(
     meta: &MetaState,
     statuses: &BTreeMap<NodeId, Option<StatusResponse>>,
 ) -> Option<ShardId> {
-    // A leader still counts a follower for a moment after it has exited.
+    // A leader still counts a follower briefly after it has exited.
     let stays = |other: NodeId| {
         let status = statuses.get(&other).and_then(Option::as_ref);
         let status = status.and_then(|status| status.node.as_ref());

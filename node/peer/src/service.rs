@@ -10,7 +10,7 @@ use carillon_api::{handlers, recent_errors};
 use carillon_backup::{NodeContext, copy_source_file, take_part};
 use carillon_clock as clock;
 use carillon_control::map::{
-    JoinNode, JoinToken, Merge, MergeStep, MetaCommandError, NodeInfo, NodeJoined,
+    JoinNode, JoinToken, Merge, MergeStep, MetaCommandError, MetaState, NodeInfo, NodeJoined,
     SupportedVersions,
 };
 use carillon_control::placement::Zone;
@@ -66,7 +66,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Converts the result of a merge step into a response.
-fn merged(done: Result<(), MergeStepError>) -> Result<MergeResponse, Status> {
+fn merge_response(done: Result<(), MergeStepError>) -> Result<MergeResponse, Status> {
     match done {
         Ok(()) => Ok(MergeResponse {}),
         Err(error @ MergeStepError::Superseded) => {
@@ -74,6 +74,30 @@ fn merged(done: Result<(), MergeStepError>) -> Result<MergeResponse, Status> {
         }
         Err(error) => Err(Status::unavailable(error.to_string())),
     }
+}
+
+/// Checks that the cluster exists, and that a joining node has its name, version and tenancy.
+fn check_fits_cluster(request: &JoinRequest, meta: &MetaState) -> Result<(), Status> {
+    if !meta.exists() {
+        let text = "this node does not belong to a cluster yet; retry";
+        return Err(Status::unavailable(text));
+    }
+    if request.cluster_name != meta.cluster_name {
+        return Err(Status::failed_precondition(format!(
+            "the cluster's name is {:?}, not {:?}; check cluster_name and join.peers",
+            meta.cluster_name, request.cluster_name
+        )));
+    }
+    let (min, max) = (request.cluster_version_min, request.cluster_version_max);
+    if let Some(why) = SupportedVersions::new(min, max).unsupported_reason(meta.cluster_version) {
+        return Err(Status::failed_precondition(why));
+    }
+    let separator = request.tenant_separator.chars().next();
+    let tenancy = separator.and_then(Tenancy::with_separator);
+    if let Some(why) = meta.other_tenancy(tenancy.unwrap_or_default()) {
+        return Err(Status::failed_precondition(why));
+    }
+    Ok(())
 }
 
 type HttpResponse = http::Response<Body>;
@@ -335,26 +359,26 @@ impl PeerService {
         let steps = [MergeStep::Preparing];
         let merge = self.merge(request, &steps, |merge| merge.absorbed_shard_id)?;
         let replica = self.replica(merge.absorbed_shard_id.0)?;
-        merged(replica.prepare_merge(merge.merge_id).await)
+        merge_response(replica.prepare_merge(merge.merge_id).await)
     }
 
     async fn persist_prepared_merge(&self, request: MergeRequest) -> Result<MergeResponse, Status> {
         let steps = [MergeStep::Preparing, MergeStep::Committing];
         let merge = self.merge(request, &steps, |merge| merge.absorbed_shard_id)?;
-        merged(self.node.persist_prepared_merge(&merge).await)
+        merge_response(self.node.persist_prepared_merge(&merge).await)
     }
 
     async fn rollback_merge(&self, request: MergeRequest) -> Result<MergeResponse, Status> {
         let steps = [MergeStep::RollingBack];
         let merge = self.merge(request, &steps, |merge| merge.absorbed_shard_id)?;
         let replica = self.replica(merge.absorbed_shard_id.0)?;
-        merged(replica.rollback_merge(merge.merge_id).await)
+        merge_response(replica.rollback_merge(merge.merge_id).await)
     }
 
     async fn commit_merge(&self, request: MergeRequest) -> Result<MergeResponse, Status> {
         let steps = [MergeStep::Committing];
         let merge = self.merge(request, &steps, |merge| merge.shard_id)?;
-        merged(self.node.commit_merge(&merge).await)
+        merge_response(self.node.commit_merge(&merge).await)
     }
 
     async fn transfer_leader(
@@ -429,26 +453,10 @@ impl PeerService {
 
     async fn join(&self, request: JoinRequest) -> Result<JoinResponse, Status> {
         let meta = self.peers.cluster.meta();
-        if !meta.exists() {
-            let text = "this node does not belong to a cluster yet; retry";
-            return Err(Status::unavailable(text));
-        }
-        if request.cluster_name != meta.cluster_name {
-            return Err(Status::failed_precondition(format!(
-                "the cluster's name is {:?}, not {:?}; check cluster_name and join.peers",
-                meta.cluster_name, request.cluster_name
-            )));
-        }
-        let (min, max) = (request.cluster_version_min, request.cluster_version_max);
-        if let Some(why) = SupportedVersions::new(min, max).unsupported_reason(meta.cluster_version)
-        {
-            return Err(Status::failed_precondition(why));
-        }
-        let separator = request.tenant_separator.chars().next();
-        let tenancy = separator.and_then(Tenancy::with_separator);
-        if let Some(why) = meta.other_tenancy(tenancy.unwrap_or_default()) {
-            return Err(Status::failed_precondition(why));
-        }
+        check_fits_cluster(&request, &meta)?;
+
+        // A node that replaces its damaged data needs no join token. Instead, the other nodes must show
+        // that they do without its old replicas.
         let token = if !request.damage.is_empty() {
             let mut statuses = self.context.calls.statuses().await;
             statuses.insert(self.peers.cluster.me(), Some(self.node.status()));
@@ -457,8 +465,10 @@ impl PeerService {
         } else {
             JoinToken(request.join_token)
         };
+
         let command = JoinNode {
             node: NodeInfo {
+                // The meta group assigns the id.
                 node_id: NodeId(0),
                 identity: request.identity,
                 client_address: request.client_address,
@@ -478,6 +488,7 @@ impl PeerService {
             MetaCommandError::WrongToken => Status::permission_denied(error.to_string()),
             _ => Status::failed_precondition(error.to_string()),
         })?;
+
         let nodes = meta.map.nodes.iter().map(|node| KnownNode {
             node_id: node.node_id.0,
             identity: node.identity.clone(),

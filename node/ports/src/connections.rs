@@ -28,14 +28,15 @@ use crate::credit::{Allowance, Credit};
 /// Maximum number of connections that only one user has used. Beyond it the oldest idle one is
 /// evicted.
 pub const CONNECTIONS_PER_USER_MAX: usize = 64;
-/// A full port evicts idle connections before anonymous ones while at most 1/N of its connections
-/// are anonymous; N is this value. So new clients do not evict each other during their handshakes.
+/// A full port evicts idle connections before anonymous ones while at most one in this many connections is
+/// anonymous. So new clients do not evict each other during their handshakes.
 const ANONYMOUS_PARTS: usize = 8;
 /// Maximum number of connections that one search for an idle connection looks at.
 const IDLE_SEARCH_MAX: usize = 256;
 /// Number of free places from which a port is not near its limit.
 const FREE_PLACES_MIN: usize = 64;
-/// Number of allowances. Groups share one by chance, but it outlasts their connections.
+/// Number of allowances of read credit. The hash of a group selects one, so two groups may share it. In
+/// return it outlasts the group's connections, and a client gains nothing by reconnecting.
 const ALLOWANCES: usize = 1 << 14;
 /// Values of [`Connection::client`] that are no hash of a user id.
 const ANONYMOUS: u64 = 0;
@@ -213,6 +214,7 @@ impl Connections {
             let victim = idle.or_else(|| table.anonymous_victim())?;
             table.evict(victim);
         }
+
         table.next_number += 1;
         let connection = Arc::new(Connection {
             connections: self.clone(),

@@ -1,4 +1,5 @@
-//! The links with which operators sign in to the console of this node.
+//! The links with which operators sign in to the console of this node. `carillon console` asks for a link
+//! with the operator's certificate, and the browser exchanges the link's token for a session.
 //!
 //! Owner of the state: [`ConsoleLinks`]. The links are only in this node's memory, so they need no
 //! quorum. Invariant: a link signs in at most once.

@@ -218,7 +218,7 @@ impl GuardedListener {
             stream,
             proxy_header: self.port.proxies.header_reader(connection.addresses().peer),
             // Without TLS there is no handshake that could fail.
-            greeted: self.encryption.is_none(),
+            has_handshake_ended: self.encryption.is_none(),
             is_encrypted: self.encryption.is_some(),
             is_http2: matches!(self.port.protocol, Protocol::Http2 { .. }),
             unread: Bytes::new(),
@@ -343,7 +343,7 @@ pub struct GuardedStream {
     /// Present while a PROXY header may still come.
     proxy_header: Option<HeaderReader>,
     /// Whether the TLS handshake is done, if there is one.
-    greeted: bool,
+    has_handshake_ended: bool,
     is_encrypted: bool,
     /// Whether a client speaks HTTP/2, so that its frames need credit.
     is_http2: bool,
@@ -416,8 +416,8 @@ impl GuardedStream {
         polled: Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         match &polled {
-            Poll::Ready(Err(error)) if !self.greeted => self.not_greeted(error),
-            Poll::Ready(_) => self.greeted = true,
+            Poll::Ready(Err(error)) if !self.has_handshake_ended => self.on_handshake_failed(error),
+            Poll::Ready(_) => self.has_handshake_ended = true,
             Poll::Pending => self.connection.wake_on_change(cx.waker()),
         }
         if self.closed_because.is_none() {
@@ -430,7 +430,7 @@ impl GuardedStream {
     }
 
     /// Returns and counts the reason if the connection must close now.
-    fn poll_close(&mut self, cx: &mut Context<'_>, waits: bool) -> Option<CloseReason> {
+    fn poll_close(&mut self, cx: &mut Context<'_>, is_pending: bool) -> Option<CloseReason> {
         if self.connection.is_evicted() {
             let total = self.port.metrics.connection_evicted();
             if total.is_power_of_two() {
@@ -441,7 +441,7 @@ impl GuardedStream {
         }
         // A client that sends without pause also makes the task wait, when the task has used up its
         // budget in the runtime. The timer must not depend on that budget.
-        let deadlines = self.deadlines.as_mut().filter(|_| waits)?;
+        let deadlines = self.deadlines.as_mut().filter(|_| is_pending)?;
         loop {
             let timer = tokio::task::coop::unconstrained(deadlines.timer.as_mut());
             if std::pin::pin!(timer).poll(cx).is_pending() {
@@ -462,8 +462,8 @@ impl GuardedStream {
     }
 
     /// Counts and logs a failed TLS handshake.
-    fn not_greeted(&mut self, error: &io::Error) {
-        self.greeted = true;
+    fn on_handshake_failed(&mut self, error: &io::Error) {
+        self.has_handshake_ended = true;
         // The client closed the connection without sending anything, like a TCP health check.
         if error.kind() == io::ErrorKind::UnexpectedEof {
             return;
@@ -557,7 +557,7 @@ impl GuardedStream {
     }
 
     /// Like [`GuardedStream::guarded`], and records whether the client reads.
-    fn written<T>(
+    fn guarded_write<T>(
         &mut self,
         cx: &mut Context<'_>,
         polled: Poll<io::Result<T>>,
@@ -626,7 +626,7 @@ impl AsyncWrite for GuardedStream {
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_proxy_header(cx))?;
         let written = Pin::new(&mut self.stream).poll_write(cx, data);
-        self.written(cx, written)
+        self.guarded_write(cx, written)
     }
 
     fn poll_write_vectored(
@@ -636,7 +636,7 @@ impl AsyncWrite for GuardedStream {
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_proxy_header(cx))?;
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, data);
-        self.written(cx, written)
+        self.guarded_write(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -652,7 +652,7 @@ impl AsyncWrite for GuardedStream {
         });
         // A flush without waiting says nothing about the client: a plain socket never waits.
         if was_flushing || flushed.is_pending() {
-            self.written(cx, flushed)
+            self.guarded_write(cx, flushed)
         } else {
             self.guarded(cx, flushed)
         }
@@ -660,7 +660,7 @@ impl AsyncWrite for GuardedStream {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match Pin::new(&mut self.stream).poll_shutdown(cx) {
-            Poll::Pending => self.written(cx, Poll::Pending),
+            Poll::Pending => self.guarded_write(cx, Poll::Pending),
             done => done,
         }
     }

@@ -1,5 +1,8 @@
-//! The address of a client behind a trusted proxy
-//! (`docs/internals/decisions/0124-trusted-proxies.md`).
+//! Finds the address of a client behind a trusted proxy. A TCP proxy names its client in a header of the
+//! PROXY protocol, before the first byte of TLS. An HTTP proxy names it in `X-Forwarded-For`. The node
+//! believes either only from the addresses that the configuration lists.
+//!
+//! `docs/internals/decisions/0124-trusted-proxies.md` has the reasons.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -100,6 +103,7 @@ impl HeaderReader {
             if start == 0 && !SIGNATURES.into_iter().any(may_begin) {
                 return Poll::Ready(Ok(None));
             }
+
             let (end, complete) = match ProxyHeader::parse(bytes, ParseConfig::default()) {
                 Ok((header, end)) => {
                     let client = header.proxied_address().map(|named| named.source.ip());
@@ -108,6 +112,8 @@ impl HeaderReader {
                 Err(Error::BufferTooShort) => (bytes.len(), None),
                 Err(_) => break,
             };
+
+            // Take only the bytes of the header from the socket.
             let Some(part) = buffer.get_mut(start..end) else {
                 break;
             };
@@ -117,6 +123,7 @@ impl HeaderReader {
                 return Poll::Ready(Ok(client));
             }
         }
+
         let why = format!(
             "the PROXY header is invalid or exceeds {HEADER_BYTES_MAX} bytes; check the proxy"
         );

@@ -151,16 +151,16 @@ impl Security {
         if let Some(authorization) = given.next() {
             // A proxy may have added a second header.
             if given.next().is_some() {
-                return Err(unknown(AuthenticationError::Malformed));
+                return Err(unauthenticated(AuthenticationError::Malformed));
             }
             // A header that is not text cannot be a valid credential.
             let authorization = authorization.to_str().unwrap_or_default();
             let caller = state.credentials.identify(Some(authorization), now_s());
-            return caller.map_err(unknown);
+            return caller.map_err(unauthenticated);
         }
         match connection.and_then(ConnectionInfo::owner) {
             Some(owner) => Ok(Caller::Operator(owner.clone())),
-            None => Err(unknown(AuthenticationError::Missing)),
+            None => Err(unauthenticated(AuthenticationError::Missing)),
         }
     }
 
@@ -177,7 +177,7 @@ impl Security {
             return Err(Failure::new(Reason::CredentialMissing, message));
         };
         let caller = state.credentials.identify_session(cookie, now_s());
-        caller.map_err(unknown)
+        caller.map_err(unauthenticated)
     }
 
     /// Exchanges an API key for a session of the console.
@@ -186,8 +186,11 @@ impl Security {
     /// `UNAUTHENTICATED`.
     pub fn sign_in(&self, api_key: &str) -> Result<ConsoleSession, Failure> {
         let state = self.state.as_ref();
-        let state = state.ok_or_else(|| unknown(AuthenticationError::Secret))?;
-        state.credentials.sign_in(api_key, now_s()).map_err(unknown)
+        let state = state.ok_or_else(|| unauthenticated(AuthenticationError::UnknownApiKey))?;
+        state
+            .credentials
+            .sign_in(api_key, now_s())
+            .map_err(unauthenticated)
     }
 
     /// Whether an API key can sign in to the console.
@@ -217,7 +220,7 @@ impl Security {
             return Ok(());
         };
         let known = state.credentials.revalidate(caller, now_s());
-        known.map_err(unknown)
+        known.map_err(unauthenticated)
     }
 
     /// Verifies a user's token as [`Self::caller`] does, and explains each check. `None` in
@@ -374,16 +377,17 @@ pub fn now_s() -> u64 {
     u64::try_from(clock::now().0 / 1_000).unwrap_or(0)
 }
 
-fn unknown(unknown: AuthenticationError) -> Failure {
-    let reason = match unknown {
+/// The error for a caller whose credential is missing or not accepted.
+fn unauthenticated(error: AuthenticationError) -> Failure {
+    let reason = match error {
         AuthenticationError::Missing => Reason::CredentialMissing,
         AuthenticationError::Token(TokenError::Expired)
         | AuthenticationError::Session(SessionError::Expired) => Reason::TokenExpired,
         AuthenticationError::Token(TokenError::KeyPending) => Reason::TokenKeyPending,
         _ => Reason::CredentialInvalid,
     };
-    let failure = Failure::new(reason, unknown.to_string());
-    match unknown {
+    let failure = Failure::new(reason, error.to_string());
+    match error {
         AuthenticationError::KeyExpired(name) => failure.with(API_KEY_METADATA, name),
         _ => failure,
     }

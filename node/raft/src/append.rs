@@ -80,7 +80,7 @@ pub(crate) fn lost(link: &Link) -> Error {
 }
 
 /// Returns the body of a response without its code, or the error that the code stands for.
-pub(crate) fn answered(link: &Link, mut body: Bytes) -> Result<Bytes, Error> {
+pub(crate) fn response_body(link: &Link, mut body: Bytes) -> Result<Bytes, Error> {
     match codec::get_u8(&mut body) {
         Ok(ANSWERED) => Ok(body),
         Ok(UNKNOWN_REPLICA) => Err(unreachable(link, "the node does not have this replica")),
@@ -233,6 +233,7 @@ where
                 }
                 continue;
             }
+
             let InFlight {
                 previous,
                 last,
@@ -249,6 +250,7 @@ where
                     "the follower reported a conflict at the start of the log",
                 )));
             }
+
             let partial =
                 matches!(&response, AppendResponse::PartialSuccess(matching) if *matching != last);
             let result = response.into_stream_result(previous, last);
@@ -260,7 +262,7 @@ where
     /// Stores a response that has arrived.
     fn store_response(&mut self, body: Bytes) -> Result<(), Error> {
         let link = Arc::clone(self.exchange.link());
-        let mut body = answered(&link, body)?;
+        let mut body = response_body(&link, body)?;
         let malformed = |error: codec::CodecError| unreachable(&link, &error.to_string());
         let sequence = codec::get_u64(&mut body).map_err(malformed)?;
         let response = codec::get_append_response(&mut body).map_err(malformed)?;
@@ -294,12 +296,15 @@ where
             .map(|entry| entry.log_id)
             .or(previous);
         let held = request.entries.is_empty() && sequence > 0;
+
+        // A success of a much older request must not count as an answer to this one.
         let accepted_at = Instant::now();
         let earlier = self.in_flight.iter_mut().rev();
         for earlier in earlier.take_while(|earlier| earlier.last == last) {
             earlier.is_outdated = accepted_at - earlier.accepted_at > self.timing.outdated_after;
             earlier.ignore_outdated_success();
         }
+
         self.in_flight.push_back(InFlight {
             sequence,
             previous,
@@ -309,6 +314,7 @@ where
             accepted_at,
             is_outdated: false,
         });
+
         if held {
             self.held = Some((sequence, request));
             if !self.hold_armed {
@@ -321,6 +327,8 @@ where
             }
             return Ok(());
         }
+
+        // This request carries the commit index of a held one, which is therefore dropped.
         (self.held, self.hold_armed) = (None, false);
         self.send(sequence, &request)
     }
@@ -346,6 +354,7 @@ where
             if let Some(answer) = self.next_answer() {
                 return Poll::Ready(Some(answer));
             }
+
             match self.exchange.poll_response(cx) {
                 Poll::Ready(Ok(body)) => match self.store_response(body) {
                     Ok(()) => continue,
@@ -354,6 +363,7 @@ where
                 Poll::Ready(Err(_)) => return Poll::Ready(Some(Err(lost(self.exchange.link())))),
                 Poll::Pending => {}
             }
+
             if !self.input_done && self.in_flight.len() < IN_FLIGHT_MAX {
                 match self.input.poll_next_unpin(cx) {
                     Poll::Ready(Some(request)) => match self.accept(request) {
@@ -364,6 +374,7 @@ where
                     Poll::Pending => {}
                 }
             }
+
             if let Err(error) = self.send_held(cx) {
                 return Poll::Ready(Some(Err(error)));
             }

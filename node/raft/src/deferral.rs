@@ -1,4 +1,5 @@
-//! Lets a replica leave elections to the others.
+//! Lets a replica leave elections to the others. A replica begins an election with a *pre-vote*, which
+//! asks the others whether they would vote for it.
 //!
 //! A replica that never campaigned could block its group: it may be the only survivor with all
 //! committed entries. So it only drops its pre-votes until the group has had no leader for a while.

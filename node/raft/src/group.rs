@@ -221,18 +221,11 @@ impl Group {
                 .config()
                 .map_err(|error| GroupError::Config(error.to_string()))?,
         );
+
         let (machine, progress) = StateMachine::new(machine, options.skipped.clone())
             .map_err(|source| GroupError::Record { shard, source })?;
-        let applied = progress.applied.borrow().map(|applied| applied.index);
-        if let Some((purged, _)) = log.purged()
-            && applied < Some(purged)
-        {
-            return Err(GroupError::StateBehindLog {
-                shard,
-                applied,
-                purged,
-            });
-        }
+        check_log_continues_state(shard, &log, &progress)?;
+
         let forced = Arc::new(ForcedElection::default());
         let deferral = Arc::new(ElectionDeferral::new(options.election_timeout_max));
         let network = Network {
@@ -252,6 +245,8 @@ impl Group {
         )
         .await
         .map_err(|fatal| stopped(shard, &fatal))?;
+
+        // Start the background tasks. They are aborted when the last handle is dropped.
         let (leadership, watching) = leadership::spawn_watcher(me, &raft, &progress);
         let reads = Arc::new(read::Reads::default());
         let reading = read::run(
@@ -270,6 +265,7 @@ impl Group {
             options.heartbeat,
         );
         let pacing = pacing::spawn(me, raft.clone(), &options);
+
         let inner = Inner {
             shard,
             me,
@@ -455,6 +451,23 @@ impl Group {
     }
 }
 
+/// Checks that the log still has all entries that the machine has not applied.
+fn check_log_continues_state(
+    shard: ShardId,
+    log: &GroupLog<LogRecord>,
+    progress: &Progress,
+) -> Result<(), GroupError> {
+    let applied = progress.applied.borrow().map(|applied| applied.index);
+    match log.purged() {
+        Some((purged, _)) if applied < Some(purged) => Err(GroupError::StateBehindLog {
+            shard,
+            applied,
+            purged,
+        }),
+        _ => Ok(()),
+    }
+}
+
 fn stopped(shard: ShardId, fatal: &Fatal<TypeConfig>) -> GroupError {
     GroupError::Stopped {
         shard,
@@ -462,7 +475,8 @@ fn stopped(shard: ShardId, fatal: &Fatal<TypeConfig>) -> GroupError {
     }
 }
 
-/// Returns the node to which a rejected request should go. `None` means this replica, but later.
+/// Returns where a rejected request should go. `None`: to this replica again, once a majority answers
+/// it. `Some(leader)`: to another replica, whose node may be unknown.
 fn redirect(me: RaftReplica, forward: &ForwardToLeader<TypeConfig>) -> Option<Option<NodeId>> {
     match forward.reason {
         ForwardReason::LeaseExpired => None,

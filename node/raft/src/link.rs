@@ -6,6 +6,8 @@
 //! buffer. The task that drives the connection takes the whole buffer whenever the transport can
 //! write, so frames sent in between need no write of their own.
 //!
+//! A request carries a number, its *correlation*, which the response repeats.
+//!
 //! Invariants:
 //! - buffered ≤ `link_buffer_bytes_max`.
 //! - A frame is written completely or not at all.
@@ -270,6 +272,7 @@ impl Link {
                 self.rejected.fetch_add(1, Ordering::Relaxed);
                 return false;
             }
+            // The size of a frame is known only after it is written.
             if outgoing.buffer.len() > self.buffer_bytes_max {
                 outgoing.buffer.truncate(before);
                 self.rejected.fetch_add(1, Ordering::Relaxed);
@@ -322,6 +325,7 @@ impl Link {
         self.after_change(LinkState { up: false, epoch }, waker);
     }
 
+    /// Fails the waiting requests and publishes the state, after a connection has opened or closed.
     fn after_change(&self, state: LinkState, waker: Option<Waker>) {
         if let Some(waker) = waker {
             waker.wake();

@@ -226,6 +226,7 @@ impl StateMachine {
         if let Some(prepared) = self.machine.prepare(&batch.entries) {
             prepared.await;
         }
+
         self.record.last = Some(last);
         if let Some(membership) = batch.membership.take() {
             self.record.membership = membership;
@@ -245,6 +246,7 @@ impl StateMachine {
                 "machine returned effects of {got} entries instead of {expected}"
             )));
         }
+
         // Published before the proposers get their answers, so that their next reads include the
         // entry.
         self.progress.applied.send_replace(Some(last));

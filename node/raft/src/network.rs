@@ -20,7 +20,7 @@ use openraft::raft::{SnapshotResponse, StreamAppendResult, TransferLeaderRespons
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RaftNetworkFactory};
 
-use crate::append::{AppendStream, AppendTiming, answered, unreachable};
+use crate::append::{AppendStream, AppendTiming, response_body, unreachable};
 use crate::applied::AppliedRecord;
 use crate::codec;
 use crate::deferral::ElectionDeferral;
@@ -124,7 +124,7 @@ impl Client {
         let body = request
             .await
             .map_err(|lost| unreachable(&self.link, &lost.to_string()))?;
-        answered(&self.link, body)
+        response_body(&self.link, body)
     }
 
     async fn request_vote(

@@ -110,6 +110,7 @@ impl GroupOptions {
                 })
             }
         };
+
         let (heartbeat, min, max) = (
             self.heartbeat,
             self.election_timeout_min,
@@ -139,6 +140,7 @@ impl GroupOptions {
             max <= ELECTION_TIMEOUT_MAX,
             "at most 60s",
         )?;
+
         check(
             "snapshot_timeout",
             self.snapshot_timeout,

@@ -82,6 +82,7 @@ where
         groups,
         open: FuturesUnordered::new(),
     };
+
     let mut inbound = std::pin::pin!(inbound);
     let end = loop {
         // Both branches are cancel-safe: they take a packet or a response only when it is ready.
@@ -166,6 +167,7 @@ impl RaftReceiver {
             answer.code(UNKNOWN_REPLICA);
             return Ok(());
         };
+
         let raft = group.raft().clone();
         let mut handling: PendingRequest = match frame.kind {
             FrameKind::APPEND => {
@@ -177,6 +179,7 @@ impl RaftReceiver {
             FrameKind::TRANSFER => Box::pin(transfer(raft, answer, body)),
             FrameKind(kind) => return Err(LinkCloseReason::Kind(kind)),
         };
+
         // The first poll puts the request into the group's queue, in the order of the frames.
         if futures_util::poll!(handling.as_mut()) == Poll::Pending {
             self.open.push(handling);
@@ -225,6 +228,7 @@ async fn append(group: Group, answer: Answer, mut body: Bytes, accepts_commands:
         Err(error) => return answer.malformed(error),
     };
     drop(body);
+
     let is_beginning = request.prev_log_id.is_none() && !request.entries.is_empty();
     if is_beginning && group.needs_snapshot() {
         return answer.code(SNAPSHOT_REQUIRED);
@@ -248,6 +252,7 @@ async fn append(group: Group, answer: Answer, mut body: Bytes, accepts_commands:
             return answer.code(DISK_FULL);
         }
     }
+
     match group.raft().append_entries(request).await {
         Ok(response) => answer.send(|buffer| {
             buffer.put_u8(ANSWERED);

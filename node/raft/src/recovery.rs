@@ -169,7 +169,9 @@ async fn recover_log(
     let Some(last) = stored.max(applied) else {
         return Ok(None);
     };
-    // The meta group's replica keeps its id, so the last leader alone shows no earlier call.
+
+    // A second call finds its own entry at the end. The entry's leader alone does not prove that,
+    // because the meta group's replica keeps its id.
     let end = log.try_get_log_entries(last.index..last.index + 1).await?;
     if let Some(EntryPayload::Membership(membership)) = end.first().map(|entry| &entry.payload)
         && membership.voter_ids().eq([replica])
@@ -177,6 +179,7 @@ async fn recover_log(
     {
         return Ok(Some(position_of(&last)));
     }
+
     let voted = log.read_vote().await?;
     let voted = voted.map_or(0, |vote: Vote| vote.leader_id.term);
     let leader_id = LeaderId {
@@ -194,6 +197,7 @@ async fn recover_log(
         // The state is ahead of the log because of a snapshot.
         log.purge(last).await?;
     }
+
     let alone = BTreeSet::from([replica]);
     let node = ReplicaNode { node: me.node.0 };
     let membership = Membership::new(vec![alone], BTreeMap::from([(replica, node)]))

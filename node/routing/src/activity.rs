@@ -48,14 +48,28 @@ impl PeerCalls {
             request.user_ids.push(user.as_str().to_owned());
             request.device_ids.push(device.as_str().to_owned());
         }
-        if self.cluster.is_up(node)
-            && let Ok(client) = self.client(node)
-            && let Ok(Ok(response)) = timeout_at(deadline, client.get_activity(request)).await
-        {
-            for (position, at_ms) in response.positions.into_iter().zip(response.frames_at_ms) {
-                if let Some(frame_at) = active.get_mut(position as usize) {
-                    *frame_at = Some(TimestampMs(at_ms));
-                }
+
+        if !self.cluster.is_up(node) {
+            return active;
+        }
+        let call = async {
+            let client = self.client(node).map_err(|error| error.to_string())?;
+            let answer = timeout_at(deadline, client.get_activity(request)).await;
+            let answer = answer.map_err(|elapsed| elapsed.to_string())?;
+            answer.map_err(|error| error.to_string())
+        };
+        let response = match call.await {
+            Ok(response) => response,
+            Err(error) => {
+                tracing::debug!(peer = node.0, %error, "cannot ask a node for its active devices");
+                return active;
+            }
+        };
+
+        // The response has only the active devices, each with its position in the request.
+        for (position, at_ms) in response.positions.into_iter().zip(response.frames_at_ms) {
+            if let Some(frame_at) = active.get_mut(position as usize) {
+                *frame_at = Some(TimestampMs(at_ms));
             }
         }
         active

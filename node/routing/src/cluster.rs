@@ -1,6 +1,9 @@
 //! What this node knows about the cluster: the shard map, links to other nodes, and the leader of
 //! each shard.
 //!
+//! The *routing* is the table from slots to shards. It may be ahead of the map, because a node can learn
+//! from a shard that its split or merge is done. A *relay* is the link for operations and pushes.
+//!
 //! Owner of the state: the meta group for the map (through [`Cluster::set_meta`]), the router for
 //! the routing derived from it, each replica for its leadership (through [`LocalShards`]), the
 //! crate `carillon-peer` for the links.
@@ -137,7 +140,7 @@ impl Cluster {
     pub fn split_is_done(&self, shard: ShardId) {
         let meta = self.meta();
         if let Some(split) = meta.splits.get(&shard) {
-            self.exists(split.new_shard_id);
+            self.note_split_off(split.new_shard_id);
         }
     }
 
@@ -156,7 +159,7 @@ impl Cluster {
     }
 
     /// Records that the new shard of a split has a leader or state.
-    fn exists(&self, new_shard: ShardId) {
+    fn note_split_off(&self, new_shard: ShardId) {
         if self.split_off.lock().insert(new_shard) {
             self.reroute.notify_one();
         }
@@ -182,6 +185,7 @@ impl Cluster {
     pub fn next_routing(&self) -> Routing {
         let meta = self.meta();
         let mut table = slot_table(&meta);
+
         let mut split_off = self.split_off.lock();
         split_off.retain(|new_shard| meta.split_into(*new_shard).is_some());
         for split in meta.splits.values() {
@@ -194,6 +198,7 @@ impl Cluster {
             }
         }
         drop(split_off);
+
         let mut absorbed = self.absorbed.lock();
         absorbed.retain(|shard| meta.map.shard(*shard).is_some());
         for merge in meta.merges.values() {
@@ -366,8 +371,9 @@ impl Cluster {
             // deleted.
             announced.insert(shard, route);
         }
+
         if self.meta().split_into(shard).is_some() {
-            self.exists(shard);
+            self.note_split_off(shard);
         }
         let known = self.local().and_then(|local| local.leader(shard));
         !self.has_replica(shard)
@@ -446,6 +452,7 @@ impl Cluster {
             let source = RequestSource::Lane { sequence };
             return self.accept_here(shard, route.epoch, payload, source);
         }
+
         let Some(link) = self.relay(route.node) else {
             return Err(AttemptError::Retry(None));
         };

@@ -35,12 +35,9 @@ impl Router {
         user: &UserId,
         deadline: Instant,
     ) -> Result<Result<(), CommandError>, OperationError> {
-        let query = query::ReadCheck {
-            // A user who asks to follow cannot read the posts yet.
-            user: conversation.author().unwrap_or_else(|| user.clone()),
-            conversation: conversation.clone(),
-            read_seq: Seq(0),
-        };
+        // A user who asks to follow cannot read the posts yet.
+        let reader = conversation.author().unwrap_or_else(|| user.clone());
+        let query = query::ReadCheck::without_quorum(reader, conversation.clone());
         Ok(match self.query(query, deadline).await? {
             Err(CommandError::ConversationNotFound | CommandError::NotAMember) => {
                 Err(CommandError::ReservedKind)

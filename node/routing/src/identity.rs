@@ -112,6 +112,7 @@ impl Identity {
             Some(_) => {}
             None => store.meta_put(NODE_RECORD, config.node_id.to_string().as_bytes())?,
         }
+
         let bootstrap_nodes = nodes(&store, BOOTSTRAP_NODES_RECORD, "bootstrap nodes")?;
         let initial_version = match text(&store, INITIAL_VERSION_RECORD, "initial_version")? {
             None => ClusterVersion::default(),
@@ -121,11 +122,13 @@ impl Identity {
                 .map_err(|_| IdentityError::Damaged("initial_version"))?,
         };
         let cluster_id = text(&store, CLUSTER_RECORD, "cluster")?;
+
         let configured = config.initial_peers.iter();
         let configured = configured.map(|peer| (NodeId(peer.node_id), peer.peer_address.clone()));
         let contacts = nodes(&store, CONTACTS_RECORD, "contacts")?;
         let contacts = contacts.into_iter();
         let contacts = contacts.map(|node| (node.node_id, node.peer_address));
+
         let is_own = |peer: &carillon_config::InitialPeer| peer.node_id == config.node_id;
         Ok(Self {
             own: config.node_info(&identity),
@@ -205,6 +208,7 @@ impl Identity {
         if 2 * missing.len() >= meta.map.nodes.len() {
             addresses.extend(self.join_peers.iter().cloned());
         }
+
         let calls = addresses.iter().map(|address| self.call_identify(address));
         let mut calls: FuturesUnordered<_> = calls.collect();
         while let Some(response) = calls.next().await {
@@ -230,6 +234,7 @@ impl Identity {
             self.moved
                 .learn(NodeId(caller.node_id), &caller.identity, metadata, meta);
         }
+
         let is_member = !caller.cluster_id.is_empty() && caller.cluster_name == self.cluster_name;
         if is_member && self.cluster_id().is_none() {
             *self.caller_address.write() = moved::announced(metadata).map(str::to_owned);
@@ -238,6 +243,7 @@ impl Identity {
         if meta.exists() && caller.cluster_id == meta.cluster_id && node >= meta.next_node_id {
             *self.newer_caller.write() = Some((node, Instant::now()));
         }
+
         let mut response = Response::new(self.identify(caller, meta));
         moved::announce(&self.own, response.metadata_mut());
         response
@@ -347,10 +353,13 @@ impl Identity {
         if self.cluster_id().is_some() {
             return Ok(());
         }
+
         let began = Instant::now();
         let mut reported = began;
         loop {
             self.check_with_caller(config).await?;
+
+            // Ask each initial peer. It is `fresh` if it has no cluster yet.
             let mut fresh = vec![self.own.clone()];
             let mut version = self.supported.max;
             let mut missing = Vec::new();
@@ -363,7 +372,7 @@ impl Identity {
                     missing.push(peer.node_id);
                     continue;
                 };
-                self.check(peer.node_id, &peer.peer_address, &answer)?;
+                self.check_initial_peer(peer.node_id, &peer.peer_address, &answer)?;
                 if answer.cluster_id.is_empty() {
                     let (min, max) = (answer.cluster_version_min, answer.cluster_version_max);
                     version = version.min(SupportedVersions::new(min, max).max);
@@ -390,6 +399,9 @@ impl Identity {
                     });
                 }
             }
+
+            // Only the peer with the smallest id creates the cluster, and only if all peers are fresh.
+            // Otherwise two clusters could come into being.
             let creator = self.peers.keys().next() == Some(&self.own.node_id);
             let is_requested = is_new
                 || (began.elapsed() >= LISTEN_BEFORE_CREATION
@@ -401,6 +413,7 @@ impl Identity {
                 self.store_contacts(config)?;
                 return self.adopt(cluster, &fresh, version);
             }
+
             if reported.elapsed() >= REPORT_INTERVAL {
                 reported = Instant::now();
                 tracing::info!(?missing, "{NO_CLUSTER}");
@@ -470,6 +483,7 @@ impl Identity {
             .into_iter()
             .map(|address| self.call_identify(address));
         let mut calls: FuturesUnordered<_> = calls.collect();
+
         let mut deadline = Instant::now() + IDENTIFY_TIMEOUT;
         let mut checked = Ok(());
         while let Ok(Some(answer)) = timeout_at(deadline, calls.next()).await {
@@ -484,6 +498,7 @@ impl Identity {
         checked
     }
 
+    /// Checks whether a peer knows that this node was removed, replaced, started twice or rolled back.
     fn check_answer(
         &self,
         config: &Config,
@@ -495,6 +510,7 @@ impl Identity {
         let Some(cluster) = self.cluster_id() else {
             return self.check_id_is_unused(answer);
         };
+
         if answer.removed {
             let directory = config.data_dir.display().to_string();
             return Err(IdentityError::Removed { node, directory });
@@ -506,6 +522,7 @@ impl Identity {
             }
             return Err(IdentityError::Revoked { node });
         }
+
         let handshake = Handshake::of(response.metadata()).filter(|_| answer.cluster_id == cluster);
         match handshake.map_or(Ok(()), |handshake| {
             watermarks.check_own(self.own.node_id, &handshake)
@@ -538,6 +555,8 @@ impl Identity {
         Ok(self.store.meta_put(CONTACTS_RECORD, &record)?)
     }
 
+    /// Makes this node a member of a cluster, durably. Only its creator has `bootstrap_nodes`. The
+    /// cluster's id is stored last, so that it never exists without the other records.
     fn adopt(
         &self,
         cluster: String,
@@ -558,7 +577,8 @@ impl Identity {
         Ok(())
     }
 
-    fn check(
+    /// Checks that the node at `address` is the configured peer, in a cluster of this name.
+    fn check_initial_peer(
         &self,
         peer: u64,
         address: &str,

@@ -123,6 +123,7 @@ pub async fn join_as_replacement(
     if peers.is_empty() {
         return Err(JoinError::NoPeers);
     }
+
     let identity = random_id();
     let request = JoinRequest {
         damage: match damage.0.floor_char_boundary(NODE_TEXT_BYTES_MAX) {

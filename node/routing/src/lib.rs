@@ -5,7 +5,7 @@
 //! - [`cluster`]: the cluster as this node knows it. [`operation`]: operations on shards, and their
 //!   results. [`query`]: the queries with their types of answers. [`router`]: brings operations to
 //!   the leaders of shards. [`failure`]: the errors that clients get for them.
-//!   [`throttles`]: the conversations that get no sends for a moment.
+//!   [`throttles`]: the conversations whose sends are rejected until their deliveries catch up.
 //! - [`scatter_gather`]: sends one query to many shards. [`resolve`]: reads the messages that
 //!   references point to.
 //! - [`first_message`]: the send that begins a direct conversation, which needs up to three shards.

@@ -47,8 +47,9 @@ impl Source {
 }
 
 impl Router {
-    /// Asks the shards of conversations what notifies. Returns one result for each query; `None`:
-    /// nothing notifies. A shard that fails affects only its own results.
+    /// Asks the shards of conversations for the entry that a notification should show. Returns one result
+    /// for each query; `None` if there is no such entry.
+    /// A shard that fails affects only its own results.
     pub async fn notification_sources(
         &self,
         queries: &[SourceQuery],
@@ -88,6 +89,7 @@ impl Router {
             }
         };
         let answers = self.ask_shards(questions, slot_of, deadline, ask).await;
+
         let mut results = Vec::new();
         results.resize_with(questions.len(), || Err(Unanswered));
         for (positions, items) in answers.unwrap_or_default() {
@@ -116,6 +118,7 @@ impl Router {
             let Some(slot) = users.first().map(UserId::slot) else {
                 return Ok(());
             };
+
             let command = NotifyMembers {
                 conversation: notify.conversation.clone(),
                 announcement: notify.announcement.clone(),
@@ -136,8 +139,8 @@ impl Router {
     /// still due, and can run again.
     pub async fn advance_job(&self, plan: &JobPlan, deadline: Instant) -> Result<(), Failure> {
         if let Some(release) = &plan.release {
-            self.accepted(release, deadline).await?;
+            self.infallible_command(release, deadline).await?;
         }
-        Ok(self.accepted(&plan.advance, deadline).await?)
+        Ok(self.infallible_command(&plan.advance, deadline).await?)
     }
 }

@@ -1,4 +1,10 @@
-//! The registration of a push target, whose steps `carillon_core::push` describes.
+//! Registers the push target of a device. A push token must notify only its latest owner, for example
+//! after Bob has logged in on Ann's phone. The owners may be in different shards, so this takes steps:
+//!
+//! 1. The user's shard stores the target, unconfirmed.
+//! 2. The shard of the token's hash adds the device to the token's *claim*, and names earlier owners.
+//! 3. The shards of these owners revoke their targets.
+//! 4. The user's shard confirms the target, which then gets notifications.
 //!
 //! Has no state.
 
@@ -32,6 +38,7 @@ impl Router {
             Ok(set) if !set.is_confirmed => set,
             other => return Ok(other.map(drop)),
         };
+
         let claim = ClaimPushToken {
             token: command.destination.address.token_hash(tenant),
             owner: TokenOwner {
@@ -45,19 +52,22 @@ impl Router {
             device: owner.device.clone(),
             change,
         };
+
         for _ in 0..CLAIMS_MAX {
-            let claimed = self.accepted(&claim, deadline).await?;
+            let claimed = self.infallible_command(&claim, deadline).await?;
             for owner in &claimed.earlier {
                 let revoke = change(owner, PushTargetChange::Revoke(owner.registration));
-                self.accepted(&revoke, deadline).await?;
+                self.infallible_command(&revoke, deadline).await?;
+                // The claim is full, so its revoked owners must leave it before the next attempt.
                 if !claimed.is_claimed {
                     let release = ReleasePushToken {
                         token: claim.token,
                         registration: owner.registration,
                     };
-                    self.accepted(&release, deadline).await?;
+                    self.infallible_command(&release, deadline).await?;
                 }
             }
+
             if claimed.is_claimed {
                 let confirm = change(&claim.owner, PushTargetChange::Confirm(set.registration));
                 return self.command(&confirm, deadline).await;
@@ -80,7 +90,7 @@ impl Router {
     }
 
     /// Executes a command that no shard rejects.
-    pub(crate) async fn accepted<C: RoutedCommand>(
+    pub(crate) async fn infallible_command<C: RoutedCommand>(
         &self,
         command: &C,
         deadline: Instant,

@@ -6,6 +6,7 @@
 //! - entry of inboxes: [`EntryKind`] (u8), length (u32) and encoded subject; then for each user:
 //!   id, inbox_seq (u64), unread (u32), mentions (u32)
 //! - entry of a timeline: `TIMELINE` or `CONCEALED_TIMELINE` (u8), id of the group, seq (u64),
+//!   for a thread its access epoch (u32),
 //!   [`RemainingMembers`] (u16, and the ids of removed users), seq of the changed message (u64, 0:
 //!   none), with that the length (u32) and encoding of the entry that carries it, encoded message
 //! - revision: `REVISION` (u8), id of the conversation, revision (u64), and the bytes of the id of
@@ -33,7 +34,7 @@ pub enum EntryKind {
     Message = 0,
     /// An encoded `v1.ConversationState`.
     State = 1,
-    /// The same, for a message that adds the users to a large group, or that makes their group
+    /// Like `Message`, for a message that adds the users to a large group, or that makes their group
     /// large.
     Enlarging = 2,
     /// An encoded `v1.Contact`.
@@ -272,37 +273,7 @@ impl Push<'_> {
                     buffer.put_u32_le(target.mentions);
                 }
             }
-            Push::Timeline(update) => {
-                buffer.put_u8(if update.conceals_members {
-                    CONCEALED_TIMELINE
-                } else {
-                    TIMELINE
-                });
-                put_id(buffer, update.group.as_bytes());
-                buffer.put_u64_le(update.seq.0);
-                if update.group.is_thread() {
-                    buffer.put_u32_le(update.access_epoch);
-                }
-                match &update.remaining {
-                    RemainingMembers::All => buffer.put_u16_le(ALL_REMAIN),
-                    RemainingMembers::Nobody => buffer.put_u16_le(NONE_REMAIN),
-                    RemainingMembers::AllBut(users) => {
-                        buffer.put_u16_le(users.len() as u16);
-                        for user in users {
-                            put_id(buffer, user.as_bytes());
-                        }
-                    }
-                }
-                match &update.with_changed {
-                    None => buffer.put_u64_le(0),
-                    Some((seq, entry)) => {
-                        buffer.put_u64_le(seq.0);
-                        buffer.put_u32_le(entry.len() as u32);
-                        buffer.put_slice(entry);
-                    }
-                }
-                buffer.put_slice(&update.message);
-            }
+            Push::Timeline(update) => write_timeline_update(buffer, update),
             Push::Revision(update) => {
                 buffer.put_u8(REVISION);
                 put_id(buffer, update.conversation.as_bytes());
@@ -338,6 +309,42 @@ impl Push<'_> {
             }
         }
     }
+}
+
+fn write_timeline_update(buffer: &mut BytesMut, update: &TimelineUpdate) {
+    buffer.put_u8(if update.conceals_members {
+        CONCEALED_TIMELINE
+    } else {
+        TIMELINE
+    });
+    put_id(buffer, update.group.as_bytes());
+    buffer.put_u64_le(update.seq.0);
+    if update.group.is_thread() {
+        buffer.put_u32_le(update.access_epoch);
+    }
+
+    match &update.remaining {
+        RemainingMembers::All => buffer.put_u16_le(ALL_REMAIN),
+        RemainingMembers::Nobody => buffer.put_u16_le(NONE_REMAIN),
+        RemainingMembers::AllBut(users) => {
+            buffer.put_u16_le(users.len() as u16);
+            for user in users {
+                put_id(buffer, user.as_bytes());
+            }
+        }
+    }
+
+    match &update.with_changed {
+        None => buffer.put_u64_le(0),
+        Some((seq, entry)) => {
+            buffer.put_u64_le(seq.0);
+            buffer.put_u32_le(entry.len() as u32);
+            buffer.put_slice(entry);
+        }
+    }
+
+    // The message is last, so it needs no length.
+    buffer.put_slice(&update.message);
 }
 
 pub(crate) fn put_id(buffer: &mut BytesMut, id: &[u8]) {
@@ -469,6 +476,7 @@ fn read_timeline_update(mut body: Bytes, conceals_members: bool) -> Option<Timel
     } else {
         0
     };
+
     let remaining = match body.try_get_u16_le().ok()? {
         ALL_REMAIN => RemainingMembers::All,
         NONE_REMAIN => RemainingMembers::Nobody,
@@ -477,6 +485,7 @@ fn read_timeline_update(mut body: Bytes, conceals_members: bool) -> Option<Timel
             RemainingMembers::AllBut(users.collect::<Option<_>>()?)
         }
     };
+
     let with_changed = match body.try_get_u64_le().ok()? {
         0 => None,
         changed => {
@@ -484,6 +493,7 @@ fn read_timeline_update(mut body: Bytes, conceals_members: bool) -> Option<Timel
             Some((length <= body.len()).then(|| (Seq(changed), body.split_to(length)))?)
         }
     };
+
     Some(TimelineUpdate {
         group,
         seq,

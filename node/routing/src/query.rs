@@ -632,6 +632,29 @@ queries! {
     }
 }
 
+impl ReadCheck {
+    /// Asks for the latest state. The leader first confirms that it still leads.
+    pub fn latest(user: UserId, conversation: ConversationId) -> Self {
+        ReadCheck {
+            user,
+            conversation,
+            // No state has this position, so the leader never takes the shortcut.
+            read_seq: Seq(u64::MAX),
+        }
+    }
+
+    /// Accepts a state that may be stale. The leader asks no other replica, unless it would answer
+    /// with an error.
+    pub fn without_quorum(user: UserId, conversation: ConversationId) -> Self {
+        ReadCheck {
+            user,
+            conversation,
+            // Each state has this position.
+            read_seq: Seq(0),
+        }
+    }
+}
+
 impl Users {
     /// The query for all that is known about some users.
     pub fn of(users: Vec<UserId>) -> Self {

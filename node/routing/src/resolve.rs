@@ -60,6 +60,8 @@ impl Resolver<'_> {
         let mut bytes = 0;
         for chunk in refs.chunks(RESOLVE_CHUNK) {
             let answers = self.answers(chunk, previews).await?;
+
+            // Put the answers of the shards back into the order of the references.
             let mut messages = vec![(None, 0); chunk.len()];
             for (positions, answer) in answers {
                 let found = answer.messages.into_iter().zip(answer.message_ids);
@@ -73,6 +75,8 @@ impl Resolver<'_> {
                         .insert(conversation.conversation_id.clone(), conversation);
                 }
             }
+
+            // Take messages until the page is full.
             for ((message, id), (conversation, _)) in messages.into_iter().zip(chunk) {
                 // Only attributes and a root make a conversation large.
                 let about = resolved.conversations.get(conversation.as_str());

@@ -54,6 +54,7 @@ impl Rounds {
             });
             tasks.push((node, task));
         }
+
         let mut answers = Answers::new();
         for (node, task) in tasks {
             let ended = if had_timed_out.contains(&node) {
@@ -95,6 +96,7 @@ impl<T: Clone> SharedRound<T> {
                 sleep_until(finished.next_at).await;
             }
         }
+
         let (number, began) = (
             self.begun.fetch_add(1, Ordering::SeqCst) + 1,
             Instant::now(),

@@ -6,11 +6,12 @@
 //! epoch. When an operation fails (not the leader, connection lost, new leader
 //! elected), the lane stops and waits until all others in flight have settled. Then it puts the
 //! failed operations back in front, in their order, and continues with the next leader. Only bulk
-//! commands may be applied after later ones.
+//! commands, such as those of push notifications, may be applied after later ones.
 //!
 //! The router also resends operations with an unknown outcome. A command has a number for that
 //! (`numbering`), so its shard applies it once, and answers with the first reply.
-//! If a client repeats its call, the command's step does the same (`idempotency`).
+//! A client that repeats its call makes a new command. The shard recognizes that one by the call's
+//! idempotency key, which the router adds as a *step* (`idempotency`).
 //!
 //! When a split or merge moves slots to another shard, their operations change lanes (`handover`):
 //! the old lane stops until nothing is in flight, and the new lane waits for it. So the operations
@@ -80,6 +81,7 @@ pub struct Router {
     pub throttles: Throttles,
     lanes: parking_lot::RwLock<Vec<Arc<Lane>>>,
     numbering: Numbering,
+    /// Notified when a lane waits for its next attempt.
     wake: Notify,
     /// Notified after an operation has entered a lane.
     entered: Notify,
@@ -168,12 +170,7 @@ impl Router {
 
     /// Whether a user is a member of a conversation; false if its shard does not answer.
     async fn is_member(&self, conversation: &ConversationId, user: &UserId) -> bool {
-        let query = query::ReadCheck {
-            user: user.clone(),
-            conversation: conversation.clone(),
-            // Each state has this position, so the leader asks no other replica.
-            read_seq: Seq(0),
-        };
+        let query = query::ReadCheck::without_quorum(user.clone(), conversation.clone());
         let answer = self
             .query(query, Instant::now() + MEMBER_CHECK_TIMEOUT)
             .await;
@@ -252,6 +249,7 @@ impl Router {
         typed_reply::<C>(reply)
     }
 
+    /// Executes an encoded command. Repeats it after loading each offloaded range that it needs.
     async fn execute(
         &self,
         slot: Slot,
@@ -362,7 +360,7 @@ impl Router {
         decode_answer::<Q>(answer, count)
     }
 
-    /// The part of a query's way that is compiled once for all kinds.
+    /// Sends an encoded query. Not generic, so it is compiled once for all kinds of queries.
     async fn send_query(
         &self,
         subject: &dyn Subject,
@@ -397,6 +395,7 @@ impl Router {
         receiver.await.unwrap_or(Err(OperationError::ShuttingDown))
     }
 
+    /// The lane of a shard. Lanes are indexed by shard id, and created on first use.
     fn lane(&self, shard: ShardId) -> Arc<Lane> {
         let index = shard.0 as usize;
         if let Some(lane) = self.lanes.read().get(index) {
@@ -413,6 +412,7 @@ impl Router {
         lanes[index].clone()
     }
 
+    /// Adds an operation to the lane of its shard, or completes it at once with an error.
     fn enter(&self, mut shard: ShardId, mut operation: Operation) {
         let mut completed = CompletedOperations::new();
         loop {
@@ -427,6 +427,7 @@ impl Router {
                     continue;
                 }
             }
+
             if self.closed.load(std::sync::atomic::Ordering::Acquire) {
                 completed.push((operation.sink, Err(OperationError::ShuttingDown)));
             } else if state.retained() >= LANE_OPERATIONS_MAX && operation.deadline.is_some() {
@@ -435,7 +436,7 @@ impl Router {
                     max: LANE_OPERATIONS_MAX as u64,
                 };
                 completed.push((operation.sink, Err(error)));
-            } else if self.has_ended(shard, operation.scope) {
+            } else if self.is_absorbed_for(shard, operation.scope) {
                 completed.push((operation.sink, Err(OperationError::Moved)));
             } else if let Some(Err(error)) = operation
                 .outgoing()
@@ -455,6 +456,7 @@ impl Router {
             }
             break;
         }
+
         finish(completed);
     }
 
@@ -465,13 +467,22 @@ impl Router {
             self.recover(lane, state);
         }
         while let Some(route) = state.route {
+            debug_assert!(
+                state.failed.is_empty(),
+                "no operation overtakes a failed one"
+            );
+            debug_assert!(
+                state.awaited_handovers == 0 && state.handover_targets.is_empty(),
+                "a lane sends nothing during a handover"
+            );
             let Some(mut operation) = state.waiting.pop_front() else {
                 return;
             };
             if operation.is_abandoned() {
                 continue;
             }
-            let sequence = state.first + state.in_flight.len() as u64;
+
+            let sequence = state.first_sequence + state.in_flight.len() as u64;
             let numbered = self.numbering.number(&mut operation);
             let payload = numbered.as_ref().unwrap_or(&operation.payload);
             let offered = self.cluster.offer(lane.shard, route, sequence, payload);
@@ -488,10 +499,10 @@ impl Router {
                 Err(AttemptError::Failed(problem)) if operation.deadline.is_some() => {
                     completed.push((operation.sink, Err(OperationError::Internal(problem))));
                 }
-                Err(undone) => {
+                Err(error) => {
                     state.waiting.push_front(operation);
                     state.route = None;
-                    if let AttemptError::Retry(hint) = undone {
+                    if let AttemptError::Retry(hint) = error {
                         state.hint = hint;
                     }
                     state.retry_at = Some(Instant::now() + RETRY_INTERVAL);
@@ -507,10 +518,11 @@ impl Router {
         if state.route.is_some() || state.unsettled > 0 {
             return;
         }
-        state.line_up();
+        state.requeue_failed();
         if state.awaited_handovers > 0 {
             return;
         }
+
         let now = Instant::now();
         if state.waiting.is_empty() || state.retry_at.is_some_and(|after| after > now) {
             if !state.waiting.is_empty() {
@@ -518,6 +530,8 @@ impl Router {
             }
             return;
         }
+
+        // Prefer the newest known leader. Without one, ask the replicas in turn whether they lead.
         let not_leader = state.not_leader;
         let known = [self.cluster.leader(lane.shard), state.hint.take()];
         let known = known.into_iter().flatten().filter(|route| {
@@ -626,6 +640,7 @@ impl Router {
                 self.entered.notified().await;
                 deadlines.reset();
             }
+
             // Both branches are cancel-safe.
             let expire = tokio::select! {
                 _ = deadlines.tick() => true,
@@ -634,6 +649,7 @@ impl Router {
                     false
                 }
             };
+
             let lanes = self.lanes.read().clone();
             for lane in lanes {
                 let mut completed = CompletedOperations::new();
@@ -664,7 +680,10 @@ impl Router {
             let mut is_settled = true;
             for lane in lanes {
                 let mut state = lane.state.lock();
-                for operation in state.operations().filter(|operation| operation.names(&id)) {
+                for operation in state
+                    .operations()
+                    .filter(|operation| operation.may_name_user(&id))
+                {
                     operation.waiters.push(waiter.clone());
                     is_settled = false;
                 }
@@ -672,6 +691,7 @@ impl Router {
             if is_settled {
                 return;
             }
+
             drop(waiter);
             // The channel closes when the last of these operations is dropped. Look again after
             // that: an operation may have changed its lane meanwhile.
@@ -695,12 +715,12 @@ impl Router {
             {
                 let mut state = lane.state.lock();
                 retract(&mut state);
-                let undone = std::mem::take(&mut state.undone)
+                let failed = std::mem::take(&mut state.failed)
                     .into_iter()
                     .map(|(_, operation)| operation);
                 let waiting = std::mem::take(&mut state.waiting);
                 completed.extend(
-                    undone
+                    failed
                         .chain(waiting)
                         .map(|operation| (operation.sink, Err(OperationError::ShuttingDown))),
                 );

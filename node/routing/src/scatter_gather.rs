@@ -45,6 +45,7 @@ impl Router {
                 part.positions.push(position);
                 part.items.push(item.clone());
             }
+
             let queries = parts.into_values().map(|part| {
                 let answer = ask(part.items);
                 async move { Ok((part.positions, answer.await?)) }
@@ -53,6 +54,7 @@ impl Router {
                 .buffer_unordered(QUERIES_CONCURRENT_MAX)
                 .try_collect()
                 .await;
+
             match answers {
                 Err(failure) if failure.is_moved() && Instant::now() < deadline => {
                     self.rerouted(version).await;

@@ -9,8 +9,9 @@
 //! An old copy writes other batches under the same numbers. So a watermark also names the process
 //! that wrote the batch, and a log remembers where each of its last processes ended.
 //!
-//! Owner of the state: groups without entries in the node's log. The watermarks of peers go to disk
-//! with its next batch, and cause no write.
+//! Owner of the state: the node's log, in groups that are no shards and have no entries. Their vote and
+//! committed values hold these records. The watermarks of peers go to disk with the log's next batch,
+//! and cause no write.
 
 use std::collections::BTreeMap;
 
@@ -203,6 +204,7 @@ impl Watermarks {
         let mut history = history.unwrap_or_default().through(sequence);
         let required = decoded(own.committed())?.map_or(0, |StateVersion(version)| version);
         let bound: Option<Watermark> = decoded(store.meta_get(WATERMARK_RECORD)?)?;
+
         let damage = match bound {
             None if !history.ends.is_empty() => Some("the state is missing"),
             Some(bound) if !history.contains(bound) => {
@@ -213,10 +215,13 @@ impl Watermarks {
         if let Some(damage) = damage.filter(|_| !accepts_data_loss) {
             return Err(Damage(damage.to_owned()).into());
         }
+
         if bound.is_none() {
             // A crash after the next write must not look like a missing state.
             store.meta_put(WATERMARK_RECORD, &Watermark::default().encoded())?;
         }
+
+        // Record this process in the log first: the state store must never name a batch that the log lacks.
         let boot_id = rand::random();
         history.push(Watermark { boot_id, sequence });
         own.save_committed(StateVersion(state_version).encoded())?;
@@ -225,9 +230,11 @@ impl Watermarks {
         durable.recv().unwrap_or(Err(LogError::Closed))?;
         let sequence = log.durable_sequence();
         store.meta_put(WATERMARK_RECORD, &Watermark { boot_id, sequence }.encoded())?;
+
         if accepts_data_loss {
             history.evicted_through = u64::MAX;
         }
+
         let mut peers = BTreeMap::new();
         for group in log.groups().into_iter().filter(|id| *id > OWN_GROUP) {
             if let Some(PeerRecord { peer, watermark }) = decoded(log.group(group).committed())? {
@@ -294,6 +301,8 @@ impl Watermarks {
             return Ok(watermark.boot_id);
         }
         handshake.history.check(seen, is_connected)?;
+
+        // A new peer gets the first free group.
         let mut group = known.map_or(GroupId(OWN_GROUP.0 + 1), |(group, _)| group);
         while known.is_none() && peers.values().any(|(used, _)| *used == group) {
             group.0 += 1;
@@ -321,7 +330,7 @@ impl Watermarks {
     }
 
     /// Frees the groups of removed nodes for new ones.
-    pub fn forget(&self, is_removed: impl Fn(NodeId) -> bool) {
+    pub fn remove_peers(&self, is_removed: impl Fn(NodeId) -> bool) {
         self.peers.lock().retain(|peer, _| !is_removed(*peer));
     }
 

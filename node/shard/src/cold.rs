@@ -59,19 +59,21 @@ fn is_small(query: &Query) -> bool {
 async fn tiered_answer(replica: &Replica, query: &Arc<Query>) -> Result<Answer, AttemptError> {
     let (reader, lists) = (&replica.reader, &replica.shared.lists);
     let cold = replica.services.cold.as_ref();
-    // These queries are about one message. All others get placeholders for lost messages. The retry
-    // of a dead letter would post the placeholder, and then delete the letter.
+    // Most queries get placeholders for lost messages. These fail instead, because they are about one
+    // message. The retry of a dead letter would post the placeholder, and then delete the letter.
     let needs_message = matches!(
         **query,
         Query::ListEditsRequest(_)
             | Query::ExplainInConversation(_)
             | Query::DeadLetters(query::DeadLetters { only: Some(_), .. })
     );
-    // A list and an open thread must not fail for an old root.
+    // These get placeholders also while the cold tier is only unavailable. A conversation list or a
+    // thread must not fail because of one offloaded message.
     let accepts_placeholders = matches!(
         **query,
         Query::Conversation(_) | Query::MessagesByRef(query::MessagesByRef { previews: true, .. })
     );
+
     let (mut rehydrated, mut ranges_lost) = (RehydratedRanges::default(), 0);
     let is_small = is_small(query);
     let readers = if is_small {
@@ -79,6 +81,8 @@ async fn tiered_answer(replica: &Replica, query: &Arc<Query>) -> Result<Answer, 
     } else {
         &OTHER_QUERIES
     };
+
+    // Each round runs the query, and then fetches the ranges that it has missed.
     let mut rounds = 0;
     loop {
         let (reader, lists, query) = (reader.clone(), lists.clone(), query.clone());
@@ -92,7 +96,7 @@ async fn tiered_answer(replica: &Replica, query: &Arc<Query>) -> Result<Answer, 
             });
             (read, rehydrated)
         };
-        let (read, had) = if is_small {
+        let (read, fetched) = if is_small {
             read()
         } else {
             tokio::task::spawn_blocking(read).await.map_err(failed)?
@@ -101,6 +105,8 @@ async fn tiered_answer(replica: &Replica, query: &Arc<Query>) -> Result<Answer, 
             Ok(read) => read,
             Err(interruption) => return Err(replica.after_interruption(&interruption).await),
         };
+
+        // The answer is valid only if the query has missed no range.
         let Some(first) = missing.first() else {
             match &mut answer.result {
                 Ok(AnswerKind::MessagesBySender(page)) => page.ranges_lost = ranges_lost,
@@ -109,7 +115,8 @@ async fn tiered_answer(replica: &Replica, query: &Arc<Query>) -> Result<Answer, 
             }
             return Ok(answer);
         };
-        rehydrated = had;
+
+        rehydrated = fetched;
         let rejection = CommandError::Offloaded {
             conversation: first.conversation.clone(),
             last: first.last,
@@ -118,6 +125,7 @@ async fn tiered_answer(replica: &Replica, query: &Arc<Query>) -> Result<Answer, 
         let Some(cold) = cold.filter(|_| rounds <= ROUNDS_MAX) else {
             return Ok(Answer::rejected(rejection));
         };
+
         for (range, values) in cold.read(missing).await {
             match values {
                 Ok(values) => rehydrated.add(range, values),
@@ -174,21 +182,25 @@ impl Replica {
     /// or once the retention keeps none of its messages: it would stop the trimming of later ones.
     pub(super) async fn rehydrate(&self, query: &query::Rehydrate) -> Result<Answer, AttemptError> {
         let conversation = query.conversation.clone();
-        let back = |messages_lost| Answer::of(AnswerKind::Rehydrate(messages_lost));
+        let answer_of = |messages_lost| Answer::of(AnswerKind::Rehydrate(messages_lost));
         let (reader, of, seq) = (self.reader.clone(), conversation.clone(), query.last);
+
+        // A wrong clock must not make a range look expired.
         let now = clock::trusted_now().filter(|_| !clock::is_skewed());
         let range = self.read_blocking(move || {
             let range = offloaded_range_at(&reader, &of, seq)?;
-            let is_over = now.is_some_and(|now| read::is_past_retention(&reader, &range, now));
-            Some((range, is_over))
+            let is_expired = now.is_some_and(|now| read::is_past_retention(&reader, &range, now));
+            Some((range, is_expired))
         });
-        let Some((range, is_over)) = range.await? else {
-            return Ok(back(0));
+        let Some((range, is_expired)) = range.await? else {
+            return Ok(answer_of(0));
         };
+
+        // Read the values of the range, or tombstones in place of a lost one.
         let (last, location) = (range.last, range.location.clone());
         let read = match &self.services.cold {
             Some(cold) => match cold.read_range(&range).await {
-                Err(error) if error.is_loss() && (query.abandon_if_lost || is_over) => {
+                Err(error) if error.is_loss() && (query.abandon_if_lost || is_expired) => {
                     let reader = self.reader.clone();
                     let read = move || read::tombstones(&reader, &range, clock::now());
                     let values = self.read_blocking(read).await?;
@@ -208,8 +220,9 @@ impl Replica {
             }));
         };
         if query.dry_run {
-            return Ok(back(messages_lost));
+            return Ok(answer_of(messages_lost));
         }
+
         let command = Rehydrate {
             conversation,
             last,
@@ -218,7 +231,7 @@ impl Replica {
         };
         let deadline = Instant::now() + READ_INDEX_TIMEOUT;
         match self.services.router.command(&command, deadline).await {
-            Ok(_) => Ok(back(messages_lost)),
+            Ok(_) => Ok(answer_of(messages_lost)),
             Err(OperationError::Internal(problem)) => Err(failed(problem)),
             Err(OperationError::Overloaded { limit, max }) => {
                 Err(AttemptError::Overloaded { limit, max })

@@ -4,7 +4,7 @@
 //! Owner of the state: the cache. A list is removed from it while in use; a concurrent reader reads
 //! the list from the state instead. Invariant: a cached list is reused only if the user's inbox
 //! contains all changes since. Other changes invalidate all lists: see
-//! [`ConversationListCache::end`].
+//! [`ConversationListCache::invalidate`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -153,7 +153,7 @@ impl ConversationListCache {
     }
 
     /// Invalidates all lists, because rows have changed without an inbox entry.
-    pub fn end(&self) {
+    pub fn invalidate(&self) {
         self.epoch.store(self.lists.new_epoch(), Ordering::Release);
     }
 }
@@ -180,7 +180,7 @@ mod tests {
         for count in 1..=BADGE_ROWS_UNCACHED_MAX + 2 {
             let group = ConversationId::copied(&format!("g{count}")).expect("an id");
             view.put(&UserKeys::new(&user).rows().key(group), &row.encoded());
-            lists.end();
+            lists.invalidate();
             let rows = lists.unread_rows(&view, &user);
             assert_eq!(
                 rows.badge(&Default::default(), TimestampMs(0)),
@@ -233,7 +233,7 @@ mod tests {
         assert_eq!(count(&view), 1, "the inbox has the change");
         view.put(&keys.rows().key(group(4)), &unread(1).encoded());
         assert_eq!(count(&view), 1, "the inbox does not have the change");
-        lists.end();
+        lists.invalidate();
         assert_eq!(count(&view), 2);
         view.put(&keys.rows().key(group(5)), &unread(1).encoded());
         let other = lists.for_replica();

@@ -19,9 +19,9 @@ const BURST_ROUNDS: i64 = 20;
 const NODES_WITH_ALLOWANCE: usize = 3;
 /// Without live messages, deliveries wait for the deferral interval divided by this.
 pub(crate) const SHORT_INTERVAL_DIVISOR: u32 = 5;
-/// Number of stored entries that one live message makes up for.
+/// Live messages are common if there is one for this many stored entries.
 const ENTRIES_PER_LIVE_MESSAGE: usize = 4;
-/// Maximum number of stored entries that earlier live messages make up for.
+/// After this many stored entries without a live message, they are no longer common.
 const LIVE_CREDIT_MAX: usize = 1_024;
 
 /// Whether a node's clients use live messages. If they do not, their screens wait for deliveries.
@@ -82,6 +82,8 @@ impl Deferral {
             self.spent_until = TimestampMs(now.0 + spent_ms + cost_ms);
             return None;
         }
+
+        // The allowance is used up, so the work waits for the common round.
         let delay = self.until_next_round(now);
         self.spent_until = TimestampMs(now.0 + delay.as_millis() as i64 + burst_ms);
         Some(delay)

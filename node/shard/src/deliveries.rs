@@ -1,5 +1,9 @@
-//! Receives the delivery batches of the fan-out. A delivery enters the shard's queue, or its
-//! delivery buffer if no device waits for it. What depends on a user's inbox releases the user's runs.
+//! Receives the delivery batches of the fan-out, at the shard that has the recipients' inboxes.
+//!
+//! A delivery enters the shard's queue. If no device waits for it, it may enter the delivery buffer
+//! instead. There the messages of a conversation form a *run*, which later becomes one command. A
+//! command, query or subscription of a user *releases* the user's runs into the queue, because it
+//! may depend on the user's inbox.
 //!
 //! Has no state: the queue has the buffer. Code that locks both the inbox subscribers and the queue
 //! locks the subscribers first.
@@ -37,28 +41,35 @@ impl Replica {
         waiting_max: usize,
     ) -> Result<(), EnqueueError> {
         let decoded = Vec::from_iter(items.iter().map(|item| Command::decode(&item.command)));
+
         // A node that subscribes after this lock finds the runs, and releases them.
         let inboxes = self.subscribers.inboxes.lock();
         let mut queue = self.queue.lock();
         queue.admits(epoch, items.len(), waiting_max)?;
         let batch = self.answer_batch(source);
-        // A later epoch begins with another buffer.
+
+        // A batch must not overtake its sender's deliveries in a lost buffer, so the sender repeats
+        // those first. A later epoch begins with another buffer.
         let buffer = (epoch == queue.leadership().epoch).then(|| queue.buffer.id());
         if header.follows.is_some() && header.follows != buffer {
             close(batch, BatchAnswer::BufferLost);
             return Ok(());
         }
+
         let may_buffer = header.may_buffer
             && buffer.is_some()
             && self.is_active()
             && !self.config.deferral_interval.is_zero()
             // In a run, a command that has stopped the shard would not be recognized.
             && self.shared.failed_commands.is_empty();
+
         let (now, before, had_runs) = (Instant::now(), queue.len(), queue.buffer.has_open_runs());
         let (mut last_run, mut buffered) = (None, 0);
         for (mut item, command) in items.into_iter().zip(decoded) {
             if let Ok(Command::Deliver(mut deliver)) = command {
-                let waits = |user: &UserId| !may_buffer || inboxes.waits(user, &item.live, now);
+                let waits = |user: &UserId| {
+                    !may_buffer || inboxes.waits_for_delivery(user, &item.live, now)
+                };
                 let users = deliver.users.len();
                 match queue.buffer.offer(&mut deliver, &item.message, waits, now) {
                     Offered::Passed(run) => queue.push_runs(run, Urgency::Delivery),
@@ -72,7 +83,9 @@ impl Replica {
                     }
                 }
             }
-            // A rejected batch would hold up all later deliveries, so only the item is dropped.
+
+            // A rejected batch would hold up all later deliveries, so a command that has stopped a
+            // shard is replaced with one that does nothing.
             if self.has_failed_before(&item.command) {
                 item.command = AdvanceOutbox { items: Vec::new() }.encoded();
             }
@@ -90,8 +103,10 @@ impl Replica {
                 waiting_max,
             );
         }
+
         let (answer, queued) = (queue.buffer.answer(last_run), queue.len() - before);
         drop((queue, inboxes));
+
         self.on_queued(queued);
         if buffered > 0 && !had_runs {
             self.runs_changed.notify_waiters();
@@ -101,6 +116,7 @@ impl Replica {
         Ok(())
     }
 
+    /// Creates the batch that answers `source` once all of its deliveries have an outcome.
     fn answer_batch(&self, source: RequestSource) -> Arc<DeliverBatch> {
         let (shard, router) = (self.shard, self.services.router.clone());
         DeliverBatch::new(Box::new(move |outcome, answer| {
@@ -149,6 +165,7 @@ impl Replica {
         }
     }
 
+    /// Waits until these released runs are applied or lost.
     async fn until_ended(&self, mut runs: Vec<RunNumber>) {
         while let Some(run) = runs.last() {
             let changed = self.runs_changed.notified();
@@ -174,10 +191,11 @@ impl Replica {
     }
 
     pub(crate) fn on_run_ended(&self, run: RunNumber, is_applied: bool) {
-        self.queue.lock().buffer.ended(run, is_applied);
+        self.queue.lock().buffer.on_run_outcome(run, is_applied);
         self.runs_changed.notify_waiters();
     }
 
+    /// Runs `release` on the locked queue, and tells the batcher about the commands that it adds.
     fn release_with<T>(&self, release: impl FnOnce(&mut Queue) -> T) -> T {
         let mut queue = self.queue.lock();
         let before = queue.len();

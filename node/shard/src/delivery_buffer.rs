@@ -1,6 +1,9 @@
 //! The delivery buffer: keeps deliveries for which no device waits for up to a second, and joins those
 //! of a conversation into a run (`docs/internals/decisions/0118-delivery-buffer.md`). No I/O.
 //!
+//! For example, ten messages to a group whose members are offline become one command, which writes each
+//! member's inbox once.
+//!
 //! A run is *open* while it takes messages, and *released* once it is in the shard's queue.
 //!
 //! Owner of the state: the leader's queue. Invariants: a conversation has at most one open run, and no
@@ -32,9 +35,11 @@ const RUN_MESSAGES_MAX: usize = 64;
 const RUN_DELIVERIES_MAX: usize = 4_096;
 /// Maximum number of users in all runs. Senders limit the bytes.
 const USERS_MAX: usize = 16_384;
-/// Age releases no run while the released ones have this many users, so sends wait behind few writes.
+/// While the released runs have this many users, no other is released for its age. So sends wait behind
+/// few writes.
 const RELEASED_USERS_MAX: usize = 512;
-/// Number of other users from which a delivery for which some wait is worth a second command.
+/// A delivery for which some users wait is divided only if this many others do not. The buffered part
+/// costs a second command.
 const SEPARATED_USERS_MIN: usize = 8;
 
 /// A shard is quiet, and opens no run, with one message in this time and bursts of [`QUIET_BURST`].
@@ -59,7 +64,7 @@ impl OpenRun {
 
 /// A run that must enter the queue before anything else does.
 pub struct ReleasedRun {
-    /// For [`DeliveryBuffer::ended`].
+    /// For [`DeliveryBuffer::on_run_outcome`].
     pub number: RunNumber,
     /// The encoded [`DeliverRun`].
     pub command: Bytes,
@@ -152,13 +157,15 @@ impl DeliveryBuffer {
         if !waiting.is_empty() && others.len() < SEPARATED_USERS_MIN {
             return None;
         }
-        let message = marked(message)?;
+
+        let message = marked_as_buffered(message)?;
         let number = match open {
             Some(number) => self.open[&number]
                 .takes(deliver, &others)
                 .then_some(number)?,
             None => self.open_run(deliver, others, now)?,
         };
+
         let run = self.open.get_mut(&number)?;
         run.command
             .messages
@@ -168,7 +175,7 @@ impl DeliveryBuffer {
         Some(number)
     }
 
-    /// Returns whether the shard is busy.
+    /// Counts a message, and returns whether the shard is busy: its messages exceed the quiet rate.
     fn count_message(&mut self, now: Instant) -> bool {
         let burst = QUIET_INTERVAL * QUIET_BURST;
         let before = self.busy_until.unwrap_or(now);
@@ -183,10 +190,15 @@ impl DeliveryBuffer {
         {
             return None;
         }
+
         let number = self.next_number;
         self.next_number.0 += 1;
         self.by_user
             .extend(users.iter().map(|user| (hash(user), number)));
+        debug_assert!(
+            !self.open_numbers.contains_key(&first.conversation),
+            "a conversation has at most one open run"
+        );
         self.open_numbers.insert(first.conversation.clone(), number);
         let command = DeliverRun {
             conversation: first.conversation.clone(),
@@ -228,6 +240,11 @@ impl DeliveryBuffer {
             command, messages, ..
         } = self.open.remove(&number)?;
         self.open_numbers.remove(&command.conversation);
+        debug_assert!(
+            !messages.is_empty() && messages.len() == command.messages.len(),
+            "a run has an encoded message for each of its entries"
+        );
+
         self.released_users += command.users.len();
         self.released
             .insert(number, command.users.iter().map(hash).collect());
@@ -255,7 +272,7 @@ impl DeliveryBuffer {
     }
 
     /// Handles the outcome of a released run.
-    pub fn ended(&mut self, number: RunNumber, is_applied: bool) {
+    pub fn on_run_outcome(&mut self, number: RunNumber, is_applied: bool) {
         match self.released.remove(&number) {
             Some(users) if is_applied => {
                 self.released_users -= users.len();
@@ -283,7 +300,7 @@ fn hash(user: &UserId) -> u64 {
 }
 
 /// A copy of a message whose envelope says that it was buffered.
-fn marked(message: &[u8]) -> Option<Bytes> {
+fn marked_as_buffered(message: &[u8]) -> Option<Bytes> {
     let (mut envelope, message) = Envelope::open(message)?;
     envelope.was_buffered = true;
     Some([&envelope.encoded(), message].concat().into())

@@ -23,6 +23,7 @@ impl Replica {
         if nodes.is_empty() || !self.is_leader() {
             return Vec::new();
         }
+
         let (view, now) = (self.reader(), now());
         let access = |user: &UserId| Reader::new(view, conversation, user, now).access();
         let direct = conversation.parent_or_self();
@@ -30,6 +31,7 @@ impl Replica {
             let relation = read::relation(view, &direct);
             relation.is_some_and(|relation| !relation.passes_events_of(side))
         });
+
         let is_allowed = access(sender).is_ok_and(|access| {
             !is_writing || (access.member.muted_at(now).is_none() && access.allows(Action::Send))
         });
@@ -37,6 +39,7 @@ impl Replica {
         if is_unwanted || conversation.is_broadcast() || conversation.is_posts() || !is_allowed {
             return Vec::new();
         }
+
         // Receipts would show the members who only read.
         let may_see = |user: &UserId| {
             access(user).is_ok_and(|access| is_writing || access.allows(Action::ListMembers))

@@ -54,6 +54,7 @@ pub trait LogRetention: Send + Sync {
     fn needed_after(&self, shard: ShardId) -> u64;
 }
 
+/// The result of the last flush, which other shards reuse for a short time.
 struct LastFlush {
     at: Instant,
     /// Value of [`Flusher::expired`] when the flush began.
@@ -199,27 +200,31 @@ pub async fn run(
     loop {
         check.tick().await;
         purge_log_starts(&flusher, &replicas.all()).await;
+
         let bytes = log.stats().bytes;
         let written = bytes.saturating_sub(bytes_before);
         let due = written >= config.flush_after_bytes
             || (written > 0 && flushed_at.elapsed() >= FLUSH_AFTER)
             // While the disk is nearly full: a flush frees more of the log than it writes.
             || (written > 0 && !disk_monitor.accepts_commands());
-        // A flush that does not fit would end the node. Nothing else writes by now.
+        // A flush that does not fit would end the node. With so little space, nothing else writes.
         let fits = disk_monitor.accepts_commands()
             || disk_monitor.disk().free_bytes > flusher.store().stats().memtable_bytes;
         if !due || !fits {
             continue;
         }
+
         (bytes_before, flushed_at) = (bytes, Instant::now());
         let all = replicas.all();
         let leaders = all.iter().filter(|replica| replica.is_leader()).count();
         let spare_bytes = spare_bytes(&disk_monitor);
         // The kept entries reduce the spare space, so they take at most half of it.
         let catch_up_bytes = CATCH_UP_BYTES_MAX.min(spare_bytes / leaders.max(1) as u64);
+
         for replica in all {
             let state_bytes = state_bytes(flusher.store(), &replica);
             let retention = Retention {
+                // On a nearly full disk, no entry is kept for the log archive.
                 after: if spare_bytes == 0 {
                     u64::MAX
                 } else {
@@ -231,6 +236,7 @@ pub async fn run(
                     .retained_bytes_max
                     .max(state_bytes / LOG_PART_OF_STATE),
             };
+
             match replica.group().flush_and_purge(retention).await {
                 Ok(position) => tracing::debug!(
                     shard = replica.shard().0,
@@ -274,13 +280,14 @@ pub async fn purge_log_starts(flusher: &Flusher, replicas: &[Arc<Replica>]) -> b
         // The next flush must contain everything that is applied now.
         flusher.expire();
     }
-    let mut all = true;
+
+    let mut has_purged_all = true;
     for (replica, applied) in whole {
         let retention = Retention::entries(applied.index);
         if let Err(error) = replica.group().flush_and_purge(retention).await {
             tracing::warn!(shard = replica.shard().0, %error, "cannot flush state and purge the Raft log");
-            all = false;
+            has_purged_all = false;
         }
     }
-    all
+    has_purged_all
 }

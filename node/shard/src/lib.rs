@@ -366,6 +366,7 @@ impl Replica {
         }
     }
 
+    /// Reacts to each change of the leader, the merge state or the cluster's role, until the group ends.
     async fn follow_leadership(self: &Arc<Self>) {
         let mut leadership = self.group.leadership();
         let mut merges = self.shared.merges.subscribe();
@@ -379,18 +380,21 @@ impl Replica {
             if was_prepared && !is_prepared {
                 self.on_merge_rolled_back();
             }
+
             let cluster = &self.services.cluster;
             let runs_work = cluster.meta().runs_background_work();
             self.on_leadership(&now, runs_work);
             if now.me_leading && led_term.replace(now.term) != Some(now.term) {
                 self.services.metrics.became_leader();
             }
+
             let route = route(&now);
             if route != routed && route.is_some() {
                 routed = route;
                 self.services.router.on_leader_changed(self.shard);
                 self.services.sessions.on_leader_changed(self.shard);
             }
+
             // All branches are cancel-safe: the loop reads the current values.
             let alive = tokio::select! {
                 changed = leadership.changed() => changed.is_ok(),
@@ -403,6 +407,8 @@ impl Replica {
         }
     }
 
+    /// Brings the queue, the subscribers and the background work in line with Raft's leadership.
+    /// `runs_work` is false in a standby or a demoted cluster.
     fn on_leadership(self: &Arc<Self>, now: &Leadership, runs_work: bool) {
         let here = now
             .leader
@@ -416,6 +422,7 @@ impl Replica {
         self.services.batcher.dequeued(stale.len(), false);
         let stale = stale.into_iter().map(|proposal| proposal.origin);
         self.reject(stale, self.leader());
+
         if before.ready && (!leadership.ready || before.epoch != leadership.epoch) {
             self.set_active(false);
             self.subscribers.clear();
@@ -424,6 +431,7 @@ impl Replica {
             let nodes = self.services.cluster.reachable_nodes();
             self.subscribers.expect_nodes(nodes);
         }
+
         self.set_active(leadership.ready && runs_work && !self.is_retired());
         if leadership.ready && (!before.ready || before.epoch != leadership.epoch) {
             tracing::info!(shard = self.shard.0, term = now.term, "became leader");

@@ -1,7 +1,11 @@
 //! The state machine of a shard: applies committed log entries with `carillon_core::apply`.
 //!
+//! Raft passes several entries at once, and each entry has many commands. Such a batch takes three
+//! steps. The commands change an open store batch. One write commits that batch. Then the machine
+//! tells the other modules of the node what has changed.
+//!
 //! Owner of the state: the shard's part of the state store, through [`ShardStore`], and the clock
-//! of message ids. Invariant: state, clock and applied record change in one write.
+//! of message ids. Invariant: state, clock and applied record (the log position) change in one write.
 
 use std::convert::Infallible;
 use std::io;
@@ -12,16 +16,18 @@ use bytes::Bytes;
 use carillon_clock as clock;
 use carillon_core::apply::{ApplyContext, Effects, SideEffect, apply};
 use carillon_core::command::BatchReader;
-use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId};
+use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId, Slot, SlotRange};
+use carillon_core::jobs::Wakeup;
 use carillon_core::merge::MergeState;
 use carillon_core::records::{MessageRecord, ShardClock};
+use carillon_core::version::ClusterVersion;
 use carillon_log::failpoint;
 use carillon_raft::{
     AppliedRecord, CommittedEntry, FailedEntry, FlushJob, Machine, RaftReplica, SnapshotContent,
 };
 use carillon_routing::convert::raft_replica;
 use carillon_routing::pushes::{LiveMessage, PushPosition};
-use carillon_store::{MergedShard, ShardStore, SplitOff, slow_reads};
+use carillon_store::{MergedShard, ShardBatch, ShardStore, SplitOff, StoreError, slow_reads};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
@@ -43,17 +49,57 @@ pub struct ShardMachine {
     clock: ShardClock,
     shared: Shared,
     fanout: Arc<Fanout>,
-    stored: Vec<(ConversationId, Seq, MessageRecord)>,
-    /// The live messages among them, each with its node.
-    live: Vec<(NodeId, LiveMessage)>,
-    /// The users who get these, for each stored entry.
-    live_recipients: Vec<LiveRecipients>,
-    /// Stored messages for the search index, if search is enabled.
-    searched: Vec<(ConversationId, Seq)>,
+    new_messages: NewMessages,
     /// The owners of the keys that the open batch has written.
     changed: Vec<Bucket>,
     /// Dropped with the machine, after the store's shard. This resolves [`MachineEnded`].
     _lives: oneshot::Sender<Infallible>,
+}
+
+/// The timeline entries that the open batch has stored. Empty between batches, which reuse the memory.
+#[derive(Default)]
+struct NewMessages {
+    /// The entries for the fan-out. Only an active replica collects them.
+    stored: Vec<(ConversationId, Seq, MessageRecord)>,
+    /// Pushes of these entries to users who watch their conversations, each with its node.
+    live: Vec<(NodeId, LiveMessage)>,
+    /// For each element of `stored`: the users who get such a push.
+    live_recipients: Vec<LiveRecipients>,
+    /// The messages for the search index, if search is enabled.
+    searched: Vec<(ConversationId, Seq)>,
+}
+
+/// The values at the start of a batch. Later steps compare them to find out what has changed.
+#[derive(Clone, Copy)]
+struct BatchStart {
+    is_active: bool,
+    slots: SlotRange,
+    merges: MergeState,
+    cluster_version: ClusterVersion,
+    slow_reads: u64,
+}
+
+/// What the commands of a batch ask of the machine, besides their changes of records.
+#[derive(Default)]
+struct BatchEvents {
+    /// The shard's merge state after the last applied entry.
+    merges: MergeState,
+    /// The nonce of a requested checksum, and the log index of the request.
+    checksum: Option<(u64, u64)>,
+    split: Option<NewShard>,
+    /// The right neighbour, if this shard absorbs it.
+    merged: Option<MergedShard>,
+    /// A standby has replaced the state with a base backup.
+    is_replaced: bool,
+    /// The slots that may have new jobs.
+    wakeups: Vec<Wakeup>,
+}
+
+/// The shard that a split creates.
+struct NewShard {
+    id: ShardId,
+    first_slot: Slot,
+    voters: Vec<RaftReplica>,
 }
 
 /// Resolves when a state machine was dropped, and no longer uses the shard's part of the store.
@@ -74,6 +120,7 @@ impl ShardMachine {
             // The state was read from disk, so it is durable.
             shared.set_persisted_merge(merge_id);
         }
+
         let (lives, ended) = oneshot::channel();
         let machine = Self {
             shard,
@@ -83,10 +130,7 @@ impl ShardMachine {
             clock,
             shared,
             fanout,
-            stored: Vec::new(),
-            live: Vec::new(),
-            live_recipients: Vec::new(),
-            searched: Vec::new(),
+            new_messages: NewMessages::default(),
             changed: Vec::new(),
             _lives: lives,
         };
@@ -97,8 +141,8 @@ impl ShardMachine {
 impl ShardMachine {
     /// Invalidates what is derived from the state, after a snapshot or a standby's base backup.
     fn on_state_replaced(&self) {
-        self.shared.lists.end();
-        self.forget_changes();
+        self.shared.lists.invalidate();
+        self.reset_recent_changes();
         if let Some(changes) = &self.shared.searched {
             changes.note_missed();
         }
@@ -119,26 +163,26 @@ impl ShardMachine {
     }
 
     /// Makes all nodes read their topics again at their next resumption.
-    fn forget_changes(&self) {
+    fn reset_recent_changes(&self) {
         self.shared.recent_changes.lock().start_over();
         self.shared.subscribers.end_positions();
     }
 
     /// Drops what is derived from a batch that was undone.
-    fn forget_batch(&mut self) {
+    fn discard_batch(&mut self) {
         self.clock = self.state.clock();
-        self.stored.clear();
-        self.live.clear();
-        self.live_recipients.clear();
-        self.searched.clear();
+        self.new_messages.stored.clear();
+        self.new_messages.live.clear();
+        self.new_messages.live_recipients.clear();
+        self.new_messages.searched.clear();
         self.shared.outcomes.clear();
         self.shared.checksums.skip_waiting();
     }
 
     /// Handles the merge of the right neighbour into this shard.
     fn on_merge_committed(&self, right: ShardId) {
-        self.shared.lists.end();
-        self.forget_changes();
+        self.shared.lists.invalidate();
+        self.reset_recent_changes();
         // Use the current flag: a replica that becomes leader after this reads the outbox later
         // anyway.
         let is_active = self.shared.is_active.load(Ordering::Acquire);
@@ -169,6 +213,291 @@ impl ShardMachine {
         }
         self.shared.merges.send_replace(now);
     }
+
+    /// Passes a committed batch to the watchers of conversations, the search index and the job workers.
+    fn publish_changes(&mut self, events: &BatchEvents) {
+        let new = &mut self.new_messages;
+        if !new.live.is_empty() {
+            self.fanout.push_live_messages(self.shard, &new.live);
+            new.live.clear();
+        }
+
+        if let Some(changes) = &self.shared.searched
+            && !new.searched.is_empty()
+        {
+            changes.note(new.searched.drain(..));
+        }
+
+        if events.is_replaced {
+            self.on_state_replaced();
+        }
+
+        // Use the current flag: a replica that becomes active after this write reads all slots.
+        if !events.wakeups.is_empty() && self.shared.is_active.load(Ordering::Acquire) {
+            self.shared.jobs.note(&events.wakeups, clock::now());
+        }
+    }
+
+    /// Handles what a committed batch has changed about the shard itself: its slots, its cluster
+    /// version, or its part in a merge.
+    fn on_shard_changes(&self, start: &BatchStart, events: &BatchEvents) {
+        if let Some(new) = &events.split {
+            failpoint::hit("shard.split_applied");
+            tracing::info!(
+                shard = self.shard.0,
+                new_shard = new.id.0,
+                slot = new.first_slot.0,
+                "shard split"
+            );
+            self.shared.slots_changed.notify_one();
+        }
+
+        if self.clock.cluster_version != start.cluster_version {
+            tracing::info!(
+                shard = self.shard.0,
+                cluster_version = self.clock.cluster_version.0,
+                "shard follows a new cluster version"
+            );
+        }
+
+        if let Some(right) = events.merged {
+            tracing::info!(shard = self.shard.0, absorbed = right.id.0, "shards merged");
+            self.on_merge_committed(right.id);
+        }
+        if events.merges != start.merges {
+            self.on_merge_state_change(start.merges, events.merges);
+        }
+    }
+
+    /// Passes the stored entries of a committed batch to the fan-out, which delivers them to inboxes.
+    fn start_fanout(&mut self, start: &BatchStart) {
+        if !start.is_active && self.shared.is_active.load(Ordering::Acquire) {
+            // The replica became leader meanwhile, and may have read the outbox before this write.
+            self.fanout.on_leadership_change(self.shard, true);
+        }
+
+        let new = &mut self.new_messages;
+        if self.state.slots() != start.slots {
+            // After a split, the new shard has the outbox of the conversations that it got.
+            let slots = self.state.slots();
+            new.stored
+                .retain(|(conversation, ..)| slots.contains(conversation.slot()));
+            new.live_recipients = vec![LiveRecipients::default(); new.stored.len()];
+        }
+
+        debug_assert_eq!(
+            new.stored.len(),
+            new.live_recipients.len(),
+            "each stored entry has its live recipients"
+        );
+        if !new.stored.is_empty() {
+            self.fanout
+                .stored(self.shard, &new.stored, &new.live_recipients);
+            new.stored.clear();
+            new.live_recipients.clear();
+        }
+    }
+}
+
+/// Runs the commands of one batch, and collects what must happen after its commit.
+struct Applier<'a> {
+    shard: ShardId,
+    start: BatchStart,
+    shared: &'a Shared,
+    new_messages: &'a mut NewMessages,
+    events: BatchEvents,
+}
+
+impl Applier<'_> {
+    /// Applies the entries to the open batch. Returns the effects of the commands of each entry.
+    fn apply_entries(
+        mut self,
+        batch: &mut ShardBatch<'_>,
+        clock: &mut ShardClock,
+        entries: &[CommittedEntry],
+    ) -> Result<(Vec<Vec<Effects>>, BatchEvents), FailedEntry> {
+        let shard = self.shard;
+        let mut all = Vec::with_capacity(entries.len());
+        for entry in entries {
+            // Raft's own entries have no commands.
+            let Some(payload) = &entry.payload else {
+                all.push(Vec::new());
+                continue;
+            };
+
+            exit_if_unsupported(payload, clock.cluster_version);
+            all.push(apply_contained(shard, entry, payload, |finished| {
+                self.apply_commands(batch, clock, entry, payload, finished)
+            })?);
+        }
+        Ok((all, self.events))
+    }
+
+    /// Applies the commands of one entry, and counts them in `finished`. Returns their effects only
+    /// if this replica has proposed the entry, because no caller waits on the other replicas.
+    fn apply_commands(
+        &mut self,
+        batch: &mut ShardBatch<'_>,
+        clock: &mut ShardClock,
+        entry: &CommittedEntry,
+        payload: &Bytes,
+        finished: &mut usize,
+    ) -> Vec<Effects> {
+        let (shared, slots) = (self.shared, self.start.slots);
+        let mut commands = decoded(BatchReader::new(payload.clone()));
+        let (at, batch_context) = (commands.at(), commands.batch_context());
+        shared.load.applied(commands.remaining() as u64);
+        let mut effects = Vec::with_capacity(if entry.proposed_here {
+            commands.remaining()
+        } else {
+            0
+        });
+
+        let mut context = ApplyContext::new(self.shard, slots, at, clock)
+            .with_merge_state(self.events.merges)
+            .with_batch_context(batch_context);
+        if !entry.proposed_here {
+            context = context.without_deliveries();
+        }
+
+        while let Some((command, bytes)) = commands.next_sized() {
+            let command = decoded(command);
+            if entry.proposed_here {
+                shared.load.counter.lock().count(&command, bytes, slots);
+            }
+
+            let id = command.id();
+            let mut effect = apply(&mut *batch, &mut context, command);
+            if let Some(id) = id {
+                shared.outcomes.keep_or_restore(id, &mut effect.reply);
+            }
+
+            let stored_before = self.new_messages.stored.len();
+            if let Some(side_effect) = effect.side_effect.take() {
+                effect.side_effect = self.collect_side_effect(side_effect, entry);
+            }
+            // Find the recipients now: later commands of the batch may change the members.
+            self.collect_live_messages(batch, stored_before);
+
+            if entry.proposed_here {
+                effects.push(effect);
+            }
+            *finished += 1;
+        }
+
+        self.events.merges = context.merge_state();
+        self.events.wakeups.extend_from_slice(context.wakeups());
+        effects
+    }
+
+    /// Keeps a side effect that the machine handles after the commit. Returns one that the proposer
+    /// pushes to users or webhooks instead, in `Replica::notify`.
+    fn collect_side_effect(
+        &mut self,
+        side_effect: SideEffect,
+        entry: &CommittedEntry,
+    ) -> Option<SideEffect> {
+        let (new, events) = (&mut *self.new_messages, &mut self.events);
+        let (is_active, has_search) = (self.start.is_active, self.shared.searched.is_some());
+        if has_search {
+            new.searched.extend(side_effect.first_stored());
+        }
+
+        match side_effect {
+            SideEffect::Stored {
+                conversation,
+                seq,
+                message,
+            } if is_active => new.stored.push((conversation, seq, message)),
+            SideEffect::StoredAfterSystemMessage {
+                conversation,
+                seq,
+                system_message,
+                message,
+            } if is_active => {
+                let before = (conversation.clone(), seq.previous(), *system_message);
+                new.stored.extend([before, (conversation, seq, message)]);
+            }
+            SideEffect::Replayed { stored, is_loaded } => {
+                events.is_replaced |= is_loaded;
+                if has_search {
+                    new.searched.extend(stored);
+                }
+            }
+            SideEffect::ChecksumRequested { nonce } => events.checksum = Some((nonce, entry.index)),
+            SideEffect::Split {
+                new_shard,
+                at,
+                replicas,
+            } => {
+                events.split = Some(NewShard {
+                    id: new_shard,
+                    first_slot: at,
+                    voters: replicas.iter().map(raft_replica).collect(),
+                });
+            }
+            SideEffect::CommitMerge { shard, slots, .. } => {
+                events.merged = Some(MergedShard { id: shard, slots });
+            }
+            event @ (SideEffect::Delivered { .. }
+            | SideEffect::RunDelivered { .. }
+            | SideEffect::ConversationStateChanged { .. }
+            | SideEffect::ContactChanged { .. }
+            | SideEffect::FeedsChanged { .. }
+            | SideEffect::Revised { .. }
+            | SideEffect::PresenceChanged { .. }
+            | SideEffect::DevicesDisconnected { .. }
+            | SideEffect::UserDisconnected { .. }
+            | SideEffect::Reported { .. }
+            | SideEffect::TokensRevoked { .. }
+            | SideEffect::DeadLettersEvicted { .. }
+            | SideEffect::Hidden { .. })
+                if entry.proposed_here =>
+            {
+                return Some(event);
+            }
+            _ => {}
+        }
+        None
+    }
+
+    /// Prepares the pushes to watchers, for the stored entries from position `first` on.
+    fn collect_live_messages(&mut self, batch: &ShardBatch<'_>, first: usize) {
+        let (subscribers, new) = (&self.shared.subscribers, &mut *self.new_messages);
+        for stored in &new.stored[first..] {
+            let live_before = new.live.len();
+            subscribers.add_live_messages(batch, stored, &mut new.live);
+            new.live_recipients
+                .push(LiveRecipients::of(&new.live[live_before..]));
+        }
+    }
+}
+
+/// Commits a batch with its applied record, and with its split or merge. A merge also advances
+/// `clock` past that of the absorbed shard.
+fn commit(
+    batch: ShardBatch<'_>,
+    applied: &[u8],
+    clock: &mut ShardClock,
+    events: &BatchEvents,
+) -> Result<(), StoreError> {
+    match (&events.split, &events.merged) {
+        (None, None) => batch.commit_with_merge_state(applied, *clock, events.merges),
+        (None, Some(right)) => {
+            failpoint::hit("shard.merge_committing");
+            *clock = batch.commit_merge(applied, *clock, events.merges, right)?;
+            Ok(())
+        }
+        (Some(new), _) => {
+            let new = SplitOff {
+                id: new.id,
+                at: new.first_slot,
+                applied: &AppliedRecord::beginning(&new.voters).encode(),
+            };
+            failpoint::hit("shard.split");
+            batch.commit_split(applied, *clock, &new)
+        }
+    }
 }
 
 impl Machine for ShardMachine {
@@ -181,207 +510,63 @@ impl Machine for ShardMachine {
         entries: &[CommittedEntry],
         applied: Bytes,
     ) -> Result<Vec<Vec<Effects>>, FailedEntry> {
-        let is_active = self.shared.is_active.load(Ordering::Acquire);
-        let mut all = Vec::with_capacity(entries.len());
-        let mut checksum = None;
-        let mut split = None;
-        let mut merged = None;
-        let mut is_replaced = false;
-        let slots = self.state.slots();
-        let before = self.state.merges();
-        let mut merges = before;
-        let mut wakeups = Vec::new();
-        let version_before = self.clock.cluster_version;
-        let slow_reads_before = slow_reads();
+        debug_assert!(
+            entries.is_sorted_by(|one, next| one.index + 1 == next.index),
+            "the entries of a batch are consecutive"
+        );
+        debug_assert!(
+            self.new_messages.stored.is_empty() && self.new_messages.live.is_empty(),
+            "the previous batch has published or discarded its messages"
+        );
+        let start = BatchStart {
+            is_active: self.shared.is_active.load(Ordering::Acquire),
+            slots: self.state.slots(),
+            merges: self.state.merges(),
+            cluster_version: self.clock.cluster_version,
+            slow_reads: slow_reads(),
+        };
+
         let mut batch = self.state.begin();
-        for entry in entries {
-            let Some(payload) = &entry.payload else {
-                all.push(Vec::new());
-                continue;
-            };
-            exit_if_unsupported(payload, self.clock.cluster_version);
-            let effects = apply_contained(self.shard, entry, payload, |finished| {
-                let mut commands = decoded(BatchReader::new(payload.clone()));
-                let (at, batch_context) = (commands.at(), commands.batch_context());
-                self.shared.load.applied(commands.remaining() as u64);
-                let mut effects = Vec::with_capacity(if entry.proposed_here {
-                    commands.remaining()
-                } else {
-                    0
-                });
-                let mut context = ApplyContext::new(self.shard, slots, at, &mut self.clock)
-                    .with_merge_state(merges)
-                    .with_batch_context(batch_context);
-                if !entry.proposed_here {
-                    context = context.without_deliveries();
-                }
-                while let Some((command, bytes)) = commands.next_sized() {
-                    let command = decoded(command);
-                    if entry.proposed_here {
-                        self.shared
-                            .load
-                            .counter
-                            .lock()
-                            .count(&command, bytes, slots);
-                    }
-                    let id = command.id();
-                    let mut effect = apply(&mut batch, &mut context, command);
-                    if let Some(id) = id {
-                        self.shared.outcomes.keep_or_restore(id, &mut effect.reply);
-                    }
-                    if self.shared.searched.is_some() {
-                        self.searched.extend(
-                            effect
-                                .side_effect
-                                .as_ref()
-                                .and_then(SideEffect::first_stored),
-                        );
-                    }
-                    let stored_before = self.stored.len();
-                    match effect.side_effect.take() {
-                        Some(SideEffect::Stored {
-                            conversation,
-                            seq,
-                            message,
-                        }) if is_active => {
-                            self.stored.push((conversation, seq, message));
-                        }
-                        Some(SideEffect::StoredAfterSystemMessage {
-                            conversation,
-                            seq,
-                            system_message,
-                            message,
-                        }) if is_active => {
-                            let before = (conversation.clone(), seq.previous(), *system_message);
-                            self.stored.extend([before, (conversation, seq, message)]);
-                        }
-                        Some(SideEffect::Replayed { stored, is_loaded }) => {
-                            is_replaced |= is_loaded;
-                            if self.shared.searched.is_some() {
-                                self.searched.extend(stored);
-                            }
-                        }
-                        Some(SideEffect::ChecksumRequested { nonce }) => {
-                            checksum = Some((nonce, entry.index))
-                        }
-                        Some(SideEffect::Split {
-                            new_shard,
-                            at,
-                            replicas,
-                        }) => split = Some((new_shard, at, replicas)),
-                        Some(SideEffect::CommitMerge { shard, slots, .. }) => {
-                            merged = Some(MergedShard { id: shard, slots })
-                        }
-                        Some(
-                            event @ (SideEffect::Delivered { .. }
-                            | SideEffect::RunDelivered { .. }
-                            | SideEffect::ConversationStateChanged { .. }
-                            | SideEffect::ContactChanged { .. }
-                            | SideEffect::FeedsChanged { .. }
-                            | SideEffect::Revised { .. }
-                            | SideEffect::PresenceChanged { .. }
-                            | SideEffect::DevicesDisconnected { .. }
-                            | SideEffect::UserDisconnected { .. }
-                            | SideEffect::Reported { .. }
-                            | SideEffect::TokensRevoked { .. }
-                            | SideEffect::DeadLettersEvicted { .. }
-                            | SideEffect::Hidden { .. }),
-                        ) if entry.proposed_here => effect.side_effect = Some(event),
-                        _ => {}
-                    }
-                    for stored in &self.stored[stored_before..] {
-                        // Later commands of the batch may change the members.
-                        let subscribers = &self.shared.subscribers;
-                        let live_before = self.live.len();
-                        subscribers.add_live_messages(&batch, stored, &mut self.live);
-                        self.live_recipients
-                            .push(LiveRecipients::of(&self.live[live_before..]));
-                    }
-                    if entry.proposed_here {
-                        effects.push(effect);
-                    }
-                    *finished += 1;
-                }
-                merges = context.merge_state();
-                wakeups.extend_from_slice(context.wakeups());
-                effects
-            });
-            match effects {
-                Ok(effects) => all.push(effects),
-                Err(failed) => {
-                    drop(batch);
-                    self.forget_batch();
-                    return Err(failed);
-                }
-            }
-        }
-        self.changed
-            .extend(batch.written_keys().filter_map(Bucket::of_key));
-        let committed = match (&split, &merged) {
-            (None, None) => batch.commit_with_merge_state(&applied, self.clock, merges),
-            (None, Some(right)) => {
-                failpoint::hit("shard.merge_committing");
-                let clock = batch.commit_merge(&applied, self.clock, merges, right);
-                clock.map(|clock| self.clock = clock)
-            }
-            (Some((new_shard, at, replicas)), _) => {
-                let voters: Vec<RaftReplica> = replicas.iter().map(raft_replica).collect();
-                let new = SplitOff {
-                    id: *new_shard,
-                    at: *at,
-                    applied: &AppliedRecord::beginning(&voters).encode(),
-                };
-                failpoint::hit("shard.split");
-                batch.commit_split(&applied, self.clock, &new)
+        let applier = Applier {
+            shard: self.shard,
+            start,
+            shared: &self.shared,
+            new_messages: &mut self.new_messages,
+            events: BatchEvents {
+                merges: start.merges,
+                ..BatchEvents::default()
+            },
+        };
+        let (effects, events) = match applier.apply_entries(&mut batch, &mut self.clock, entries) {
+            Ok(done) => done,
+            Err(failed) => {
+                // This undoes the changes of all entries, also of those before the failed one.
+                drop(batch);
+                self.discard_batch();
+                return Err(failed);
             }
         };
-        if let Err(error) = committed {
+        self.changed
+            .extend(batch.written_keys().filter_map(Bucket::of_key));
+
+        // One write, so that a crash cannot separate the state from its log position.
+        if let Err(error) = commit(batch, &applied, &mut self.clock, &events) {
             fatal(self.shard, "write of applied state", &error);
         }
+        debug_assert!(
+            self.state.clock() == self.clock && self.state.merges() == events.merges,
+            "the clock and the merge state are stored with their batch"
+        );
+
+        // Other modules may learn only of what is committed.
         self.note_changes(entries);
         self.prefetcher
-            .count_slow_reads(slow_reads() - slow_reads_before);
-        if !self.live.is_empty() {
-            self.fanout.push_live_messages(self.shard, &self.live);
-            self.live.clear();
-        }
-        if let Some(changes) = &self.shared.searched
-            && !self.searched.is_empty()
-        {
-            changes.note(self.searched.drain(..));
-        }
-        if is_replaced {
-            self.on_state_replaced();
-        }
-        // Use the current flag: a replica that becomes active after this write reads all slots.
-        if !wakeups.is_empty() && self.shared.is_active.load(Ordering::Acquire) {
-            self.shared.jobs.note(&wakeups, clock::now());
-        }
-        if let Some((new_shard, at, _)) = split {
-            failpoint::hit("shard.split_applied");
-            tracing::info!(
-                shard = self.shard.0,
-                new_shard = new_shard.0,
-                slot = at.0,
-                "shard split"
-            );
-            self.shared.slots_changed.notify_one();
-        }
-        if self.clock.cluster_version != version_before {
-            tracing::info!(
-                shard = self.shard.0,
-                cluster_version = self.clock.cluster_version.0,
-                "shard follows a new cluster version"
-            );
-        }
-        if let Some(right) = merged {
-            tracing::info!(shard = self.shard.0, absorbed = right.id.0, "shards merged");
-            self.on_merge_committed(right.id);
-        }
-        if merges != before {
-            self.on_merge_state_change(before, merges);
-        }
-        if let Some((nonce, index)) = checksum
+            .count_slow_reads(slow_reads() - start.slow_reads);
+        self.publish_changes(&events);
+        self.on_shard_changes(&start, &events);
+
+        // The request has ended the batch, so all replicas hash the state at the same log index.
+        if let Some((nonce, index)) = events.checksum
             && self.shared.checksums.is_first(nonce)
         {
             match self.state.snapshot() {
@@ -389,24 +574,9 @@ impl Machine for ShardMachine {
                 Err(error) => fatal(self.shard, "snapshot for a checksum", &error),
             }
         }
-        if !is_active && self.shared.is_active.load(Ordering::Acquire) {
-            // The replica became leader meanwhile, and may have read the outbox before this write.
-            self.fanout.on_leadership_change(self.shard, true);
-        }
-        if self.state.slots() != slots {
-            // The new shard has the outbox of the conversations that it got.
-            let slots = self.state.slots();
-            self.stored
-                .retain(|(conversation, ..)| slots.contains(conversation.slot()));
-            self.live_recipients = vec![LiveRecipients::default(); self.stored.len()];
-        }
-        if !self.stored.is_empty() {
-            self.fanout
-                .stored(self.shard, &self.stored, &self.live_recipients);
-            self.stored.clear();
-            self.live_recipients.clear();
-        }
-        Ok(all)
+
+        self.start_fanout(&start);
+        Ok(effects)
     }
 
     fn ends_batch(&self, payload: &Bytes) -> bool {
@@ -460,12 +630,14 @@ impl Machine for ShardMachine {
         let slots = received
             .slots()
             .ok_or_else(|| io::Error::other("the snapshot of a shard does not name its slots"))?;
+
         let (before, merges) = (self.state.merges(), received.merges());
         let absorbed = self
             .state
             .install(received.files(), &applied, clock, slots, merges)
             .map_err(io::Error::other)?;
         self.clock = clock;
+
         self.shared.checksums.skip_waiting();
         self.on_state_replaced();
         if let Some(absorbed) = absorbed {
@@ -486,6 +658,7 @@ impl Machine for ShardMachine {
     }
 }
 
+/// Ends the process, because a failed write is never retried.
 fn fatal(shard: ShardId, what: &str, error: &dyn std::error::Error) -> ! {
     tracing::error!(shard = shard.0, %error, "{what} failed; stopping the node, which recovers from durable state");
     std::process::abort()

@@ -1,5 +1,8 @@
 //! The steps of a merge on a replica: prepare, commit and roll back.
 //!
+//! The right shard is *prepared* first: it stops changing. Its state is *persisted* once that is durable
+//! on this node. Then the left shard commits the merge, and so *absorbs* the right one.
+//!
 //! Has no state: the state machine has the merge state, and the replica the queue. Invariants: a
 //! leader of a prepared shard proposes only commands that are allowed during a merge; operations
 //! that were rejected meanwhile come back in a new leader epoch, so no later operation overtakes
@@ -120,7 +123,7 @@ impl Replica {
             .map(drop)
     }
 
-    /// Proposes a step unless it is already done.
+    /// Proposes a step unless it is already `done`, and waits until it is. `point` names a failpoint.
     async fn step(
         &self,
         command: impl TypedCommand,

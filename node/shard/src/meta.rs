@@ -139,6 +139,7 @@ impl Machine for MetaMachine {
         entries: &[CommittedEntry],
         applied: Bytes,
     ) -> Result<Vec<Vec<Effects>>, FailedEntry> {
+        // The commands change copies, so a failed entry leaves the state as it was.
         let mut all = Vec::with_capacity(entries.len());
         let mut state = MetaState::clone(&self.state);
         let mut last_commands = self.last_commands.clone();
@@ -147,6 +148,7 @@ impl Machine for MetaMachine {
                 all.push(Vec::new());
                 continue;
             };
+
             exit_if_unsupported(payload, state.cluster_version);
             let effects = apply_contained(META_SHARD, entry, payload, |finished| {
                 let batch = decoded(BatchReader::new(payload.clone()));
@@ -155,12 +157,15 @@ impl Machine for MetaMachine {
                 for bytes in decoded(batch.into_bytes()) {
                     let (attempt, command) = Numbered::split(&bytes);
                     let command = decoded(MetaCommand::decode_slice(command));
+
+                    // A router resends a command whose answer was lost. Its number prevents a second effect.
                     let is_new = attempt.is_none_or(|attempt| last_commands.admit(attempt, at));
                     let mut reply = if is_new {
                         apply_and_log(&mut state, command)
                     } else {
                         Reply::Skipped
                     };
+
                     if let Some(attempt) = attempt {
                         self.outcomes.keep_or_restore(attempt.id, &mut reply);
                     }
@@ -174,12 +179,14 @@ impl Machine for MetaMachine {
             });
             all.push(effects.inspect_err(|_| self.outcomes.clear())?);
         }
+
         self.last_commands = last_commands;
         let changed = state != *self.state;
         if changed {
             self.state = Arc::new(state);
             self.check_fit();
         }
+
         if let Err(error) = self.store_state(applied) {
             tracing::error!(%error, "cannot write the state of the meta group; stopping the node");
             std::process::abort();
@@ -225,12 +232,12 @@ impl Machine for MetaMachine {
 
 fn apply_and_log(state: &mut MetaState, command: MetaCommand) -> Reply {
     // Each checkpoint needs one of these commands, so they are not logged.
-    let is_news = !matches!(
+    let is_logged = !matches!(
         command,
         MetaCommand::UpdateStandby(_) | MetaCommand::UpdateOwnership(_)
     );
     let reply = apply_meta(state, command);
-    if is_news {
+    if is_logged {
         let epoch = state.map.epoch.0;
         tracing::info!(?reply, epoch, "meta group applied a command");
     }

@@ -31,7 +31,8 @@ const CREDIT_MAX: i64 = 4_096;
 
 /// Prefetches for the state machine of one replica.
 pub(crate) struct Prefetcher {
-    /// Number of dry runs that recent slow reads have paid for.
+    /// Each slow read raises this number, and each dry run lowers it. Batches are prefetched while it is
+    /// positive.
     credit: i64,
 }
 
@@ -68,16 +69,20 @@ impl Prefetcher {
             runs.extend(parts.map(|part| (header, part)));
         }
         self.credit = (-CREDIT_MAX).max(self.credit - runs.len() as i64);
+
         let threads = runs.len().min(THREADS_MAX);
         let runs = Arc::new(Mutex::new(runs));
         let prefetch = state.prefetch();
         let (shard, slots, clock) = (state.id(), state.slots(), state.clock());
+
+        // Each thread takes dry runs from the shared list until it is empty.
         let mut running = JoinSet::new();
         for _ in 0..threads {
             let permit = THREADS.acquire().await;
             if runs.lock().is_empty() {
                 break;
             }
+
             let runs = runs.clone();
             let prefetch = prefetch.clone();
             let subscribers = subscribers.clone();
@@ -100,6 +105,7 @@ impl Prefetcher {
                             subscribers.add_live_messages(batch, &stored, &mut Vec::new());
                         }
                     };
+
                     // The real batch meets the same failure, and reports it.
                     let _ = contain(|| prefetch.dry_run(run));
                 }
@@ -107,6 +113,7 @@ impl Prefetcher {
                 slow_reads() - before
             });
         }
+
         while let Some(reads) = running.join_next().await {
             self.count_slow_reads(reads.unwrap_or(0));
         }

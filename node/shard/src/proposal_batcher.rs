@@ -12,7 +12,7 @@
 //! in one round they would occupy all threads at once, and in the entry of a send they would delay it.
 //!
 //! Owner of the state: this module. Invariant: a replica that can propose is in a list, or is
-//! about to propose; one with bulk commands is in the list of turns. A further listing is harmless.
+//! about to propose; one with bulk commands is in the list of turns. A replica may be listed twice.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicIsize, AtomicU64, Ordering};
@@ -159,7 +159,7 @@ impl ProposalBatcher {
     /// Counts commands that were added to a replica's queue.
     pub fn queued(&self, commands: usize) {
         self.waiting.fetch_add(commands as isize, Ordering::Relaxed);
-        self.go_on_early();
+        self.end_pause_if_full();
     }
 
     /// Counts commands that left a queue: `proposed` as one entry, or rejected.
@@ -172,10 +172,12 @@ impl ProposalBatcher {
     /// Counts the end of an entry that was proposed here.
     pub fn entry_ended(&self) {
         self.in_flight.fetch_sub(1, Ordering::Relaxed);
-        self.go_on_early();
+        self.end_pause_if_full();
     }
 
-    fn go_on_early(&self) {
+    /// Ends the pause once no entry is in flight, and the waiting commands are worth an entry for each
+    /// registered replica.
+    fn end_pause_if_full(&self) {
         if self.in_flight.load(Ordering::Relaxed) == 0
             && self.waiting.load(Ordering::Relaxed) >= COMMANDS_WORTH_AN_ENTRY
         {

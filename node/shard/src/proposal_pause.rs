@@ -3,7 +3,7 @@
 //!
 //! While a [`ProposalPause`] exists, the replica proposes nothing, and new commands wait in order.
 //! Once all shards are paused and have applied their entries, each one takes a snapshot or records
-//! its last entry. If a replica has led from before that moment until after it, it has all entries
+//! its last entry. If a replica has led from before that point in time until after it, it has all entries
 //! of its shard.
 //!
 //! Has no state: the queue has the pause.

@@ -1,6 +1,10 @@
 //! The path of a command through a shard: accepts it, proposes it in a batch, and answers its
 //! sender.
 //!
+//! A replica is *armed* while it is registered with the node's batcher, which decides when the waiting
+//! commands become a log entry. A *leader epoch* is a period in which the leader has rejected no
+//! entry. A command is valid only in the epoch that its sender names, so it cannot overtake a rejected one.
+//!
 //! Owner of the state: the replica's queue, behind its mutex. No other module is called while it is
 //! held.
 
@@ -79,15 +83,17 @@ impl Replica {
             },
         };
         let max = self.config.proposals_waiting_max;
+
         if self.reader.is_merged() {
             return Err(AttemptError::Moved);
         }
         if epoch == LeaderEpoch::ANY && !matches!(payload, Payload::Query(_)) {
             return Err(to_attempt_error(EnqueueError::NotLeader));
         }
+
         match payload {
-            // Accept deliveries of stored messages nevertheless: they are few, and reads behind
-            // them would wait.
+            // A full disk rejects only commands. Deliveries of stored messages are few, and the reads
+            // behind a rejected one would wait.
             Payload::Command(command) if !self.has_disk_space(command) => {
                 return Err(self.disk_full());
             }
@@ -155,6 +161,7 @@ impl Replica {
                 self.config.proposals_waiting_max + DELIVERIES_WAITING_EXTRA
             }
         };
+
         let (urgency, needs_turn) = {
             let mut queue = self.queue.lock();
             let had_bulk = queue.has_bulk();
@@ -162,10 +169,12 @@ impl Replica {
             let urgency = queue.urgency(self.config.entries_in_flight_max);
             (urgency, queue.has_bulk() && !had_bulk)
         };
+
+        // Bulk commands join no other entry, so the first one must request a turn for them.
         if needs_turn {
             self.services.batcher.arm(self.me.clone(), Urgency::Bulk);
         }
-        self.list(urgency);
+        self.register_with_batcher(urgency);
         self.services.batcher.queued(1);
         Ok(())
     }
@@ -173,10 +182,12 @@ impl Replica {
     /// Registers this replica with the batcher if it has something to propose.
     pub(super) fn arm(&self) {
         let urgency = self.queue.lock().urgency(self.config.entries_in_flight_max);
-        self.list(urgency);
+        self.register_with_batcher(urgency);
     }
 
-    fn list(&self, urgency: Option<Urgency>) {
+    /// Asks the batcher to call [`Self::propose`] with this urgency, unless it will already do so as
+    /// soon. `None` means that the queue needs no entry now.
+    fn register_with_batcher(&self, urgency: Option<Urgency>) {
         let mut armed = self.armed.lock();
         if let Some(urgency) = urgency
             && *armed < Some(urgency)
@@ -199,6 +210,7 @@ impl Replica {
                 self.arm_when_time_is_trusted();
                 return entries;
             };
+
             let (epoch, runs);
             let proposals = {
                 let mut queue = self.queue.lock();
@@ -212,16 +224,25 @@ impl Replica {
                 runs = queue.len() - before;
                 queue.dequeue(self.config.entry_bytes_max)
             };
+            debug_assert!(!proposals.is_empty(), "an entry has at least one command");
+            debug_assert!(
+                proposals
+                    .iter()
+                    .all(|one| one.epoch == epoch || one.epoch == LeaderEpoch::ANY),
+                "a command is proposed only in the epoch for which it was accepted"
+            );
             self.services.batcher.dequeued(proposals.len(), true);
             self.services.batcher.queued(runs);
+
             let (payload, origins) = encode_entry(proposals, self.batch_context(), at);
             self.services.metrics.entry_proposed(origins.len());
             let (me, proposed) = (self.clone(), Instant::now());
             self.group
                 .propose_in(epoch.term(), payload, move |outcome| {
-                    me.ended(epoch, origins, proposed, outcome)
+                    me.on_proposal_outcome(epoch, origins, proposed, outcome)
                 })
                 .await;
+
             // Wait for the decision first: a rejected entry ends the leader epoch.
             self.group.decided().await;
             entries += 1;
@@ -265,7 +286,7 @@ impl Replica {
     }
 
     /// Handles the outcome of a proposed entry, and answers all of its commands.
-    fn ended(
+    fn on_proposal_outcome(
         self: Arc<Self>,
         epoch: LeaderEpoch,
         mut origins: Vec<Origin>,
@@ -274,17 +295,23 @@ impl Replica {
     ) {
         {
             let mut queue = self.queue.lock();
+            debug_assert!(
+                queue.entries_in_flight > 0,
+                "each proposed entry has one outcome"
+            );
             queue.entries_in_flight -= 1;
             if queue.is_paused() && queue.entries_in_flight == 0 {
                 self.idle.notify_waiters();
             }
         }
         self.services.batcher.entry_ended();
+
         match outcome {
             ProposalOutcome::Applied(effects) => {
                 let took = proposed.elapsed();
                 self.services.batcher.applied_after(took);
                 self.services.metrics.entry_applied(took);
+
                 let merge_pending = effects
                     .iter()
                     .any(|effect| effect.reply == Reply::MergePending);
@@ -299,10 +326,12 @@ impl Replica {
             | ProposalOutcome::NotReady
             | ProposalOutcome::Unknown
             | ProposalOutcome::TooLarge { .. } => {
+                // End the epoch: the waiting commands must not overtake those of this entry.
                 let me = self.services.cluster.me();
                 let stale = self.queue.lock().end_epoch(epoch);
                 self.services.batcher.dequeued(stale.len(), false);
                 let stale = stale.into_iter().map(|proposal| proposal.origin);
+
                 // Without a quorum or a leader, the router retries after a delay.
                 let hint = match outcome {
                     ProposalOutcome::NotLeader { .. } => {
@@ -316,16 +345,20 @@ impl Replica {
                 self.reject(origins.into_iter().chain(stale), hint);
             }
         }
+
+        // The limit of entries in flight may have stopped the queue.
         self.arm();
     }
 
+    /// Pushes the side effects of an applied entry's commands, and passes each reply to its origin.
     fn answer(&self, origins: Vec<Origin>, effects: Vec<Effects>, proposed: Instant) {
-        debug_assert_eq!(origins.len(), effects.len());
+        debug_assert_eq!(origins.len(), effects.len(), "each command has one reply");
         let mut settled = Vec::new();
         let settle = |reply| match reply {
             Reply::Moved => Err(AttemptError::Moved),
             reply => Ok(Response::Reply(reply)),
         };
+
         for (origin, effect) in origins.into_iter().zip(effects) {
             if let Some(tracer) = &self.services.tracer {
                 self.trace(tracer, &origin, &effect, proposed);
@@ -344,7 +377,7 @@ impl Replica {
                 }
                 Origin::Deliver { batch, .. } => {
                     if effect.reply != Reply::Done {
-                        // Its successors may be in a run, which must not pass its repetition.
+                        // The sender repeats this delivery. Later ones in the buffer must not overtake it.
                         self.queue.lock().buffer.clear();
                     }
                     batch.item_ended(match effect.reply {
@@ -359,6 +392,7 @@ impl Replica {
                 Origin::Nobody => {}
             }
         }
+
         if !settled.is_empty() {
             self.services
                 .router
@@ -447,6 +481,7 @@ impl Replica {
     }
 }
 
+/// Encodes the payload of a log entry. Also returns the origin of each command, in the same order.
 fn encode_entry(
     proposals: Vec<Proposal>,
     mut batch_context: BatchContext,
@@ -455,6 +490,7 @@ fn encode_entry(
     // A router may learn of an upgrade before this leader does. Its command proves the version.
     let commands = proposals.iter().map(|one| &one.command[..]);
     batch_context.cluster_version = commands.fold(batch_context.cluster_version, version_with);
+
     let size: usize = proposals
         .iter()
         .map(|proposal| pushed_bytes(proposal.command.len()))

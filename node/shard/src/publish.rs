@@ -42,6 +42,7 @@ const OVERDUE_CHECK_MS: i64 = 60_000;
 impl Replica {
     /// Notifies users, subscribers and webhooks about the side effect of a command.
     pub(super) fn notify(&self, event: &SideEffect, origin: &Origin) {
+        // The effect of a delivery lacks the encoded messages, which its origin has kept.
         match (event, origin) {
             (
                 SideEffect::Delivered {
@@ -57,6 +58,7 @@ impl Replica {
                 if *changes_feeds {
                     self.notify_feeds(deliveries.iter().map(|delivery| &delivery.user));
                 }
+
                 let kind = match size {
                     Some(GroupSize::Large) => EntryKind::Enlarging,
                     Some(GroupSize::Small) | None => EntryKind::Message,
@@ -79,14 +81,24 @@ impl Replica {
                 }
             }
             (
-                SideEffect::ConversationStateChanged {
-                    user,
-                    conversation,
-                    inbox_seq,
-                    state,
-                },
+                SideEffect::ConversationStateChanged { .. }
+                | SideEffect::ContactChanged { .. }
+                | SideEffect::Hidden { .. },
                 _,
-            ) => {
+            ) => self.push_own_inbox_entries(event),
+            _ => self.notify_without_inbox_entry(event),
+        }
+    }
+
+    /// Pushes the entries that a command has added to the inbox of one user, without a delivery.
+    fn push_own_inbox_entries(&self, event: &SideEffect) {
+        match event {
+            SideEffect::ConversationStateChanged {
+                user,
+                conversation,
+                inbox_seq,
+                state,
+            } => {
                 let target = Target {
                     user: user.as_bytes(),
                     inbox_seq: inbox_seq.0,
@@ -96,77 +108,30 @@ impl Replica {
                 let subject = conversation_state(conversation, state).encode_to_vec();
                 self.push_entry(EntryKind::State, &subject.into(), [target].into_iter());
             }
-            (
-                SideEffect::ContactChanged {
-                    user,
-                    contact: other,
-                    inbox_seq,
-                    record,
-                },
-                _,
-            ) => {
+            SideEffect::ContactChanged {
+                user,
+                contact: other,
+                inbox_seq,
+                record,
+            } => {
                 let target = Target {
-                    user: user.as_bytes(),
                     inbox_seq: inbox_seq.0,
-                    unread: 0,
-                    mentions: 0,
+                    ..target_without_entry(user)
                 };
                 let subject = contact(other, record).encode_to_vec();
                 self.push_entry(EntryKind::Contact, &subject.into(), [target].into_iter());
+
                 // A block hides posts and presence.
                 self.notify_feeds([user]);
                 self.notify_presence(user.as_bytes());
             }
-            (SideEffect::Reported { report }, _) => {
-                if let Some(observer) = &self.services.observer {
-                    observer.reported(self.shard, *report);
-                }
-            }
-            (SideEffect::DeadLettersEvicted { events }, _) => {
-                if let Some(observer) = &self.services.observer {
-                    observer.on_dead_letters_dropped(events);
-                }
-            }
-            (
-                SideEffect::Revised {
-                    conversation,
-                    revision,
-                    reactor,
-                },
-                _,
-            ) => self.notify_watchers(conversation, *revision, reactor.as_ref()),
-            (SideEffect::FeedsChanged { users }, _) => self.notify_feeds(users),
-            (SideEffect::PresenceChanged { user }, _) => self.notify_presence(user.as_bytes()),
-            (SideEffect::DevicesDisconnected { user, devices }, _) => {
-                self.notify_presence(user.as_bytes());
-                let target = Target {
-                    user: user.as_bytes(),
-                    inbox_seq: 0,
-                    unread: 0,
-                    mentions: 0,
-                };
-                for device in devices {
-                    let targets = [target].into_iter();
-                    self.push_entry(EntryKind::DeviceEnded, &device.to_bytes(), targets);
-                }
-            }
-            (SideEffect::UserDisconnected { user, record }, _) => {
-                self.notify_presence(user.as_bytes());
-                self.push_account(EntryKind::UserDisconnected, user, record);
-            }
-            (SideEffect::TokensRevoked { user, record }, _) => {
-                self.push_account(EntryKind::TokensRevoked, user, record);
-            }
-            (
-                SideEffect::Hidden {
-                    user,
-                    conversation,
-                    entries,
-                    unread,
-                    mentions,
-                },
-                _,
-            ) => {
+            SideEffect::Hidden {
+                user,
+                conversation,
+                entries,
+                unread,
+                mentions,
+            } => {
                 for (inbox_seq, seq) in entries {
                     let target = Target {
                         user: user.as_bytes(),
@@ -183,6 +148,45 @@ impl Replica {
         }
     }
 
+    /// Passes on a side effect that is in no inbox: to webhooks, to watchers, or to the nodes that
+    /// must end a user's streams.
+    fn notify_without_inbox_entry(&self, event: &SideEffect) {
+        match event {
+            SideEffect::Reported { report } => {
+                if let Some(observer) = &self.services.observer {
+                    observer.reported(self.shard, *report);
+                }
+            }
+            SideEffect::DeadLettersEvicted { events } => {
+                if let Some(observer) = &self.services.observer {
+                    observer.on_dead_letters_dropped(events);
+                }
+            }
+            SideEffect::Revised {
+                conversation,
+                revision,
+                reactor,
+            } => self.notify_watchers(conversation, *revision, reactor.as_ref()),
+            SideEffect::FeedsChanged { users } => self.notify_feeds(users),
+            SideEffect::PresenceChanged { user } => self.notify_presence(user.as_bytes()),
+            SideEffect::DevicesDisconnected { user, devices } => {
+                self.notify_presence(user.as_bytes());
+                for device in devices {
+                    let targets = [target_without_entry(user)].into_iter();
+                    self.push_entry(EntryKind::DeviceEnded, &device.to_bytes(), targets);
+                }
+            }
+            SideEffect::UserDisconnected { user, record } => {
+                self.notify_presence(user.as_bytes());
+                self.push_account(EntryKind::UserDisconnected, user, record);
+            }
+            SideEffect::TokensRevoked { user, record } => {
+                self.push_account(EntryKind::TokensRevoked, user, record);
+            }
+            _ => {}
+        }
+    }
+
     fn report_deliveries(&self, deliveries: &[Delivery]) {
         if let Some(observer) = &self.services.observer {
             let mut users = deliveries.iter().map(|delivery| &delivery.user);
@@ -190,8 +194,8 @@ impl Replica {
         }
     }
 
-    /// Adds to each device whether it is connected. The state only has its last node. Returns when
-    /// that may change without a push.
+    /// Sets whether each device is online; the stored state has only the device's last node. Returns
+    /// the earliest time at which the result may change without a push.
     pub(super) fn add_online_state(&self, user: &mut UserDevices) -> Option<TimestampMs> {
         let (id, now_ms) = (user.user_id.as_bytes(), now().0);
         let mut changes_ms = Vec::new();
@@ -238,12 +242,7 @@ impl Replica {
 
     /// Sends the changed account of a user to the nodes with streams of the user.
     fn push_account(&self, kind: EntryKind, user: &UserId, record: &UserRecord) {
-        let target = Target {
-            user: user.as_bytes(),
-            inbox_seq: 0,
-            unread: 0,
-            mentions: 0,
-        };
+        let target = target_without_entry(user);
         let subject = convert::user(user, record, now()).encode_to_vec();
         self.push_entry(kind, &subject.into(), [target].into_iter());
     }
@@ -267,6 +266,7 @@ impl Replica {
                 }
             }
         }
+
         for (node, list) in nodes {
             let push = Push::Inbox {
                 kind,
@@ -292,8 +292,10 @@ impl Replica {
                 self.notify_watchers(&parent, revision, None);
             }
         }
+
         self.notify_feed_sources(entries);
-        // Most shards have no such subscribers.
+
+        // Most shards have no subscribers of timelines.
         if self.subscribers.timelines.lock().is_empty() {
             return;
         }
@@ -305,6 +307,7 @@ impl Replica {
             if nodes.is_empty() || record.is_withheld {
                 continue;
             }
+
             let mut message = Vec::new();
             encode_message(group, *seq, record, &mut message);
             let entry = unless_bad_block(|| self.with_changed_message(group, *seq, record));
@@ -319,6 +322,7 @@ impl Replica {
                 conceals_members: read::conceals_members(self.reader(), group, record),
                 access_epoch: read::access_epoch(self.reader(), group),
             };
+
             for node in nodes {
                 self.push(node, Push::Timeline(&update));
             }
@@ -489,6 +493,16 @@ impl Replica {
         } else if let Some(link) = self.services.cluster.relay(node) {
             send_push(&link, self.shard, push);
         }
+    }
+}
+
+/// The recipient of a push that is not an inbox entry, and so has no position and no counts.
+fn target_without_entry(user: &UserId) -> Target<'_> {
+    Target {
+        user: user.as_bytes(),
+        inbox_seq: 0,
+        unread: 0,
+        mentions: 0,
     }
 }
 

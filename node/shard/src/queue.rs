@@ -2,13 +2,15 @@
 //!
 //! Owner of the state: the replica, behind a mutex. A command is accepted only for the
 //! [`LeaderEpoch`] in which its sender believes this replica to lead, and is proposed only in that
-//! epoch. So a later command never overtakes a rejected one, unless that is a bulk command. Those
-//! wait for the shard's turn, so that they join the entry of a send only if the queue is crowded.
+//! epoch. So a later command never overtakes a rejected one, unless that is a bulk command. Bulk
+//! commands, such as those of push notifications, would delay sends. So they wait until the node gives
+//! the shard a turn for them, or until the queue is crowded.
 //!
 //! While the shard is prepared for a merge, only commands that are allowed then leave the queue;
 //! the others keep their order. While the queue is paused, no command leaves it.
 //!
-//! The delivery buffer ends with the epoch, too.
+//! The queue also has the delivery buffer, which joins deliveries into *runs*. It is cleared when the
+//! epoch ends.
 //!
 //! Invariants: the newest known leader epoch never decreases; an epoch that has ended never becomes
 //! current again; each command is answered exactly once.
@@ -130,7 +132,7 @@ pub struct Queue {
     /// Whether proposals are paused.
     paused: bool,
     /// Number of waiting commands that are allowed during a merge.
-    passing: usize,
+    merge_steps: usize,
     /// Number of entries that are proposed and not applied.
     pub entries_in_flight: usize,
     /// The deliveries for which no device waits.
@@ -204,7 +206,7 @@ impl Queue {
     }
 
     fn append(&mut self, proposal: Proposal, urgency: Urgency) {
-        self.passing += usize::from(allowed_during_merge(&proposal.command));
+        self.merge_steps += usize::from(allowed_during_merge(&proposal.command));
         if self.waiting.is_empty() || urgency > self.urgency {
             self.urgency = urgency;
         }
@@ -262,6 +264,11 @@ impl Queue {
             (false, true) if now.has_same_leader(known.epoch) => known.epoch.next(),
             _ => now.max(known.epoch),
         };
+        debug_assert!(
+            epoch >= known.epoch,
+            "the known leader epoch never decreases"
+        );
+
         self.leadership = LeadershipState {
             epoch,
             is_leader,
@@ -284,6 +291,7 @@ impl Queue {
         self.remove_stale()
     }
 
+    /// Removes and returns the proposals whose epoch has ended, or has another leader.
     fn remove_stale(&mut self) -> Vec<Proposal> {
         let leadership = self.leadership;
         let stale = |proposal: &Proposal| {
@@ -299,7 +307,7 @@ impl Queue {
         self.release_bulk();
         let (stale_proposals, remaining) = self.waiting.drain(..).partition::<Vec<_>, _>(stale);
         self.waiting = remaining.into();
-        self.count_passing();
+        self.recount_merge_steps();
         stale_proposals
     }
 
@@ -358,7 +366,7 @@ impl Queue {
         if !self.merge_prepared {
             return self.waiting.front().is_some_and(due).then_some(0);
         }
-        if self.passing == 0 {
+        if self.merge_steps == 0 {
             return None;
         }
         let mut waiting = self.waiting.iter();
@@ -370,9 +378,10 @@ impl Queue {
     pub fn dequeue(&mut self, bytes_max: usize) -> Vec<Proposal> {
         if self.merge_prepared {
             let next = self.next().and_then(|index| self.waiting.remove(index));
-            self.passing -= usize::from(next.is_some());
+            self.merge_steps -= usize::from(next.is_some());
             return next.into_iter().collect();
         }
+
         let (mut bytes, mut count) = (0, 0);
         for proposal in &self.waiting {
             bytes += pushed_bytes(proposal.command.len());
@@ -387,17 +396,22 @@ impl Queue {
                 break;
             }
         }
+
         let dequeued: Vec<Proposal> = self.waiting.drain(..count).collect();
-        self.count_passing();
+        debug_assert!(
+            dequeued.len() <= 1 || !dequeued.iter().any(|one| is_exclusive(&one.command)),
+            "an exclusive command has an entry of its own"
+        );
+        self.recount_merge_steps();
         dequeued
     }
 
     /// Updates the count after commands were removed.
-    fn count_passing(&mut self) {
-        if self.passing > 0 {
+    fn recount_merge_steps(&mut self) {
+        if self.merge_steps > 0 {
             let waiting = self.waiting.iter();
             let passing = waiting.filter(|proposal| allowed_during_merge(&proposal.command));
-            self.passing = passing.count();
+            self.merge_steps = passing.count();
         }
     }
 
@@ -408,7 +422,7 @@ impl Queue {
             is_leader: false,
             ready: false,
         };
-        self.passing = 0;
+        self.merge_steps = 0;
         self.buffer.clear();
         self.waiting.drain(..).chain(self.bulk.drain(..)).collect()
     }

@@ -64,7 +64,8 @@ impl Replica {
     ) {
         let was_loading = self.is_loading();
         let settled = self.execute_query(query).await.map(|answer| {
-            // The gateway may not know of the load, which can also begin or end during the read.
+            // The gateway may not know that a base backup is loading. That can also begin or end during
+            // the read.
             if was_loading || self.is_loading() {
                 Response::Reply(Reply::ReadOnly)
             } else {
@@ -100,7 +101,8 @@ impl Replica {
         if confirmed.is_err() {
             return Err(AttemptError::Retry(None));
         }
-        // The neighbour may absorb a persisted state at any time, without notifying this group.
+        // Once this shard is durably prepared for a merge, its neighbour may absorb it at any time,
+        // without notifying this group.
         if self.persisted_merge().is_some() {
             return Err(if self.reader.is_merged() {
                 AttemptError::Moved
@@ -118,6 +120,7 @@ impl Replica {
     async fn execute_query(&self, query: Bytes) -> Result<Answer, AttemptError> {
         let mut query =
             Query::decode(&query).map_err(|error| AttemptError::Failed(error.to_string()))?;
+
         // Subscribe before reading, so that later changes are pushed.
         let changed_users = match &query {
             Query::Subscribe(subscribe) => self.subscribers.update(subscribe),
@@ -127,10 +130,13 @@ impl Replica {
         for user in changed_users {
             self.notify_presence(user);
         }
+
         if let Query::Piece(piece) = &mut query {
             piece.watchers = self.subscribers.uncrowded_watchers(&piece.conversation);
         }
         self.release_for_query(&query).await;
+
+        // These queries need more than the shard's state.
         match &query {
             Query::Rehydrate(query) => return self.rehydrate(query).await,
             Query::Offload(query) => return self.offload(query.conversation.clone()).await,
@@ -143,6 +149,8 @@ impl Replica {
             }
             _ => {}
         }
+
+        // The default confirms the leadership with a majority. Some queries can do with less.
         let query = Arc::new(query);
         let mut answer = match &*query {
             Query::MessagesByRef(_) => {
@@ -176,9 +184,11 @@ impl Replica {
             }
             _ => self.linearizable_answer(&query).await?,
         };
+
         if let Ok(answer) = &mut answer.result {
             self.add_from_memory(&query, answer);
         }
+
         // The state may have been deleted during the read.
         if self.is_retired() {
             return Err(AttemptError::Retry(None));

@@ -1,8 +1,8 @@
 //! Which users and conversations of a shard have changed since a log index. With it a new leader
 //! tells a node what the node may have missed, and reads no state for that.
 //!
-//! Every replica notes the keys that it writes, so no command can forget to. The table has a fixed
-//! size: ids share its buckets, and an id may count as changed because another one has.
+//! Every replica notes the keys that it writes, so no command has to report its changes. The table
+//! has a fixed size: ids share its buckets, and an id may count as changed because another one has.
 //!
 //! Owner of the state: the replica, in memory. Invariant: an id that has changed after an index never
 //! counts as unchanged since that index.

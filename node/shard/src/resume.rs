@@ -1,6 +1,7 @@
 //! Lets nodes resume their subscriptions at a new leader, at a cost that follows what has changed.
 //!
-//! A leader tells its subscribers how far it has pushed. A node passes that position to the next
+//! A leader tells its subscribers the log index through which it has pushed all changes. A node
+//! passes that position to the next
 //! leader, which names the topics that have changed since ([`crate::recent_changes`]).
 //!
 //! Has no state: [`crate::subscribers`] has the nodes.

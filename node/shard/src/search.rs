@@ -12,7 +12,9 @@ use carillon_core::read::Reader;
 use carillon_core::tenants::Tenancy;
 use carillon_core::{CommandError, ConversationId, Seq, Slot, UserId};
 use carillon_proto::v1;
-use carillon_search_index::{Hit, Order, Page, Scope, SearchError, Visible};
+use carillon_search_index::{
+    Hit, Order, Page, Query as IndexQuery, Scope, SearchError, SearchResults, Visible,
+};
 use carillon_store::{ShardReader, contain};
 
 use crate::{READ_INDEX_TIMEOUT, Replica};
@@ -59,8 +61,8 @@ impl Searcher {
         Ok(Visible { after, hidden })
     }
 
-    /// Limits the threads and the posts of a scope. No list of the user has them all, so the search
-    /// asks for each one in which it finds something.
+    /// Limits the threads and posts in a scope to what the user may see. The user has no list of all
+    /// of them, so the index calls back for each conversation in which it finds a hit.
     fn restrict(self: Arc<Self>, scope: Scope) -> Scope {
         let scope = scope.for_reader(self.user.as_str());
         scope.checked_by(move |id| {
@@ -82,11 +84,11 @@ impl Replica {
         query: &query::Search,
         posts: Option<Tenancy>,
     ) -> Result<Answer, AttemptError> {
-        let request = &query.terms.request;
         let answer_of = |answer| match posts {
             Some(_) => Answer::of(AnswerKind::SearchPosts(answer)),
             None => Answer::of(AnswerKind::Search(answer)),
         };
+
         let Some(search) = self.services.search.clone() else {
             let off = SearchAnswer {
                 is_off: true,
@@ -97,13 +99,9 @@ impl Replica {
         if !search.is_open() {
             return Err(AttemptError::Retry(None));
         }
-        let confirmed = tokio::time::timeout(READ_INDEX_TIMEOUT, self.group.read_index()).await;
-        if !matches!(confirmed, Ok(Ok(()))) || self.persisted_merge().is_some() {
-            return Err(AttemptError::Retry(None));
-        }
-        if !query.scope.is_within(self.reader.slots()) {
-            return Err(AttemptError::Moved);
-        }
+        self.confirm_ownership(&query.scope).await?;
+
+        // The answer says whether the index lacks messages of the searched slots.
         let searched: BTreeSet<Slot> = match &query.scope {
             SearchScope::Slots(slots) => slots.slots().collect(),
             SearchScope::Conversations(ids) => ids.iter().map(ConversationId::slot).collect(),
@@ -112,6 +110,7 @@ impl Replica {
         let has_gap = search.slots_with_gaps().into_iter().any(is_searched)
             || !search.has_indexed(&searched)
             || search.lacks_general_part(is_searched);
+
         let searcher = query.user.clone().map(|user| {
             Arc::new(Searcher {
                 view: self.reader.clone(),
@@ -121,7 +120,73 @@ impl Replica {
                 has_failed: AtomicBool::new(false),
             })
         });
-        let scope = match (&query.scope, searcher.clone()) {
+        let scope = match self.index_scope(query, searcher.clone(), posts).await? {
+            Ok(scope) => scope,
+            Err(rejection) => return Ok(Answer::rejected(rejection)),
+        };
+
+        let parsed = parse_query(&query.terms).map_err(failed)?;
+        let parsed = parsed.with_word_forms(search.languages());
+        if let Some(unindexed_attribute) = search.unindexed_attribute(&parsed, is_searched) {
+            return Ok(answer_of(SearchAnswer {
+                unindexed_attribute,
+                ..SearchAnswer::default()
+            }));
+        }
+
+        let place = search
+            .place(query.user.as_ref().map_or("", UserId::as_str))
+            .await;
+        let place = place.map_err(|full| AttemptError::Overloaded {
+            limit: "searches_waiting_max",
+            max: full.max as u64,
+        })?;
+        let result = match search
+            .search(place, parsed.clone(), scope, page_of(query))
+            .await
+        {
+            Ok(result) => result,
+            Err(SearchError::Cursor) => return Ok(Answer::rejected(CommandError::MessageNotFound)),
+            Err(error) => return Err(failed(error)),
+        };
+
+        // The index may be behind the state, so the messages themselves come from the state.
+        let messages = self
+            .messages_of_hits(query.user.clone(), &result.hits)
+            .await?;
+        let messages = match messages {
+            Ok(messages) => messages,
+            // The cold tier does not answer.
+            Err(rejection) => return Ok(Answer::rejected(rejection)),
+        };
+
+        let has_failed = searcher.is_some_and(|one| one.has_failed.load(Ordering::Relaxed));
+        let mut answer = found_answer(&parsed, &result, &messages);
+        answer.is_incomplete |= has_gap || has_failed;
+        Ok(answer_of(answer))
+    }
+
+    /// Checks with a majority that this replica leads, and that the shard has all slots of `scope`.
+    async fn confirm_ownership(&self, scope: &SearchScope) -> Result<(), AttemptError> {
+        let confirmed = tokio::time::timeout(READ_INDEX_TIMEOUT, self.group.read_index()).await;
+        if !matches!(confirmed, Ok(Ok(()))) || self.persisted_merge().is_some() {
+            return Err(AttemptError::Retry(None));
+        }
+        if !scope.is_within(self.reader.slots()) {
+            return Err(AttemptError::Moved);
+        }
+        Ok(())
+    }
+
+    /// The part of the index that a search covers. A query without a user has no `searcher`, and sees
+    /// everything. The inner error is the rejection for the user.
+    async fn index_scope(
+        &self,
+        query: &query::Search,
+        searcher: Option<Arc<Searcher>>,
+        posts: Option<Tenancy>,
+    ) -> Result<Result<Scope, CommandError>, AttemptError> {
+        let scope = match (&query.scope, searcher) {
             (SearchScope::Slots(slots), searcher) if posts.is_some() => {
                 let all = Scope::posts(slots.first.0..=slots.last.0);
                 Ok(match searcher {
@@ -137,92 +202,11 @@ impl Replica {
                 Ok(Scope::conversations(ids.iter().map(|id| (id.as_str(), 0))))
             }
             (SearchScope::Conversations(ids), Some(searcher)) => {
-                let is_one = !request.conversation_id.is_empty();
+                let is_one = !query.terms.request.conversation_id.is_empty();
                 self.visible_scope(searcher, ids.clone(), is_one).await?
             }
         };
-        let scope = match scope {
-            Ok(scope) => scope,
-            Err(rejection) => return Ok(Answer::rejected(rejection)),
-        };
-        let parsed = parse_query(&query.terms).map_err(failed)?;
-        let parsed = parsed.with_word_forms(search.languages());
-        if let Some(unindexed_attribute) = search.unindexed_attribute(&parsed, is_searched) {
-            return Ok(answer_of(SearchAnswer {
-                unindexed_attribute,
-                ..SearchAnswer::default()
-            }));
-        }
-        let page = Page {
-            order: match request.order() {
-                v1::SearchOrder::Unspecified | v1::SearchOrder::Newest => Order::Newest,
-                v1::SearchOrder::Relevance => Order::Relevant,
-                v1::SearchOrder::AttributeAscending => Order::Ascending,
-                v1::SearchOrder::AttributeDescending => Order::Descending,
-            },
-            limit: query.limit,
-            after: (!request.page_token.is_empty()).then(|| request.page_token.clone()),
-            conversations: query.conversations_max,
-            ..Page::default()
-        };
-        let place = search
-            .place(query.user.as_ref().map_or("", UserId::as_str))
-            .await;
-        let place = place.map_err(|full| AttemptError::Overloaded {
-            limit: "searches_waiting_max",
-            max: full.max as u64,
-        })?;
-        let result = match search.search(place, parsed.clone(), scope, page).await {
-            Ok(result) => result,
-            Err(SearchError::Cursor) => return Ok(Answer::rejected(CommandError::MessageNotFound)),
-            Err(error) => return Err(failed(error)),
-        };
-        let last = result.hits.last().filter(|_| result.next.is_some());
-        let last = last.map(search_rank);
-        let messages = self
-            .messages_of_hits(query.user.clone(), &result.hits)
-            .await?;
-        let messages = match messages {
-            Ok(messages) => messages,
-            // The cold tier does not answer.
-            Err(rejection) => return Ok(Answer::rejected(rejection)),
-        };
-        let mut deletions = messages.values().filter_map(v1::Message::deletion);
-        let has_lost = deletions.any(|one| one.reason() == v1::deletion::Reason::Unavailable);
-        let hits = result.hits.iter().filter_map(|hit| {
-            let message = messages.get(&(hit.conversation.as_str(), hit.seq))?;
-            let content = message.content()?;
-            if !parsed.is_in_order(hit.value, &content.attributes) {
-                return None;
-            }
-            let shown = parsed.highlight(&text_of(content), SNIPPET_CHARACTERS_MAX);
-            let ranges = shown.ranges.iter().map(|range| v1::TextRange {
-                start: range.start as u32,
-                end: range.end as u32,
-            });
-            let found = v1::SearchHit {
-                message: Some(message.clone()),
-                snippet: shown.text.clone(),
-                ranges: ranges.collect(),
-                page_token: hit.after.clone(),
-            };
-            Some((search_rank(hit), found))
-        });
-        let conversations = result.conversations.iter();
-        let has_failed = searcher.is_some_and(|one| one.has_failed.load(Ordering::Relaxed));
-        Ok(answer_of(SearchAnswer {
-            hits: hits.collect(),
-            last,
-            total: result.total,
-            conversations: conversations
-                .map(|(id, hits)| v1::ConversationHits {
-                    conversation_id: id.clone(),
-                    hits: *hits,
-                })
-                .collect(),
-            is_incomplete: has_gap || has_lost || has_failed || !result.is_complete,
-            ..SearchAnswer::default()
-        }))
+        Ok(scope)
     }
 
     /// The part of each conversation that the user may see. The user is or was a member of them.
@@ -280,6 +264,71 @@ impl Replica {
         Ok(Ok(found
             .map(|(hit, message)| ((hit.conversation.as_str(), hit.seq), message))
             .collect()))
+    }
+}
+
+/// The order, the size and the start of the page that a query asks for.
+fn page_of(query: &query::Search) -> Page {
+    let request = &query.terms.request;
+    Page {
+        order: match request.order() {
+            v1::SearchOrder::Unspecified | v1::SearchOrder::Newest => Order::Newest,
+            v1::SearchOrder::Relevance => Order::Relevant,
+            v1::SearchOrder::AttributeAscending => Order::Ascending,
+            v1::SearchOrder::AttributeDescending => Order::Descending,
+        },
+        limit: query.limit,
+        after: (!request.page_token.is_empty()).then(|| request.page_token.clone()),
+        conversations: query.conversations_max,
+        ..Page::default()
+    }
+}
+
+/// Joins the hits of the index with their `messages`. Leaves out a hit whose message is missing, or
+/// no longer has the value by which the index has sorted it.
+fn found_answer(
+    parsed: &IndexQuery,
+    result: &SearchResults,
+    messages: &HashMap<(&str, u64), v1::Message>,
+) -> SearchAnswer {
+    let last = result.hits.last().filter(|_| result.next.is_some());
+    let last = last.map(search_rank);
+    let mut deletions = messages.values().filter_map(v1::Message::deletion);
+    let has_lost = deletions.any(|one| one.reason() == v1::deletion::Reason::Unavailable);
+
+    let hits = result.hits.iter().filter_map(|hit| {
+        let message = messages.get(&(hit.conversation.as_str(), hit.seq))?;
+        let content = message.content()?;
+        if !parsed.is_in_order(hit.value, &content.attributes) {
+            return None;
+        }
+        let shown = parsed.highlight(&text_of(content), SNIPPET_CHARACTERS_MAX);
+        let ranges = shown.ranges.iter().map(|range| v1::TextRange {
+            start: range.start as u32,
+            end: range.end as u32,
+        });
+        let found = v1::SearchHit {
+            message: Some(message.clone()),
+            snippet: shown.text.clone(),
+            ranges: ranges.collect(),
+            page_token: hit.after.clone(),
+        };
+        Some((search_rank(hit), found))
+    });
+
+    let conversations = result.conversations.iter();
+    SearchAnswer {
+        hits: hits.collect(),
+        last,
+        total: result.total,
+        conversations: conversations
+            .map(|(id, hits)| v1::ConversationHits {
+                conversation_id: id.clone(),
+                hits: *hits,
+            })
+            .collect(),
+        is_incomplete: has_lost || !result.is_complete,
+        ..SearchAnswer::default()
     }
 }
 

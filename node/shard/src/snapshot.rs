@@ -165,6 +165,8 @@ impl SnapshotSender for Sender {
     }
 }
 
+/// Writes the files of a snapshot, and streams them to the node at `address`. Returns that replica's
+/// encoded vote after the install.
 async fn send(
     sender: &Sender,
     address: String,
@@ -176,6 +178,7 @@ async fn send(
         .downcast::<Content>()
         .map_err(|_| anyhow::anyhow!("unknown kind of snapshot"))?;
     tracing::info!(shard = shard.0, peer = to.0, "sending snapshot");
+
     let directory = Cleanup(new_directory(&sender.directory, shard)?);
     let path = directory.0.clone();
     let (slots, merge_state) = match &*content {
@@ -186,10 +189,11 @@ async fn send(
         Content::Meta(_) => (None, None),
     };
     if slots.is_some() {
-        check_whole(&sender.replicas, shard, snapshot.to, &snapshot.applied)?;
+        check_includes_merges(&sender.replicas, shard, snapshot.to, &snapshot.applied)?;
     }
     let (files, clock) =
         tokio::task::spawn_blocking(move || write_files(&content, &path)).await??;
+
     let header = SnapshotHeader {
         shard_id: shard.0,
         sender_node_id: sender.cluster.me().0,
@@ -209,12 +213,14 @@ async fn send(
         last_slot: slots.map(|slots| u32::from(slots.last.0)),
         merge_state,
     };
+
     let (chunks, receiver) = mpsc::channel(CHUNKS_AHEAD);
     let total = files.iter().map(|file| file.size_bytes).sum();
     let paths: Vec<PathBuf> = files.into_iter().map(|file| file.path).collect();
     let sending = sender.snapshot_sends.begin(shard, to, total);
     let channel = sender.identity.dialer().connect(&address).await?;
     let mut client = peer_client(channel, &sender.identity);
+
     let reading = read_chunks(header, &paths, &sender.cluster, &sending, chunks);
     let installing = client.install_snapshot(ReceiverStream::new(receiver));
     let mut installing = std::pin::pin!(installing);
@@ -226,6 +232,7 @@ async fn send(
             installing.await?
         }
     };
+
     tracing::info!(shard = shard.0, peer = to.0, "snapshot installed on peer");
     Ok(response.into_inner().vote)
 }
@@ -234,7 +241,7 @@ async fn send(
 /// its snapshot must be from after every committed one. That is certain once the leader has applied
 /// an entry of its own term. Voters are exempt: they have the absorbed state, and the leader may
 /// need them to commit anything.
-fn check_whole(
+fn check_includes_merges(
     replicas: &Replicas,
     shard: ShardId,
     to: RaftReplica,
@@ -305,7 +312,7 @@ async fn read_chunks(
                 break;
             }
             tokio::select! {
-                () = sending.may_leave(count, rate) => {}
+                () = sending.wait_for_rate_limit(count, rate) => {}
                 () = chunks.closed() => return Ok(()),
             }
             if chunks.send(chunk(Part::Data(data.freeze()))).await.is_err() {
@@ -317,6 +324,7 @@ async fn read_chunks(
     Ok(())
 }
 
+/// Deletes a directory when it is dropped.
 struct Cleanup(PathBuf);
 
 impl Drop for Cleanup {

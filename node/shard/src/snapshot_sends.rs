@@ -94,7 +94,7 @@ pub fn chunk_bytes(bytes_per_s: u64) -> usize {
 impl SnapshotSend {
     /// Waits until a chunk may be sent. Cancel-safe, but a cancelled reservation still uses up its
     /// time.
-    pub async fn may_leave(&self, bytes: u64, bytes_per_s: u64) {
+    pub async fn wait_for_rate_limit(&self, bytes: u64, bytes_per_s: u64) {
         let at = self.sends.reserve(bytes, bytes_per_s, Instant::now());
         sleep_until(at).await;
     }
@@ -125,7 +125,7 @@ mod tests {
         let two = sends.begin(ShardId(2), NodeId(3), 5_000);
         let send = async |sending: &SnapshotSend| {
             for _ in 0..5 {
-                sending.may_leave(1_000, 2_000).await;
+                sending.wait_for_rate_limit(1_000, 2_000).await;
                 sending.record_sent(1_000);
             }
         };
@@ -147,11 +147,11 @@ mod tests {
     async fn unused_snapshot_rate_is_not_saved() {
         let sends = Arc::new(SnapshotSends::default());
         let sending = sends.begin(ShardId(1), NodeId(2), 0);
-        sending.may_leave(1_000, 1_000).await;
+        sending.wait_for_rate_limit(1_000, 1_000).await;
         tokio::time::advance(Duration::from_secs(60)).await;
         let began = Instant::now();
-        sending.may_leave(1_000, 1_000).await;
-        sending.may_leave(1_000, 1_000).await;
+        sending.wait_for_rate_limit(1_000, 1_000).await;
+        sending.wait_for_rate_limit(1_000, 1_000).await;
         assert_eq!(began.elapsed().as_secs(), 1);
     }
 

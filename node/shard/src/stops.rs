@@ -1,4 +1,5 @@
-//! The users who have asked to stop a partial message. Its sender gets them with the next piece.
+//! The users who have asked to stop a partial message, such as a bot's answer that arrives in pieces.
+//! The sender learns of these *stops* when it sends the next piece.
 //!
 //! Only a piece adds a message, and pieces need an API key. So users cannot fill the table.
 //!
@@ -48,10 +49,12 @@ impl Stops {
                 .retain(|_, message| is_recent(message.last_piece_at));
             self.pruned_at = Some(now);
         }
+
         let key = key(conversation, id);
         if self.messages.len() >= MESSAGES_MAX && !self.messages.contains_key(&key) {
             return Vec::new();
         }
+
         let message = self.messages.entry(key).or_insert(PartialMessage {
             last_piece_at: now,
             stops: Vec::new(),

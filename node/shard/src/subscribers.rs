@@ -1,6 +1,10 @@
 //! The nodes that subscribe to topics of a shard. The shard's leader pushes each change of a topic
 //! to these nodes, once for all streams that a node has for it.
 //!
+//! A *topic* is one thing that a stream follows, such as Ann's inbox or the timeline of a room. A node
+//! *resumes* at a new leader by naming all of its topics again. Until all nodes have done that, or the
+//! wait for them has ended, the leader is not *settled*: it does not know which users are offline.
+//!
 //! Owner of the state: the leader, in memory, with a mutex for each kind of topic: pushes of one
 //! kind do not wait for the others. Gateways subscribe, and resume at each new leader.
 
@@ -23,10 +27,10 @@ use tokio::time::Instant;
 use crate::fanout::batch::LiveRecipients;
 use crate::stops::Stops;
 
-/// Time for which a new leader waits for the next inboxes of a node.
+/// Time for which a new leader waits for a node to resume its inboxes, or the next part of them.
 pub(crate) const SETTLING: Duration = Duration::from_secs(5);
-/// Time after a subscription to an inbox in which the node waits for all deliveries. Those under way
-/// may have had a live message that the present stream did not get.
+/// For this time after a subscription to an inbox, no delivery to it is delayed. The live message of a
+/// delivery in flight may have gone to an earlier stream of the user.
 const NEW_SUBSCRIPTION: Duration = Duration::from_secs(1);
 
 /// A node's change of its subscription to a topic, with the value that it reports.
@@ -127,13 +131,13 @@ impl<T> TopicSubscribers<T> {
 /// The streams and waiting calls of a user on one node.
 #[derive(Default)]
 pub struct NodeListeners {
-    /// The time of the subscription, if there is only one of them.
+    /// The time of the subscription, if the user has only one stream or call on the node.
     single_since: Option<Instant>,
 }
 
 impl TopicSubscribers<NodeListeners> {
     /// Whether a stream or call of the user may learn of a message only from its delivery.
-    pub fn waits(&self, user: &UserId, live: &LiveRecipients, now: Instant) -> bool {
+    pub fn waits_for_delivery(&self, user: &UserId, live: &LiveRecipients, now: Instant) -> bool {
         let mut nodes = self.subscriptions(user.as_bytes()).iter();
         nodes.any(|(node, there)| {
             there
@@ -176,7 +180,7 @@ pub struct Subscribers {
     pub feed_sources: Mutex<TopicSubscribers>,
     /// Watched conversations.
     pub watchers: Mutex<TopicSubscribers<NodeWatchers>>,
-    /// Their partial messages, with the stops of the watchers.
+    /// The partial messages of watched conversations, and the users who have asked to stop them.
     pub(crate) stops: Mutex<Stops>,
     /// The nodes that have yet to resume their inboxes at this leader, each with the end of the wait
     /// for it. Meanwhile a device that was last connected there counts as online.
@@ -192,6 +196,7 @@ impl Subscribers {
         let ended = query.topics.ended.iter().map(|topic| (topic, Change::End));
         let needed = query.topics.needed.iter();
         let needed = needed.map(|request| (&request.topic, Change::Subscribe(request)));
+
         // The device of a new stream reports itself, and that is pushed. Only a node that has lost
         // its subscriptions brings devices back without a report.
         let has_resumed = self.resumed.lock().get(&query.node) == Some(&Inboxes::All);
@@ -307,7 +312,7 @@ impl Subscribers {
         self.resumed.lock().keys().copied().collect()
     }
 
-    /// Tells no node a position until it resumes again.
+    /// Stops telling nodes how far this leader has pushed, until they resume again.
     pub fn end_positions(&self) {
         self.resumed.lock().clear();
     }
@@ -356,18 +361,21 @@ impl Subscribers {
         if count > UNCROWDED_WATCHERS_MAX || nodes.iter().all(|(_, there)| there.live_count == 0) {
             return;
         }
+
         let asking = Vec::from_iter(nodes.iter().map(|(node, there)| {
             let users = there.users.iter().take(there.live_count);
             (*node, Vec::from_iter(users.cloned()))
         }));
         // The reads below may wait for the disk.
         drop(watchers);
+
         let Some(audience) = LiveAudience::of(view, conversation, *seq, record) else {
             return;
         };
         let mut message = Vec::new();
         encode_message(conversation, *seq, record, &mut message);
         let message = Bytes::from(message);
+
         for (node, mut users) in asking {
             users.retain(|user| audience.includes(view, user));
             if !users.is_empty() {
@@ -413,6 +421,7 @@ impl Subscribers {
         self.watchers.lock().remove_node(node);
         self.feeds.lock().remove_node(node);
         self.feed_sources.lock().remove_node(node);
+
         let mut watched: Vec<Bytes> = {
             let mut presence = self.presence.lock();
             presence.remove_node(node);

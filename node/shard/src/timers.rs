@@ -1,7 +1,8 @@
 //! Runs due timers of the shards led by this node: expires messages, applies the retention of
 //! conversations and inboxes, sends scheduled messages, and runs the timers of uploaded files.
 //!
-//! A timer is a job, which [`ShardJobs`] finds. A node with a skewed clock runs no timers.
+//! A timer is a job in the shard's state. [`ShardJobs`] finds the due ones, and returns a [`Claim`] for
+//! each. While its claim exists, no other scan returns the timer. A node with a skewed clock runs no timers.
 //!
 //! Owner of the state: one task for each active replica and priority of timers.
 
@@ -150,10 +151,12 @@ impl Timers {
             }
             return;
         };
+
         match queues.lock().entry(key.clone()) {
             Entry::Occupied(queue) => return queue.into_mut().push_back(claim),
             Entry::Vacant(queue) => queue.insert(VecDeque::new()),
         };
+
         let mut running = claim;
         while self.run_claim(reader, &running).await.is_ok() {
             match queues.lock().get_mut(&key).and_then(VecDeque::pop_front) {
@@ -161,6 +164,7 @@ impl Timers {
                 None => break,
             }
         }
+
         // After a failure, a later scan finds the rest again. The failed one must be found first.
         drop(running);
         queues.lock().remove(&key);
@@ -214,12 +218,15 @@ impl Timers {
         let scheduled = record.scheduled;
         let conversation = &scheduled.conversation;
         let credential = scheduled.credential;
+
+        // The sender may have lost the right to send since the message was scheduled.
         let is_revoked = credential.is_revoked(sender.tokens_revoked_before)
             || !self.keys.trusts(credential, user, Some(conversation));
         let sent = match sender.account.check(now()) {
             Err(error) => Err(error),
             Ok(()) if is_revoked => Err(CommandError::CredentialRevoked),
             Ok(()) => {
+                // Files get their references before the message that uses them is stored.
                 let files = named_files(&scheduled.content).into_iter();
                 for (file, named) in files.take(CONTENT_FILES_MAX) {
                     let change = FileChange::Refer {
@@ -230,6 +237,7 @@ impl Timers {
                     // A deleted file does not stop the message, just as it removes no sent one.
                     let _ = self.command(&ChangeFile { file, change }).await?;
                 }
+
                 let message = SendMessageRef {
                     conversation,
                     sender: user,
@@ -249,6 +257,7 @@ impl Timers {
                 self.router.send_message(message, rules, deadline).await?
             }
         };
+
         let command = ChangeSchedule {
             user: user.clone(),
             id: id.clone(),

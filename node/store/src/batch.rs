@@ -104,7 +104,7 @@ impl<'a> ShardBatch<'a> {
         merges: MergeState,
     ) -> Result<(), StoreError> {
         let slots = self.shared.slots();
-        self.end(applied, clock, slots, merges)?;
+        self.set_applied_record(applied, clock, slots, merges)?;
         self.shared.committed(&mut self.pending)
     }
 
@@ -126,7 +126,7 @@ impl<'a> ShardBatch<'a> {
         let parts = shared.slots().split(new.at);
         let (before, after) = parts.expect("both parts of a split have slots");
         let merges = self.merges();
-        self.end(applied, clock, before, merges)?;
+        self.set_applied_record(applied, clock, before, merges)?;
         let record = ShardRecord::new(new.applied, clock, after, MergeState::default()).encoded();
         // The new shard reads from the engine, so the engine needs the pending writes of its slots.
         shared.write(&mut self.pending, AtomicChange::Record(new.id, &record))?;
@@ -158,6 +158,7 @@ impl<'a> ShardBatch<'a> {
         engine.check()?;
         let joined = shared.slots().joined(right.slots);
         let joined = joined.expect("only a right neighbour can be merged");
+
         // While this lock is held, no other caller can open the neighbour. A writer that has it
         // open writes before the merge or never.
         let claims = claims.lock();
@@ -166,6 +167,8 @@ impl<'a> ShardBatch<'a> {
         if let (Some(open), Some(pending)) = (&open, &mut right_pending) {
             open.write_pending_locked(pending)?;
         }
+
+        // Only a neighbour that is prepared for this merge has the same state on all nodes.
         let record = engine.get(&record::applied_key(right.id));
         let record = record.map(|value| record::decode(&value)).transpose();
         let record = record.map_err(|error| engine.poison_with(error))?;
@@ -178,8 +181,9 @@ impl<'a> ShardBatch<'a> {
                 merge_id: merges.absorbed,
             }));
         };
+
         let clock = clock.after(prepared.clock);
-        self.end(applied, clock, joined, merges)?;
+        self.set_applied_record(applied, clock, joined, merges)?;
         shared.write(&mut self.pending, AtomicChange::Removal(right.id))?;
         shared.set_slots(joined);
         if let (Some(open), Some(pending)) = (&open, &mut right_pending) {
@@ -198,7 +202,8 @@ impl<'a> ShardBatch<'a> {
             .unwrap_or_default()
     }
 
-    fn end(
+    /// Makes the batch a commit: its changes are no longer undone, and the record is pending with them.
+    fn set_applied_record(
         &mut self,
         applied: &[u8],
         clock: ShardClock,
@@ -284,6 +289,7 @@ impl ReadView for ShardBatch<'_> {
             }
             return changed.value.into_iter().for_each(visit);
         }
+
         if !keys::is_cached(key) {
             let value = self.source.get(self.shared, hash, key);
             return value.iter().for_each(|value| visit(value));
@@ -298,7 +304,10 @@ impl ReadView for ShardBatch<'_> {
     }
 
     fn last_byte(&self, key: &[u8]) -> Option<u8> {
-        debug_assert!(keys::is_appended(key));
+        debug_assert!(
+            keys::is_appended(key),
+            "only the last bytes of appended values are cached"
+        );
         let hash = self.hash(key);
         self.pending.last_byte(hash, key).unwrap_or_else(|| {
             if let Source::DryRun(_) = self.source
@@ -345,7 +354,10 @@ impl View for ShardBatch<'_> {
     }
 
     fn append(&mut self, key: &[u8], bytes: &[u8]) {
-        debug_assert!(self.shared.owns(key) && keys::is_appended(key) && !bytes.is_empty());
+        debug_assert!(
+            self.shared.owns(key) && keys::is_appended(key) && !bytes.is_empty(),
+            "an append adds bytes to an inbox page of this shard"
+        );
         let hash = self.hash(key);
         self.open = true;
         self.pending.overlay.append(hash, key, bytes);

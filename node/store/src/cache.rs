@@ -218,6 +218,7 @@ impl RecordCache {
                 record.referenced = false;
                 continue;
             }
+
             self.bytes -= cost(record);
             let hash = record.hash;
             record.live = false;
@@ -230,6 +231,16 @@ impl RecordCache {
             let (at, _) = entry.remove();
             self.free.push(at);
         }
+        debug_assert_eq!(
+            self.records.len(),
+            self.table.len() + self.free.len(),
+            "each slot of the cache is either in the table or free"
+        );
+        debug_assert!(
+            self.bytes <= bytes_max,
+            "the cache is within its memory limit"
+        );
+
         if self.free.len() > self.table.len() {
             self.compact();
         }

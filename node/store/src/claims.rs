@@ -1,4 +1,5 @@
-//! The open shards of a store, and the applied records of all shards.
+//! The open shards of a store, and the applied records of all shards. An open shard *claims* its slots,
+//! so that no second writer can open them. An applied record has a shard's log position and slots.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

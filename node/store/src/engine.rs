@@ -1,8 +1,8 @@
 //! The database handle that the whole crate shares. This module also decides how to react to a
 //! failure of the engine.
 //!
-//! Invariant: after the first failed write, or a failed read that nothing contains, the store writes
-//! nothing else and has called the `on_fatal` hook.
+//! Invariant: after the first failed write, or a failed read outside [`crate::contain`], the store is
+//! *poisoned*: it writes nothing else and has called the `on_fatal` hook.
 //!
 //! The state is in the default column family, which is written without a write-ahead log. The
 //! family `meta` is written with a synced write-ahead log. Because only one family has no log, a
@@ -105,6 +105,7 @@ impl Engine {
             path: options.path.clone(),
             reason: error.into_string(),
         };
+
         // RocksDB would create a new database, and delete the tables as garbage.
         let files = std::fs::read_dir(&options.path)
             .into_iter()
@@ -118,6 +119,7 @@ impl Engine {
                 reason: "Corruption: the file CURRENT is missing".to_owned(),
             });
         }
+
         let bad_block = BadBlock::open(&options.path);
         let compacts = bad_block.get().is_none();
         let mut state = options.state().map_err(failed)?;
@@ -128,6 +130,7 @@ impl Engine {
             ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, state),
             ColumnFamilyDescriptor::new(META, StoreOptions::meta()),
         ];
+
         let database = options.database().map_err(failed)?;
         let opened = DB::open_cf_descriptors(&database, &options.path, families);
         let db = opened.map_err(|error| StoreError::Open {
@@ -229,6 +232,8 @@ impl Engine {
     pub(crate) fn get_at(&self, key: &[u8], snapshot: Option<&PinnedSnapshot>) -> Option<Bytes> {
         self.metrics.gets.inc();
         let read = |options: &ReadOptions| self.db.get_pinned_opt(key, options);
+
+        // Try the block cache first: only a read of the disk needs `may_block`, which has a cost.
         let cached = match snapshot {
             None => CACHED_READ.with(read),
             Some(_) => read(&read_options(ReadTier::BlockCache, snapshot)),

@@ -79,6 +79,7 @@ impl ShardStore {
         }
         let right = self.merged_neighbour(slots, merges)?;
         verify(files, slots)?;
+
         // Readers see the last committed state until the snapshot replaces it.
         shared.write_pending()?;
         let staging = Staging::create(engine, shared.id)?;
@@ -109,6 +110,7 @@ impl ShardStore {
         shared.set_slots(slots);
         shared.lock().clear_caches();
         self.record = Some(record);
+
         engine.hit(point::INGESTED);
         engine.hit(point::BEFORE_CLEAR_MARKER);
         drop(staging);
@@ -129,6 +131,7 @@ impl ShardStore {
         let others: Vec<_> = others
             .map(|(id, record)| (id, record.slots(), record.merges.prepared_by))
             .collect();
+
         let right = others.iter().find(|(_, slots, prepared_by)| {
             had.joined(*slots).is_some()
                 && prepared_by.is_some_and(|by| before < by && by <= merges.absorbed)
@@ -140,6 +143,7 @@ impl ShardStore {
         let is_others = |id: &ShardId, of: &SlotRange| {
             right.is_none_or(|(right, _)| right != *id) && of.overlaps(slots)
         };
+
         // A merge may bring slots that no shard has here: the neighbour was never on this node, or
         // was removed.
         let is_free = before < merges.absorbed

@@ -83,8 +83,8 @@ impl<'a, V: ReadView> MemoizingView<'a, V> {
         }
     }
 
-    /// Takes this much of the limit, if it is left. After a failure nothing else is memoized: it would be
-    /// older than a repetition of the read that has failed here.
+    /// Takes this much of the limit, if it is left. Once a value has not fitted, nothing else is
+    /// memoized. A later read of that value may see newer state, and memoized values would be older.
     fn reserve(&self, bytes: usize) -> bool {
         let rest = self.free_bytes.get().checked_sub(bytes);
         self.free_bytes.set(rest.unwrap_or(0));

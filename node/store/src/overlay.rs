@@ -125,6 +125,11 @@ impl Overlay {
             self.chains[chain] = pending.previous;
         }
         self.table.retain(|at| (*at as usize) < savepoint.entries);
+        debug_assert_eq!(
+            self.table.len(),
+            self.entries.len(),
+            "the table finds exactly the remaining changes"
+        );
     }
 
     fn extend(&mut self, at: usize, bytes: &[u8]) {
@@ -142,7 +147,7 @@ impl Overlay {
         self.buffer.resize(self.buffer.len() + len, 0);
     }
 
-    /// A new change appends nothing.
+    /// The position of a key's change. A new one begins as an append of no bytes.
     fn position_or_insert(&mut self, hash: u64, key: &[u8]) -> usize {
         if let Some(at) = self.position(hash, key) {
             return at;

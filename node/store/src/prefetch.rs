@@ -1,4 +1,5 @@
-//! The records that dry runs have fetched for a batch.
+//! The records that were read ahead for a batch. A *dry run* applies a command on another thread and
+//! drops its writes. Its reads stay here, so that the real batch does not wait for the disk.
 //!
 //! Invariant: the engine has all commits of the shard when a prefetch starts, and only the next batch
 //! uses it. So each fetched value is the engine's.

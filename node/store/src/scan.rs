@@ -139,6 +139,7 @@ pub(crate) fn committed_values(engine: &Engine, keys: &[&[u8]]) -> Vec<Option<By
         rest.extend(values.len()..end);
         values.resize(end, None);
     }
+
     if !rest.is_empty() {
         for (at, value) in rest
             .iter()
@@ -208,6 +209,8 @@ pub(crate) fn overlaid(
     if flow.is_break() {
         return;
     }
+
+    // The remaining changes come after the last committed key.
     for (key, value) in changed {
         if let Some(value) = value
             && visit(key, value).is_break()

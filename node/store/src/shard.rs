@@ -141,6 +141,7 @@ impl ShardStore {
             return Err(StoreError::Merged(shared.id));
         }
         shared.write_pending()?;
+
         let mut writes = WriteBatch::default();
         let slots = shared.slots();
         writes.delete_range(slots.key_start(), slots.key_end());
@@ -149,6 +150,7 @@ impl ShardStore {
             .engine
             .write(writes, &engine::state_write_options())?;
         drop(claims);
+
         shared.lock().clear_caches();
         self.record = None;
         shared.engine.flush()

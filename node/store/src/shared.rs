@@ -7,8 +7,9 @@
 //! and a snapshot write the pending changes first. A point read looks into them instead, unless they
 //! have only the appended end of its value.
 //!
-//! A write first seals the changes, as RocksDB does with a memtable. A reader then writes them
-//! without the shard's lock, so the next batch does not wait for it.
+//! A write first *seals* the changes: it sets them aside, and later commits use a new buffer. RocksDB
+//! does the same with a memtable. So a reader that needs them in the engine writes them without the
+//! shard's lock, and the next batch does not wait for it.
 //!
 //! Invariants: engine ≤ committed, and each is a whole number of batches. At most one write is
 //! sealed, so writes reach the engine in order. For every key in the record cache, cache = committed,
@@ -177,6 +178,10 @@ impl Shared {
     /// Marks the shard as merged. The engine already assigns its slots to the left neighbour. No write
     /// may be sealed: it would restore the applied record.
     pub(crate) fn set_merged(&self, pending: &mut PendingWrites) {
+        debug_assert!(
+            pending.sealed.is_none(),
+            "a merged shard has no write in progress"
+        );
         self.merged.store(true, Ordering::Release);
         pending.overlay.clear();
         pending.clear_caches();
@@ -250,6 +255,8 @@ impl Shared {
         let (mut values, mut misses) = (vec![None; keys.len()], Vec::with_capacity(keys.len()));
         let mut pending = self.lock();
         self.engine.check().ok()?;
+
+        // Answer from memory where possible.
         let mut has_appends = false;
         for (at, key) in keys.iter().enumerate() {
             let hash = xxh3_64_with_seed(key, self.hash_seed);
@@ -262,12 +269,16 @@ impl Shared {
             }
         }
         drop(pending);
+
         if misses.is_empty() {
             return Some(values);
         }
         if has_appends {
             self.write_pending().ok()?;
         }
+
+        // Read the others without the lock. A lease lets a value enter the cache only if its key has not
+        // changed meanwhile.
         let missed = Vec::from_iter(misses.iter().map(|(at, ..)| keys[*at]));
         let found = scan::committed_values(&self.engine, &missed);
         self.engine.hit("store.before_cache_fill");
@@ -371,6 +382,12 @@ impl Shared {
     ) -> Result<(), StoreError> {
         self.finish_write_locked(pending, AtomicChange::None)?;
         self.seal(pending)?;
+        debug_assert!(
+            matches!(atomic_change, AtomicChange::None)
+                || pending.sealed.is_some()
+                || self.is_merged(),
+            "a split or a merge is written together with its batch"
+        );
         self.finish_write_locked(pending, atomic_change)
     }
 
@@ -389,6 +406,12 @@ impl Shared {
     /// Seals the commits since the last write, if there are any. That write must have ended.
     fn seal(&self, pending: &mut PendingWrites) -> Result<(), StoreError> {
         self.engine.check()?;
+        debug_assert!(pending.sealed.is_none(), "at most one write is sealed");
+        debug_assert!(
+            pending.overlay.len() == 0 || !pending.record.is_empty(),
+            "changes reach the engine only with the applied record of their batch"
+        );
+
         if self.is_merged() {
             // The merged shard's Raft group runs for a short time after the merge. The entries that
             // it applies have no effect.
@@ -415,6 +438,10 @@ impl Shared {
     fn drop_sealed(&self, pending: &mut PendingWrites) {
         let has_commits = !pending.record.is_empty();
         if let Some(mut sealed) = pending.sealed.take().and_then(Arc::into_inner) {
+            debug_assert!(
+                *sealed.is_written.lock(),
+                "sealed changes leave memory only after the engine has them"
+            );
             sealed.overlay.clear();
             pending.spare = sealed.overlay;
             // So a shard needs a second buffer only for the commits during a write.
@@ -435,6 +462,8 @@ impl Shared {
         if *is_written {
             return Ok(());
         }
+        debug_assert!(!self.is_merged(), "a merged shard writes nothing");
+
         self.engine.hit("store.before_write");
         let overlay = &sealed.overlay;
         let bytes = overlay.bytes_len()
@@ -461,12 +490,15 @@ impl Shared {
         self.engine.metrics.appends.inc_by(appends);
         self.engine.metrics.puts.inc_by(puts);
         self.engine.metrics.deletes.inc_by(deletes);
+
+        // The applied record is in the same write, so it always matches the state.
         writes.put(self.applied_key, &sealed.record);
         match atomic_change {
             AtomicChange::None => {}
             AtomicChange::Record(shard, record) => writes.put(record::applied_key(shard), record),
             AtomicChange::Removal(shard) => writes.delete(record::applied_key(shard)),
         }
+
         self.engine.write(writes, &self.write_options)?;
         *is_written = true;
         Ok(())

@@ -191,6 +191,7 @@ impl ShardSnapshot {
                 ControlFlow::Break(()) => Err(StoreError::Cancelled(self.id())),
             }
         };
+
         self.each(&mut |key, value| {
             files.put(key, value)?;
             tell(files.written.len(), &mut done)?;

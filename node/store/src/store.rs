@@ -90,6 +90,7 @@ impl Store {
         let mut claims = self.claims.lock();
         let record = self.record(id)?;
         let slots = record.as_ref().map_or(slots_if_new, ShardRecord::slots);
+
         let conflict = claims
             .iter()
             .find(|(open, claim)| **open == id || claim.overlaps(slots));
@@ -111,6 +112,7 @@ impl Store {
                 });
             }
         }
+
         let shared = Arc::new(Shared::new(
             Arc::clone(&self.engine),
             id,
@@ -123,6 +125,8 @@ impl Store {
             shared: Arc::clone(&shared),
         };
         claims.insert(id, claim);
+
+        // The open shards share the memory for caches, so the others must shrink theirs.
         self.cache_budget.divide(claims.len());
         claims.values().for_each(|open| open.shared.fit_caches());
         drop(claims);

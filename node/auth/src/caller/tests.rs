@@ -180,11 +180,11 @@ fn invalid_credential_file_keeps_previous_credentials() {
     assert!(credentials.reload().expect("read"));
     assert_eq!(
         credentials.revalidate(&caller, 0),
-        Err(AuthenticationError::Secret)
+        Err(AuthenticationError::UnknownApiKey)
     );
     assert_eq!(
         credentials.identify(Some(&authorization), 0),
-        Err(AuthenticationError::Secret)
+        Err(AuthenticationError::UnknownApiKey)
     );
 }
 
@@ -212,7 +212,7 @@ fn invalid_credential_file_does_not_block_the_other() {
     let rejected = credentials.identify(Some(&authorization), 0);
     assert_eq!(
         rejected,
-        Err(AuthenticationError::Secret),
+        Err(AuthenticationError::UnknownApiKey),
         "the API key was removed"
     );
 }
@@ -227,7 +227,7 @@ fn missing_or_malformed_credential_is_rejected() {
     assert_eq!(identify(Some("Basic abc")), AuthenticationError::Malformed);
     assert_eq!(
         identify(Some("Bearer carillon_x")),
-        AuthenticationError::Secret
+        AuthenticationError::UnknownApiKey
     );
     assert_eq!(
         identify(Some("bearer a.b.c")),

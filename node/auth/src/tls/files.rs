@@ -8,7 +8,9 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier};
+use rustls::server::{
+    ClientHello, ParsedCertificate, ResolvesServerCert, VerifierBuilderError, WebPkiClientVerifier,
+};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
@@ -94,9 +96,12 @@ fn has_name(key: &CertifiedKey, name: &str) -> bool {
 }
 
 impl TlsFiles {
+    /// Reads the files, and builds the configuration of each kind of port. The node's own
+    /// certificate must name a node of `cluster`.
     pub(super) fn read(&self, cluster: &str, clock: Clock) -> Result<TlsConfigs, TlsError> {
         let ca_bytes = read(&self.ca)?;
         let roots = Arc::new(roots(&self.ca, &ca_bytes)?);
+
         let own = self.own.read()?;
         let path = &self.own.certificate;
         let owner = Identity::of(&own.chain[0]).map_err(|error| TlsError::new(path, error))?;
@@ -107,6 +112,7 @@ impl TlsFiles {
             );
             return Err(TlsError::new(path, problem));
         }
+
         let clients = self
             .clients
             .as_ref()
@@ -115,6 +121,8 @@ impl TlsFiles {
         let mut expires_at_s = own.expires_at_s(path)?;
         let mut bytes = vec![ca_bytes];
         bytes.extend(own.bytes.clone());
+
+        // The ports for nodes and operators always present the node's own certificate.
         let internal = Certificates {
             own: own.certified_key(path)?,
             clients: None,
@@ -125,26 +133,24 @@ impl TlsFiles {
             expires_at_s = expires_at_s.min(serving.expires_at_s(&files.certificate)?);
             bytes.extend(serving.bytes.clone());
         }
-        let verifier = |open: bool| {
-            let builder = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider());
-            let builder = if open {
-                builder.allow_unauthenticated()
-            } else {
-                builder
-            };
-            builder
-                .build()
-                .map_err(|error| TlsError::new(&self.ca, error))
-        };
+
+        // The ports for browsers ask for no client certificate.
         let no_client_auth = WebPkiClientVerifier::no_client_auth();
         let mut pages = server(public.clone(), path, no_client_auth, clock)?;
         pages.alpn_protocols = vec![ALPN_HTTP1.to_vec()];
         // The server's order decides. Browsers and proxies keep HTTP/1.1, which WebSockets need.
         let mut web = pages.clone();
         web.alpn_protocols.push(ALPN_HTTP2.to_vec());
+
+        let verifier = || WebPkiClientVerifier::builder_with_provider(roots.clone(), provider());
+        let invalid_ca = |error: VerifierBuilderError| TlsError::new(&self.ca, error);
+        let requires_certificate = verifier().build().map_err(invalid_ca)?;
+        let closed = server(internal, path, requires_certificate, clock)?;
+        let allows_certificate = verifier().allow_unauthenticated().build();
+        let open = server(public, path, allows_certificate.map_err(invalid_ca)?, clock)?;
         Ok(TlsConfigs {
-            closed: Arc::new(server(internal, path, verifier(false)?, clock)?),
-            open: Arc::new(server(public, path, verifier(true)?, clock)?),
+            closed: Arc::new(closed),
+            open: Arc::new(open),
             pages: Arc::new(pages),
             web: Arc::new(web),
             dial: Arc::new(client(&own, path, roots, clock)?),

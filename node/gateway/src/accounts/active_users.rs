@@ -70,7 +70,8 @@ impl ActiveUsers {
         self.end_if(user, why, |_| true)
     }
 
-    /// The same for the activities of which `must_end` holds. It gets the time of their token.
+    /// Like [`Self::end`], but only for the activities that `must_end` selects by the issue time of
+    /// their token.
     pub fn end_if(
         &self,
         user: &UserId,
@@ -92,8 +93,8 @@ impl ActiveUsers {
 }
 
 impl Activity {
-    /// Does a part of the activity. Drops the work if the activity must end, and returns the
-    /// reason.
+    /// Runs `work`, unless a ban or a revocation interrupts it. Then it drops the work, and returns
+    /// the reason.
     pub async fn run<T>(
         &mut self,
         work: impl Future<Output = Result<T, Failure>>,

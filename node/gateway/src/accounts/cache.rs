@@ -75,7 +75,7 @@ struct CachedAccount {
 }
 
 impl AccountCache {
-    /// Returns the cached restriction, and whether it is still valid.
+    /// Returns the cached restriction, and whether it is younger than [`ACCOUNT_CACHE_TTL`].
     pub(super) fn get(&self, user: &UserId, now: Instant) -> Option<(AccountRestriction, bool)> {
         let cached = self.cached.lock();
         let cached = cached.get(user)?;
@@ -138,6 +138,7 @@ impl AccountCache {
             let kept = cached.len();
             cached.reserve(kept);
         }
+
         // The id may be a slice of a request, which the cache must not keep.
         let user = UserId::copied(user.as_str()).unwrap_or_else(|_| user.clone());
         let known = cached.entry(user).or_insert(CachedAccount {
@@ -147,6 +148,7 @@ impl AccountCache {
             tags: None,
         });
         known.at = now;
+
         if let Some(account) = account {
             let profile = account.profile.as_ref();
             let changed_at_ms = profile.map_or(0, |profile| profile.changed_at_ms);

@@ -55,7 +55,7 @@ impl Accounts {
         let meta = self.cluster.meta();
         let nodes = meta.map.nodes.iter().map(|node| node.node_id);
         let others = nodes.filter(|node| *node != self.node);
-        let told = join_all(others.map(|node| self.tell(node, account)));
+        let told = join_all(others.map(|node| self.announce_to_node(node, account)));
         let applied = async {
             let (updated, told) = tokio::join!(self.update_account(account), told);
             updated.map(|()| told.iter().all(|is_applied| *is_applied))
@@ -82,7 +82,7 @@ impl Accounts {
 
     /// Tells another node of a changed account. Returns true when the node has applied it, and
     /// false if it is unreachable.
-    async fn tell(&self, node: NodeId, account: &v1::User) -> bool {
+    async fn announce_to_node(&self, node: NodeId, account: &v1::User) -> bool {
         while self.cluster.is_up(node) {
             // Otherwise the node has left the cluster.
             let Ok(client) = self.calls.client(node) else {
@@ -95,7 +95,7 @@ impl Accounts {
             let answer = loop {
                 match timeout(ANSWER_TIMEOUT, call.as_mut()).await {
                     Ok(answer) => break Some(answer),
-                    // The node still waits for commands.
+                    // The node answers only after the user's commands in flight have ended.
                     Err(_) if self.cluster.is_up(node) => {}
                     Err(_) => break None,
                 }

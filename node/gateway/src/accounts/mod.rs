@@ -127,7 +127,8 @@ impl Accounts {
         self.users_for(None, users, deadline).await
     }
 
-    /// The same for a reader, who sees no status of users who block them.
+    /// Like [`Self::users`], but as `reader` sees them: without the status of users who block the
+    /// reader.
     pub(crate) async fn users_for(
         &self,
         reader: Option<&UserId>,

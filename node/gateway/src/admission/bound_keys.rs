@@ -1,7 +1,9 @@
-//! The calls that an API key may make if it is bound to users or conversations, and the
-//! conversations of an agent in the console.
+//! Checks the calls of callers who are limited to some users or conversations.
 //!
-//! Invariant: such a key is denied each call that is not known to stay within its lists. So a new
+//! An API key is "bound" if its entry lists `users` or `conversations`. An agent in the console is
+//! limited to support conversations.
+//!
+//! Invariant: a bound key is denied each call that is not known to stay within its lists. So a new
 //! call is denied unless its policy allows it, or it has a field `conversation_id` in `Chat`.
 //!
 //! Has no state.
@@ -26,7 +28,7 @@ pub(crate) fn check_agent(caller: &Caller, conversation_id: &[u8]) -> Result<(),
     allowed.map_err(|why| denied(&why))
 }
 
-/// Checks the conversation of a call of `Chat`. Its user is checked before it is decoded.
+/// Checks the conversation of a call of `Chat`. The dispatcher has checked the call's user already.
 pub(crate) fn check_chat_call(
     caller: &Caller,
     method: &Method,
@@ -69,7 +71,8 @@ fn names_subjects(key: &ApiKey, method: &Method, encoded: &[u8]) -> Result<(), A
     }
 }
 
-/// Checks all ids at a path of the policy's `subjects`.
+/// Checks that the key names each id at `path`, which is one of the `subjects` in the method's
+/// policy. Dots separate nested fields, and a field that ends with `?` may be empty.
 fn names_field(
     key: &ApiKey,
     message: &DynamicMessage,

@@ -21,9 +21,9 @@ use tonic::Status;
 const TARGET: &str = "carillon::calls";
 /// The time in which the limits below apply.
 const WINDOW: Duration = Duration::from_secs(60);
-/// Maximum number of failed calls of each [`Source`] that are logged at the level `info`.
+/// Maximum number of failed calls that are logged at the level `info`, in the order of [`Source`].
 const LINES_MAX: [u32; 3] = [60, 300, 300];
-/// Maximum number of spans of each [`Source`].
+/// Maximum number of spans, in the order of [`Source`].
 const SPANS_MAX: [u32; 3] = [0, 600, 60_000];
 /// Maximum size of a `traceparent`, in bytes. Its present version has 55.
 const TRACEPARENT_BYTES_MAX: usize = 128;

@@ -53,8 +53,9 @@ impl Pacer {
         }
     }
 
-    /// Charges the last batch, which a stream never reports, in advance. Returns until when the
-    /// stream must not be read, if at all: otherwise a user could escape each pause on a new stream.
+    /// Charges one batch in advance, because a stream never reports its last, incomplete one.
+    /// Returns until when the stream must not be read, if at all. Otherwise a user could escape
+    /// each pause on a new stream.
     pub fn begin(&mut self) -> Option<Instant> {
         self.charge(BATCH_FRAMES as usize, 0)
     }

@@ -58,6 +58,7 @@ impl Bucket {
         self.tokens.saturating_add(earned) >= self.rate.burst.into()
     }
 
+    /// Adds the tokens that were earned since the last count.
     fn fill(&mut self, rate: Rate, now: Instant) {
         self.rate = rate;
         let earned = self.earned(now);
@@ -97,12 +98,13 @@ impl Bucket {
     }
 
     /// The time until a token is available.
-    fn wait(&self, rate: Rate) -> Duration {
+    fn time_until_token(&self, rate: Rate) -> Duration {
         let missing = 1_u64.saturating_add_signed(-self.tokens);
         Duration::from_millis((missing * 1_000).div_ceil(rate.per_second.into()))
     }
 }
 
+/// The buckets of one user, device, method or conversation. Each is created at its first use.
 #[derive(Default)]
 struct Buckets {
     sends: Option<Bucket>,
@@ -212,7 +214,7 @@ impl RateLimiter {
     /// Takes bytes from a user's storage allowance. Returns false, and takes none, if it has too few.
     pub fn take_allowance(&self, caller: &Caller, user: &[u8], bytes: u64, now: Instant) -> bool {
         let mut has_enough = true;
-        self.settle(
+        self.update_bucket(
             RateLimitKey::Storage,
             caller,
             user,
@@ -231,7 +233,7 @@ impl RateLimiter {
 
     /// Adds bytes to a user's storage allowance.
     pub fn add_allowance(&self, caller: &Caller, user: &[u8], bytes: u64, now: Instant) {
-        self.settle(
+        self.update_bucket(
             RateLimitKey::Storage,
             caller,
             user,
@@ -258,7 +260,7 @@ impl RateLimiter {
             let acquired = self.with_bucket(what, caller, id, now, Bucket::acquire);
             if acquired.is_err() {
                 for (what, id) in uses[..index].iter().flatten() {
-                    self.settle(*what, caller, id, now, Bucket::refund);
+                    self.update_bucket(*what, caller, id, now, Bucket::refund);
                 }
                 return acquired;
             }
@@ -282,11 +284,11 @@ impl RateLimiter {
 
     /// Charges a token after its use, whether or not one is available.
     fn owe(&self, what: RateLimitKey<'_>, caller: &Caller, id: &[u8], now: Instant) {
-        self.settle(what, caller, id, now, Bucket::owe);
+        self.update_bucket(what, caller, id, now, Bucket::owe);
     }
 
     /// Changes a bucket unconditionally.
-    fn settle(
+    fn update_bucket(
         &self,
         what: RateLimitKey<'_>,
         caller: &Caller,
@@ -319,7 +321,8 @@ impl RateLimiter {
                 return Ok(());
             }
             let max = u64::from(rate.per_second);
-            Err(Failure::rate_limited(what.limit(), max, max + 1).after(bucket.wait(rate)))
+            Err(Failure::rate_limited(what.limit(), max, max + 1)
+                .after(bucket.time_until_token(rate)))
         })
     }
 
@@ -358,6 +361,7 @@ impl RateLimiter {
             }
             stripe.insert(id.into(), Buckets::default());
         }
+
         let buckets = stripe.get_mut(id).expect("inserted above");
         let bucket = match what {
             RateLimitKey::Send | RateLimitKey::DeviceSend => &mut buckets.sends,

@@ -6,8 +6,9 @@
 //! or an index must add a price itself. The prices are fixed, so a slow cluster makes nothing more
 //! expensive, except a search in the index.
 //!
-//! A user who is in debt cannot search. Other reads continue until the debt is as large as the
-//! burst. Small writes never depend on it.
+//! Each user earns processor time at a fixed rate. A user who has spent more is in debt, and cannot
+//! search. Other reads continue until the debt is as large as the burst. Small writes never depend
+//! on the debt.
 //!
 //! Owner of the state: the rate limiter has the debts; [`Turns`] has the users with running reads.
 
@@ -82,7 +83,7 @@ pub(crate) const STREAM_PRICE: Duration = Duration::from_millis(2);
 const SEARCH_TIME_PRICE_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of reads of a user that run at a time; further ones wait. Each may hold a page.
 const READS_CONCURRENT_MAX: usize = 16;
-/// The same for searches.
+/// Maximum number of searches of a user that run at a time.
 const SEARCHES_CONCURRENT_MAX: usize = 1;
 /// The limit is in milliseconds, but its bucket counts microseconds, so that small prices add up.
 const MICROS_PER_MS: u32 = 1_000;
@@ -103,7 +104,7 @@ enum Kind {
 
 type TurnKey = (Arc<[u8]>, Kind);
 
-/// The turns of the users with running reads.
+/// Limits the concurrent reads of each user. A turn is a permit of the user's semaphore.
 #[derive(Default)]
 pub(crate) struct Turns(Mutex<HashMap<TurnKey, Weak<Semaphore>>>);
 
@@ -126,7 +127,7 @@ impl Turns {
 pub(crate) struct Meter {
     admission: Arc<Admission>,
     user: Arc<[u8]>,
-    /// In milliseconds.
+    /// The processor time that the user earns, in milliseconds.
     rate: Rate,
     used: Cell<Duration>,
     /// Since when the call waits for the search index.
@@ -274,6 +275,7 @@ impl Meter {
         Ok(METER.scope(self, call).await)
     }
 
+    /// Rejects a call of this kind if the user's debt is too large for it.
     fn check(&self, kind: Kind) -> Result<(), Failure> {
         let credit = match kind {
             Kind::Search => Duration::ZERO,
@@ -287,7 +289,7 @@ impl Meter {
         Err(Failure::rate_limited(RateLimitKey::Work.limit(), max, max + 1).after(wait))
     }
 
-    /// Returns the time in which the user's debt is paid.
+    /// Charges a price now. Returns the time in which the user's debt is paid.
     fn charge(&self, price: Duration) -> Duration {
         charge(&self.admission.rate_limiter, &self.user, self.rate, price)
     }

@@ -1,4 +1,5 @@
-//! The records of logins to the console. A login goes on without a quorum, with its log line alone.
+//! The audit records of logins to the console. If the record cannot be stored, the login succeeds
+//! anyway, and only the node's log has it.
 
 use carillon_api::error::Failure;
 use carillon_auth::console::{ConsoleRole, ConsoleSession};
@@ -49,6 +50,6 @@ impl Audit {
         connection: &ConnectionInfo,
         failure: &Failure,
     ) {
-        self.reject(login("unauthenticated", arguments, connection), failure);
+        self.record_rejection(login("unauthenticated", arguments, connection), failure);
     }
 }

@@ -4,9 +4,11 @@
 //! - [`subject`]: what a request is about.
 //! - [`window`]: counts equal calls in one record, and limits the number of records.
 //!
-//! Owner of the state: [`Audit`]. Invariant: a call whose class is strict or frequent runs only
-//! after its record is stored, unless the cluster is read-only, or the call is a read and the disk is
-//! full. For a person in the console, these exceptions apply only to the admin API.
+//! Owner of the state: [`Audit`].
+//!
+//! The contract gives each method an [`AuditClass`]. Invariant: a call of the class `Strict` or
+//! `Frequent` runs only after its record is stored. The exceptions are a read-only cluster, and a
+//! read while the disk is full. For a person in the console, they apply only to the admin API.
 
 mod logins;
 mod subject;
@@ -81,7 +83,8 @@ impl Origin {
         origin
     }
 
-    /// A call from here that names no target. `caller` is `None` if it is unauthenticated.
+    /// Describes a call from this origin, with the cluster as its target. `caller` is `None` if it
+    /// is unauthenticated.
     fn call(&self, caller: Option<&Caller>, method: &Method) -> AuditedCall {
         let actor = match caller {
             None => "unauthenticated".to_owned(),
@@ -182,14 +185,18 @@ impl Audit {
         if subject.targets.is_empty() {
             subject.targets.push(AuditTarget::Cluster);
         }
+
         let limit = Limit::of_class(class, self.config.records_per_window_max);
         let deadline = if class == AuditClass::Repair {
             deadline.min(Instant::now() + WRITE_TIMEOUT)
         } else {
             deadline
         };
-        // A change may have been undone since the last equal one. So the stored record counts each.
+        // A change may have been undone since the last equal call. So each change waits until the
+        // stored record counts it. Other calls need only the record of the first equal one.
         let is_each_stored = class != AuditClass::Frequent && is_change(method);
+
+        // Count the call in the record of each target. Status calls do not wait for a write.
         let (mut entries, mut writes) = (Vec::new(), Vec::new());
         for target in subject.targets {
             call.target = target;
@@ -208,7 +215,8 @@ impl Audit {
         }
         let mut recorded = RecordedCall { entries };
         let written = join_all(writes).await;
-        // A person gets no content without a record.
+
+        // A person in the console gets no content without a record, even on a standby.
         let needs_record = matches!(caller, Caller::Console(_)) && method.service() != "Admin";
         // An operator must be able to see what fills the disks.
         let is_excused = |failure: &Failure| {
@@ -220,7 +228,9 @@ impl Audit {
         let Some(mut failure) = failures.find(|failure| !is_excused(failure)) else {
             return Ok(recorded);
         };
-        // A standby can store nothing of its own.
+
+        // A record is not stored. A repair runs anyway, because it must work without a quorum. So
+        // does a call on a standby, which can store nothing of its own.
         if class == AuditClass::Repair || (!needs_record && self.cluster.meta().is_read_only()) {
             if is_each_stored {
                 recorded.entries.iter().for_each(|entry| entry.log());
@@ -250,7 +260,7 @@ impl Audit {
             if let Some(name) = failure.value(API_KEY_METADATA) {
                 call.actor = AuditName::cut(&format!("api-key/{name}"));
             }
-            self.reject(call, failure);
+            self.record_rejection(call, failure);
         }
     }
 
@@ -293,11 +303,12 @@ impl Audit {
         let mut call = origin.call(Some(caller), method);
         for target in targets {
             call.target = target;
-            self.reject(call.clone(), failure);
+            self.record_rejection(call.clone(), failure);
         }
     }
 
-    fn reject(&self, call: AuditedCall, failure: &Failure) {
+    /// Records a call that has been rejected.
+    fn record_rejection(&self, call: AuditedCall, failure: &Failure) {
         let (entry, _) = self.count(call, Limit::OfRejections);
         entry.keep_current(Instant::now());
         let entries = vec![entry];

@@ -90,7 +90,8 @@ impl Subject {
                 .any(|name| request.get_field_by_name(name).is_some())
     }
 
-    /// The subject of such a call: the user, the conversation, and the other users of a change.
+    /// The subject of a call for which [`Self::has_details`] holds: the user, the conversation, and
+    /// the other users of a change.
     pub fn with_details(user: UserId, method: &Method, encoded: &[u8]) -> Self {
         let request = DynamicMessage::decode(method.descriptor().input(), encoded).ok();
         let conversation = request.as_ref().and_then(|request| {
@@ -101,11 +102,13 @@ impl Subject {
                 None => ConversationId::copied(id).ok(),
             }
         });
+
         let mut subject = Self::as_user(user.clone());
         if let Some(conversation) = conversation {
             subject.add_target(Some(AuditTarget::Conversation(conversation)));
             subject.arguments = format!("user_id={user}");
         }
+
         let change = request.filter(|_| !method.is_read());
         for (field, value) in change.iter().flat_map(DynamicMessage::fields) {
             if OTHER_USERS.contains(&field.name()) {

@@ -1,4 +1,8 @@
-//! The records that a node still counts calls in or must store, and when it stores them.
+//! Groups equal calls into one audit record, and decides when each record is stored.
+//!
+//! Time is divided into windows. In a window, all equal calls count in one open record. When the
+//! window ends, its records are closed and stored for the last time. A [`Limit`] bounds the number
+//! of records: further calls share one record with the target `Many`.
 //!
 //! Owner of the state: [`Window`], and each [`Entry`]. Both get the time from their callers.
 
@@ -61,7 +65,7 @@ impl Limit {
             ),
             Limit::OfRejections => (REJECTIONS_MAX, call.actor.clone(), AuditName::cut("*")),
         };
-        let further = AuditedCall {
+        let overflow = AuditedCall {
             actor,
             on_behalf_of: AuditName::default(),
             method,
@@ -70,7 +74,7 @@ impl Limit {
             reason: AuditText::default(),
             address: AuditName::default(),
         };
-        Some((max, further))
+        Some((max, overflow))
     }
 }
 
@@ -109,14 +113,16 @@ impl Window {
         if let Some(entry) = self.open.get(&call) {
             return entry.clone();
         }
-        if let Some((max, further)) = limit.of(&call) {
-            let used = self.used.entry(further.clone()).or_default();
+
+        if let Some((max, overflow)) = limit.of(&call) {
+            let used = self.used.entry(overflow.clone()).or_default();
             if *used < max {
                 *used += 1;
             } else {
-                call = further;
+                call = overflow;
             }
         }
+
         if self.open.len() >= OPEN_MAX {
             self.close(now);
         }

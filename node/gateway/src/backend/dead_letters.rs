@@ -37,9 +37,12 @@ impl Call {
         &self,
         request: v1::ListDeadLettersRequest,
     ) -> Result<v1::ListDeadLettersResponse, Failure> {
-        self.by.may_read_messages().map_err(|why| denied(&why))?;
+        self.caller
+            .may_read_messages()
+            .map_err(|why| denied(&why))?;
         let limit = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT) as usize;
         let after = DEAD_LETTERS.parse(&request.page_token)?;
+
         let ask = |slots| {
             let query = query::DeadLetters {
                 slots,
@@ -56,6 +59,7 @@ impl Call {
             .ask_range(SlotRange::ALL, self.deadline, ask)
             .await?;
         let (events, mut more) = merge(parts, limit);
+
         let events = events.into_iter().map(|event| self.with_message(event));
         let mut events = pin!(futures_util::stream::iter(events).buffered(QUERIES_CONCURRENT_MAX));
         let mut page = v1::ListDeadLettersResponse::default();
@@ -68,6 +72,7 @@ impl Call {
             }
             page.events.push(event);
         }
+
         let last = page.events.last().filter(|_| more).and_then(key_of);
         page.next_page_token = DEAD_LETTERS.after(last.as_ref());
         for event in page
@@ -134,11 +139,13 @@ impl Call {
         let generation = self.gateway.history_generation();
         let events = parse_ids(&request.ids, &generation)?;
         let (client, _turn) = self.webhook()?;
+
         let (began, mut retried) = (Instant::now(), Vec::new());
         let left = self.deadline.saturating_duration_since(began);
         let posts_end = self.deadline - DELETE_TIME_MAX.min(left / 4);
         for id in events {
-            // A later request would get too little time, and fail for that reason alone.
+            // In the second half of the call's time, a request could fail for lack of time alone.
+            // So the remaining events are returned without a result.
             if began.elapsed() > left / 2 {
                 let mut event = v1::WebhookEvent {
                     id: id.to_string(),
@@ -149,6 +156,7 @@ impl Call {
                 retried.push(v1::RetriedDeadLetter { id, result });
                 continue;
             }
+
             let Some(mut event) = self.dead_letter(&id).await? else {
                 continue;
             };

@@ -51,6 +51,7 @@ impl Call {
             asked.push(self.recent_errors_of(*node, request, deadline));
         }
         let answers = join_all(asked).await;
+
         let mut page = v1::ListRecentErrorsResponse::default();
         for (node, answer) in nodes.iter().zip(answers) {
             let Some(answer) = answer else {
@@ -92,6 +93,7 @@ impl Call {
             let message = "token is empty; give a user's token";
             return Err(Failure::new(Reason::InvalidRequest, message));
         }
+
         let mut answer = v1::CheckTokenResponse::default();
         match self.gateway.admission.security.explain_token(token) {
             None => {
@@ -112,6 +114,7 @@ impl Call {
                 }
             }
         }
+
         answer.accepted = answer.checks.iter().all(|check| check.passed);
         Ok(answer)
     }

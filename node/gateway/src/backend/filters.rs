@@ -1,4 +1,5 @@
-//! `GetFilters`, `UpdateFilters` and `TestFilters`.
+//! `GetFilters`, `UpdateFilters` and `TestFilters`: moderators manage the words and domains that
+//! the cluster rejects, masks or reports. [`crate::intake::filters`] does the work.
 
 use carillon_api::error::Failure;
 use carillon_proto::v1;

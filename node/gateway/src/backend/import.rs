@@ -57,10 +57,13 @@ impl Call {
                 at: past_time(imported.added_at_ms),
             });
         }
+
         let mut replies = Vec::with_capacity(count);
         for commands in commands.chunks(IMPORTS_IN_FLIGHT_MAX) {
             replies.extend(self.execute_in_order(commands).await?);
         }
+
+        // An error that concerns one annotation goes into the response. Any other fails the call.
         let mut rejected = Vec::new();
         for (index, reply) in (0..).zip(replies) {
             match reply {
@@ -86,16 +89,16 @@ impl Call {
         &self,
         commands: &[C],
     ) -> Result<Vec<CommandResult<C>>, Failure> {
-        let mut under_way = Vec::with_capacity(commands.len());
+        let mut in_flight = Vec::with_capacity(commands.len());
         for command in commands {
             let submitted = self.gateway.router.command(command, self.deadline);
             let mut submitted = Box::pin(maybe_done(submitted));
             // The first poll submits the command.
             let _ = futures_util::poll!(&mut submitted);
-            under_way.push(submitted);
+            in_flight.push(submitted);
         }
         let mut replies = Vec::with_capacity(commands.len());
-        for mut submitted in under_way {
+        for mut submitted in in_flight {
             submitted.as_mut().await;
             let reply = submitted.as_mut().take_output();
             replies.push(reply.ok_or_else(|| Failure::internal("an import got no reply"))??);
@@ -106,7 +109,7 @@ impl Call {
     /// Parses the id of a user in whose name the caller imports something.
     fn imported_user(&self, id: String) -> Result<UserId, Failure> {
         let user = UserId::parse(id)?;
-        let allowed = self.by.may_chat_as(user.as_str(), None, Access::Write);
+        let allowed = self.caller.may_chat_as(user.as_str(), None, Access::Write);
         allowed.map_err(|why| denied(&why))?;
         Ok(user)
     }
@@ -120,6 +123,7 @@ impl Call {
         Failure::check_list("messages", count, "imported_max", IMPORTED_MAX)?;
         let conversation = ConversationId::parse(request.conversation_id)?;
         let parent = conversation.parent_or_self();
+
         let mut senders = Vec::with_capacity(count);
         for message in &mut request.messages {
             senders.push(self.imported_user(std::mem::take(&mut message.sender_id))?);
@@ -132,7 +136,9 @@ impl Call {
                 return Err(Failure::argument_limit("edits_max", max, actual));
             }
         }
-        let (intake, caller) = (&self.gateway.intake, &self.by);
+
+        // The checks run now. The reviews, which store the files, start after the last check.
+        let (intake, caller) = (&self.gateway.intake, &self.caller);
         let mut reviews = Vec::with_capacity(count);
         let mut seq = Seq(request.first_seq.max(1));
         for (mut message, user) in request.messages.into_iter().zip(&senders) {
@@ -140,6 +146,8 @@ impl Call {
                 let actor = Actor { caller, user };
                 intake.check(Draft::import(actor, conversation.clone(), seq, message)?)
             };
+
+            // Each earlier content of an edited message takes the same steps as a message.
             let mut former = Vec::new();
             for edit in std::mem::take(&mut message.edits) {
                 message.edited_at_ms = message.edited_at_ms.max(edit.replaced_at_ms).max(1);
@@ -150,6 +158,7 @@ impl Call {
                 })?;
                 former.push((past_time(edit.replaced_at_ms), checked));
             }
+
             let (checked, is_continuation) = (check(message)?, !reviews.is_empty());
             reviews.push(async move {
                 let mut command = intake.review(checked).await?.command();
@@ -164,6 +173,7 @@ impl Call {
             });
             seq = Seq(seq.0.saturating_add(1));
         }
+
         // Unordered, so that the texts between two files do not take the places of other files.
         let reviews = stream::iter(reviews).buffer_unordered(QUERIES_CONCURRENT_MAX);
         let mut commands: Vec<ImportMessage> = reviews.try_collect().await?;

@@ -20,17 +20,18 @@ use crate::backend::Call;
 use crate::live::presence::presence;
 use crate::shards::read_positions;
 
-/// Maximum time that a shard has for an answer. After it, its silence is the explanation.
+/// Maximum time that a shard has for an answer. After it, the response says that the shard is
+/// unreachable.
 const SHARD_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Whether a query has failed because its shard did not answer.
-fn is_silence(failure: &Failure) -> bool {
+fn is_unreachable(failure: &Failure) -> bool {
     matches!(failure.reason, Reason::Timeout | Reason::NoLeader)
 }
 
 impl Call {
     /// The deadline of the next query. It leaves time for further ones, and for the response.
-    fn soon(&self) -> Instant {
+    fn query_deadline(&self) -> Instant {
         let now = Instant::now();
         now + SHARD_WAIT_MAX.min(self.deadline.saturating_duration_since(now) / 2)
     }
@@ -48,7 +49,7 @@ impl Call {
     }
 
     /// The sentence about the unreachable shard of a user or a conversation.
-    fn silence(&self, slot: Slot, id: &str) -> String {
+    fn unreachable_text(&self, slot: Slot, id: &str) -> String {
         let location = self.location(slot);
         let state = match location.leader_node_id {
             0 => "has no leader".to_owned(),
@@ -61,7 +62,11 @@ impl Call {
     /// The devices of a user, as the user sees them.
     async fn own_devices(&self, user: &UserId) -> Result<UserDevices, Failure> {
         let users = std::slice::from_ref(user);
-        let mut known = self.gateway.live.devices(user, users, self.soon()).await?;
+        let mut known = self
+            .gateway
+            .live
+            .devices(user, users, self.query_deadline())
+            .await?;
         Ok(known.pop().unwrap_or_default())
     }
 
@@ -71,8 +76,8 @@ impl Call {
     ) -> Result<v1::InspectUserResponse, Failure> {
         let user = UserId::parse(request.user_id)?;
         let mut response = match self.read_user(&user).await {
-            Err(failure) if is_silence(&failure) => v1::InspectUserResponse {
-                summary: self.silence(user.slot(), user.as_str()),
+            Err(failure) if is_unreachable(&failure) => v1::InspectUserResponse {
+                summary: self.unreachable_text(user.slot(), user.as_str()),
                 ..Default::default()
             },
             read => read?,
@@ -84,21 +89,26 @@ impl Call {
     async fn read_user(&self, user: &UserId) -> Result<v1::InspectUserResponse, Failure> {
         let shards = &self.gateway.shards;
         let known = self.own_devices(user).await?;
+
         let query = query::LargeGroups { user: user.clone() };
-        let refs = read_positions(&shards.query(query, self.soon()).await?)?;
-        let (summaries, gap) = match shards.large_group_summaries(user, &refs, self.soon()).await {
-            Err(failure) if is_silence(&failure) => (
+        let refs = read_positions(&shards.query(query, self.query_deadline()).await?)?;
+        let (summaries, caveat) = match shards
+            .large_group_summaries(user, &refs, self.query_deadline())
+            .await
+        {
+            Err(failure) if is_unreachable(&failure) => (
                 Default::default(),
                 "; the badge lacks large groups, because a shard does not answer",
             ),
             summaries => (summaries?, ""),
         };
+
         let query = query::InspectUser {
             user: user.clone(),
             now: now(),
             summaries,
         };
-        let mut response = *shards.query(query, self.soon()).await?;
+        let mut response = *shards.query(query, self.query_deadline()).await?;
         for inspected in &mut response.devices {
             let id = inspected.device.as_ref().map(|device| &device.device_id);
             let mut all = known.devices.iter();
@@ -108,6 +118,7 @@ impl Call {
             }
         }
         response.presence = Some(presence(known));
+
         let account = response.user.clone().unwrap_or_default();
         let access = match account.restriction {
             Some(Restriction::Ban(_)) => "is banned, and cannot connect",
@@ -120,7 +131,7 @@ impl Call {
             }
             None => "can connect with a valid token",
         };
-        response.summary = format!("The user {user} {access}{gap}.");
+        response.summary = format!("The user {user} {access}{caveat}.");
         Ok(response)
     }
 
@@ -143,22 +154,25 @@ impl Call {
     ) -> Result<v1::ExplainDeliveryResponse, Failure> {
         if request.seq == 0 && request.sender_id.is_empty() && request.client_message_id.is_empty()
         {
-            self.name_newest_send(&mut request).await?;
+            self.default_to_newest_send(&mut request).await?;
         }
-        let question = self.question(request).await?;
+        let question = self.parse_question(request).await?;
         let (conversation, user) = (&question.conversation, &question.user);
+
+        // The conversation's shard explains the first stages, and the user's shard the rest.
         let query = query::ExplainInConversation {
             question: question.clone(),
         };
         let mut explanation = Explanation::default();
-        let answer = self.gateway.query(query, self.soon());
+        let answer = self.gateway.query(query, self.query_deadline());
         let asked = (Stage::Stored, conversation.slot(), conversation.as_str());
-        self.take_answer(&mut explanation, answer.await, asked)?;
+        self.continue_with(&mut explanation, answer.await, asked)?;
         if explanation.continues() {
             let answer = self.ask_user_shard(&question, &explanation).await;
             let asked = (Stage::Inbox, user.slot(), user.as_str());
-            self.take_answer(&mut explanation, answer, asked)?;
+            self.continue_with(&mut explanation, answer, asked)?;
         }
+
         // The explanation of a post ends in the author's shard, which lacks the reader's account.
         if conversation.is_posts()
             && let Some(last) = explanation.steps.last()
@@ -170,6 +184,8 @@ impl Call {
             banned.from_current_settings = true;
             explanation.steps.push(banned);
         }
+
+        // The shard has no such message, but a node may still know why its send has failed.
         if let MessageKey::Send(send) = &question.message
             && let Some(first) = explanation.steps.first_mut()
             && explanation.seq == Seq(0)
@@ -180,6 +196,7 @@ impl Call {
         {
             *first = failed;
         }
+
         let summary = explanation.summary().map(step).unwrap_or_default();
         Ok(v1::ExplainDeliveryResponse {
             summary: summary.text,
@@ -191,8 +208,9 @@ impl Call {
         })
     }
 
-    /// Puts the last entry into a request, or another user's send that has failed since.
-    async fn name_newest_send(
+    /// Completes a request that names no message. It gets the conversation's last entry, or another
+    /// user's send that has failed since.
+    async fn default_to_newest_send(
         &self,
         request: &mut v1::ExplainDeliveryRequest,
     ) -> Result<(), Failure> {
@@ -232,7 +250,9 @@ impl Call {
             kind: Kind::Send.into(),
             page_size: PAGE_ENTRIES_MAX,
         };
-        self.recent_errors(&request, self.soon()).await.errors
+        self.recent_errors(&request, self.query_deadline())
+            .await
+            .errors
     }
 
     /// The last failure of a send, if a node still has it among its recent errors.
@@ -250,7 +270,10 @@ impl Call {
         Some(step)
     }
 
-    async fn question(&self, request: v1::ExplainDeliveryRequest) -> Result<Question, Failure> {
+    async fn parse_question(
+        &self,
+        request: v1::ExplainDeliveryRequest,
+    ) -> Result<Question, Failure> {
         let conversation = ConversationId::parse(request.conversation_id)?;
         let user = UserId::parse(request.user_id)?;
         let (sender, id) = (request.sender_id, request.client_message_id);
@@ -286,7 +309,11 @@ impl Call {
     /// Whether a user is known to be banned or deleted.
     async fn is_restricted(&self, user: &UserId) -> bool {
         let users = std::slice::from_ref(user);
-        let found = self.gateway.accounts.users(users, self.soon()).await;
+        let found = self
+            .gateway
+            .accounts
+            .users(users, self.query_deadline())
+            .await;
         found.is_ok_and(|users| users.iter().any(|user| user.restriction.is_some()))
     }
 
@@ -296,7 +323,7 @@ impl Call {
         let user = if first == *sender { second } else { first };
         let settings = self
             .gateway
-            .query(query::Settings { user }, self.soon())
+            .query(query::Settings { user }, self.query_deadline())
             .await;
         let default = self.gateway.limits.consent.can_message;
         Some(settings.ok()?.can_message.unwrap_or(default))
@@ -316,11 +343,11 @@ impl Call {
                 .flat_map(|(device, _)| DeviceId::parse(device.device_id))
                 .collect(),
         };
-        self.gateway.query(query, self.soon()).await
+        self.gateway.query(query, self.query_deadline()).await
     }
 
     /// Continues an explanation with a shard's answer, or with the reason why there is none.
-    fn take_answer(
+    fn continue_with(
         &self,
         explanation: &mut Explanation,
         answer: Result<Explanation, Failure>,
@@ -331,8 +358,8 @@ impl Call {
                 *explanation = answer;
                 return Ok(());
             }
-            Err(failure) if is_silence(&failure) => {
-                (Cause::ShardUnavailable, self.silence(slot, id))
+            Err(failure) if is_unreachable(&failure) => {
+                (Cause::ShardUnavailable, self.unreachable_text(slot, id))
             }
             Err(Failure {
                 reason: Reason::ColdTierUnavailable | Reason::SegmentLost,

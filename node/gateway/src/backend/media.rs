@@ -1,4 +1,5 @@
-//! `Moderation.ReadMedia` and `Moderation.DeleteMedia`.
+//! `Moderation.ReadMedia` and `Moderation.DeleteMedia`: moderators download or delete any uploaded
+//! file.
 
 use carillon_api::error::Failure;
 use carillon_proto::v1;

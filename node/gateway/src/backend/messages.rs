@@ -1,9 +1,12 @@
 //! `ReadMessages` and `DeleteMessages`: moderators read and delete in any conversation.
 //!
-//! The deletion of a sender's messages has no state: its page token is the position of the scan, and
-//! each step can be repeated. So it continues through any node. The scan visits the conversations of
-//! all slots that have changed since the given day and in which the sender needs no row, and then
-//! the sender's rows. For one conversation, it visits that one, and then its threads.
+//! The deletion of a sender's messages has no state: its page token is the position of the scan,
+//! and each step can be repeated. So it continues through any node.
+//!
+//! The scan visits lists of conversations. First come those of each slot that have changed since
+//! the given day, and in which the sender can write without a row. A row is a user's entry in the
+//! conversation list. Then come the sender's rows. A deletion in one conversation visits that one,
+//! and then its threads.
 
 use std::time::Duration;
 
@@ -29,17 +32,17 @@ use crate::unary::page_token::{DELETION, DeletionPosition, READ_BACKWARD, READ_F
 
 /// Maximum size of the reason of a call, in bytes.
 const REASON_BYTES_MAX: usize = 256;
-/// A deletion begins steps during 1/N of the call's time, so that the last one can end; N is this
-/// value.
+/// A deletion begins steps only during the call's time divided by this, so that the last step can
+/// end.
 const STEPS_TIME_PART: u32 = 4;
-/// Maximum time during which it begins steps, so that the caller sees progress.
+/// Maximum time during which a deletion begins steps, so that the caller sees progress.
 const STEPS_TIME_MAX: Duration = Duration::from_secs(2);
 
 fn invalid(message: &str) -> Failure {
     Failure::new(Reason::InvalidRequest, message)
 }
 
-fn reason(reason: String) -> Result<Text<REASON_BYTES_MAX>, Failure> {
+fn parse_reason(reason: String) -> Result<Text<REASON_BYTES_MAX>, Failure> {
     text("reason_bytes_max", reason)
 }
 
@@ -49,11 +52,12 @@ impl Call {
         request: v1::ReadMessagesRequest,
     ) -> Result<v1::ReadMessagesResponse, Failure> {
         let conversation = ConversationId::parse(request.conversation_id)?;
-        if reason(request.reason)?.as_str().trim().is_empty() {
+        if parse_reason(request.reason)?.as_str().trim().is_empty() {
             return Err(invalid(
                 "the request's field reason is empty; say why you read these messages",
             ));
         }
+
         let is_forward = matches!(request.start, Some(Start::AfterSeq(_)));
         let token = if is_forward {
             READ_FORWARD
@@ -67,6 +71,7 @@ impl Call {
             (None, Some(Start::AroundSeq(seq))) => PageStart::Around(Seq(seq)),
             (None, None) => PageStart::Before(Seq(u64::MAX)),
         };
+
         let query = query::ModeratedMessages {
             conversation,
             start,
@@ -83,8 +88,8 @@ impl Call {
         &self,
         request: v1::DeleteMessagesRequest,
     ) -> Result<v1::DeleteMessagesResponse, Failure> {
-        // Only the audit log reads it.
-        reason(request.reason)?;
+        // Only the audit log needs the reason. Here its size is checked.
+        parse_reason(request.reason)?;
         let conversation = match request.conversation_id.as_str() {
             "" => None,
             id => Some(ConversationId::copied(id)?),
@@ -195,10 +200,13 @@ impl<'a> SenderDeletion<'a> {
                 };
                 // This page is empty. It only fails if the conversation does not exist.
                 self.call.gateway.query(query, self.call.deadline).await?;
+
+                // First the conversation itself, unless an earlier call has completed it. Then its
+                // threads.
                 let mut paused = None;
                 if position.list != DeletionPosition::THREADS {
                     position.conversation = Some(conversation);
-                    paused = self.in_conversation(position).await?;
+                    paused = self.delete_in_conversation(position).await?;
                     position = DeletionPosition {
                         list: DeletionPosition::THREADS,
                         ..Default::default()
@@ -206,28 +214,29 @@ impl<'a> SenderDeletion<'a> {
                 }
                 match paused {
                     Some(_) => paused,
-                    None => self.everywhere(position).await?,
+                    None => self.delete_in_lists(position).await?,
                 }
             }
-            None => self.everywhere(position.unwrap_or_default()).await?,
+            None => self.delete_in_lists(position.unwrap_or_default()).await?,
         };
         self.response.next_page_token = DELETION.after(next.as_ref());
         Ok(self.response)
     }
 
-    /// Returns the position at which the time is up; `None` at the end.
-    async fn everywhere(
+    /// Completes the conversation of `position`, and continues with the following ones. Returns the
+    /// position at which the time is up; `None` at the end.
+    async fn delete_in_lists(
         &mut self,
         mut position: DeletionPosition,
     ) -> Result<Option<DeletionPosition>, Failure> {
-        if let Some(paused) = self.in_conversation(position.clone()).await? {
+        if let Some(paused) = self.delete_in_conversation(position.clone()).await? {
             return Ok(Some(paused));
         }
         loop {
             let (ids, next) = self.conversations_after(&position).await?;
             for id in ids {
                 let begin = DeletionPosition::begin(position.list, id);
-                if let Some(paused) = self.in_conversation(begin).await? {
+                if let Some(paused) = self.delete_in_conversation(begin).await? {
                     return Ok(Some(paused));
                 }
             }
@@ -246,6 +255,7 @@ impl<'a> SenderDeletion<'a> {
         let (gateway, deadline) = (&self.call.gateway, self.call.deadline);
         let user = self.sender.clone();
         let after = position.conversation.clone();
+
         let (page, next_list) = if let Some(only) = &self.only {
             // Threads are in the slot of their parent.
             let query = query::ConversationsWithoutRow {
@@ -261,6 +271,7 @@ impl<'a> SenderDeletion<'a> {
             let query = query::ConversationsWithRow { user, after };
             (gateway.query(query, deadline).await?, None)
         } else {
+            // One query covers the following slots, as far as they belong to the same shard.
             let first = after
                 .as_ref()
                 .map_or(Slot(position.list), ConversationId::slot);
@@ -278,6 +289,8 @@ impl<'a> SenderDeletion<'a> {
             };
             (gateway.query(query, deadline).await?, Some(end))
         };
+
+        // The scan stays in this list until its last page. The list after the last slot is `ROWS`.
         let list = if page.next.is_some() {
             Some(position.list)
         } else {
@@ -322,7 +335,7 @@ impl<'a> SenderDeletion<'a> {
 
     /// Deletes in the conversation of a position. Returns the position at which the time is up;
     /// `None` if the conversation is complete before.
-    async fn in_conversation(
+    async fn delete_in_conversation(
         &mut self,
         mut position: DeletionPosition,
     ) -> Result<Option<DeletionPosition>, Failure> {

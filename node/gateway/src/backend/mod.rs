@@ -48,7 +48,7 @@ const MS_PER_SECOND: i64 = 1_000;
 /// One call, with its caller and deadline.
 pub(crate) struct Call {
     pub gateway: Arc<Gateway>,
-    pub by: Caller,
+    pub caller: Caller,
     pub deadline: Instant,
 }
 
@@ -71,7 +71,12 @@ impl Call {
         Ok(user(id, &record, now()))
     }
 
-    async fn change(&self, user: UserId, change: AccountChange) -> Result<v1::User, Failure> {
+    /// Changes an account, and applies the result on all nodes before it returns.
+    async fn change_account(
+        &self,
+        user: UserId,
+        change: AccountChange,
+    ) -> Result<v1::User, Failure> {
         let changes_posts = change.changes_posts();
         let command = ChangeAccount {
             user: user.clone(),
@@ -85,6 +90,7 @@ impl Call {
             Err(failure) if failure.reason == Reason::AlreadyApplied => None,
             changed => Some(changed?),
         };
+
         let accounts = &self.gateway.accounts;
         // A repeated call gets the first reply, and must not announce a ban that has ended since.
         let present = accounts.users(std::slice::from_ref(&user), self.deadline);
@@ -110,7 +116,7 @@ impl Call {
         let reason = text("ban_reason_bytes_max", request.reason)?;
         let id = UserId::parse(request.user_id)?;
         let user = Some(
-            self.change(id, AccountChange::Ban { until, reason })
+            self.change_account(id, AccountChange::Ban { until, reason })
                 .await?,
         );
         Ok(v1::BanUserResponse { user })
@@ -121,7 +127,7 @@ impl Call {
         request: v1::ReactivateUserRequest,
     ) -> Result<v1::ReactivateUserResponse, Failure> {
         let id = UserId::parse(request.user_id)?;
-        let user = Some(self.change(id, AccountChange::Reactivate).await?);
+        let user = Some(self.change_account(id, AccountChange::Reactivate).await?);
         Ok(v1::ReactivateUserResponse { user })
     }
 
@@ -130,7 +136,7 @@ impl Call {
         request: v1::DeleteUserRequest,
     ) -> Result<v1::DeleteUserResponse, Failure> {
         let id = UserId::parse(request.user_id)?;
-        let user = Some(self.change(id, AccountChange::Delete).await?);
+        let user = Some(self.change_account(id, AccountChange::Delete).await?);
         Ok(v1::DeleteUserResponse { user })
     }
 
@@ -139,7 +145,7 @@ impl Call {
         request: v1::SignOutUserRequest,
     ) -> Result<v1::SignOutUserResponse, Failure> {
         let id = UserId::parse(request.user_id)?;
-        self.change(id, AccountChange::SignOut).await?;
+        self.change_account(id, AccountChange::SignOut).await?;
         Ok(v1::SignOutUserResponse {})
     }
 
@@ -167,10 +173,11 @@ impl Call {
             };
             changes.push((user, Box::new(change)));
         }
+
         let changes = changes.into_iter().map(|(id, change)| async move {
             let picture = change.avatar_url.as_ref();
             let (intake, holder) = (&self.gateway.intake, Holder::User(id.clone()));
-            let (caller, user) = (&self.by, &id);
+            let (caller, user) = (&self.caller, &id);
             intake
                 .store_picture(holder, Actor { caller, user }, Uploaders::OfKey, picture)
                 .await?;

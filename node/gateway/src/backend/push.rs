@@ -55,6 +55,7 @@ impl Call {
             );
             return Err(Failure::rate_limited(limit, max, max + 1));
         };
+
         let targets = gateway.router.push_targets(&user, deadline).await?;
         if targets.is_empty() {
             return Ok(Default::default());

@@ -37,11 +37,13 @@ impl Call {
                 .push(report.ok_or(CommandError::ReportNotFound)?);
             return Ok(response);
         }
+
         let page = REPORTS.page(request.page_size, &request.page_token)?;
         let oldest = self.oldest_reports(&request, page.after, page.limit + 1);
         let (mut ids, checked_through) = oldest.await?;
         let mut more = ids.len() > page.limit;
         ids.truncate(page.limit);
+
         let reports = futures_util::stream::iter(ids.into_iter().map(|id| self.read_report(id)));
         let mut reports = pin!(reports.buffered(REPORTS_CONCURRENT_MAX));
         let (mut bytes, mut last) = (0, None);
@@ -56,6 +58,7 @@ impl Call {
             response.reports.extend(report);
             last = Some(id.number.0);
         }
+
         let end = if more { last } else { checked_through };
         response.next_page_token = REPORTS.after(end.as_ref());
         Ok(response)
@@ -112,7 +115,7 @@ impl Call {
             is_upheld,
             moderator: text("moderator_bytes_max", request.moderator)?,
             comment: text("comment_bytes_max", request.comment)?,
-            api_key_name: ModeratorName::cut(self.by.name().unwrap_or_default()),
+            api_key_name: ModeratorName::cut(self.caller.name().unwrap_or_default()),
         });
         let command = ResolveReport { report, decision };
         let first = self.gateway.execute(&command, self.deadline).await?;

@@ -24,8 +24,9 @@ impl Call {
         let clock_skew = self.gateway.limits.token_clock_skew;
         let issued_before = issued_before(request.issued_before_ms, now(), clock_skew)?;
         let change = AccountChange::RevokeTokens { issued_before };
-        self.change(user.clone(), change.clone()).await?;
-        // Until all nodes knew of the revocation, a revoked token could still set a push target.
+        self.change_account(user.clone(), change.clone()).await?;
+        // The change runs a second time. Until all nodes knew of the first one, a revoked token
+        // could still set a push target.
         let again = ChangeAccount {
             user: user.clone(),
             change,

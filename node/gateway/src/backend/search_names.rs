@@ -28,7 +28,7 @@ use crate::unary::page_token::ACCOUNTS;
 /// Slots that are searched at the same time.
 const SLOTS_CONCURRENT_MAX: usize = 16;
 /// Time before the caller's deadline at which an incomplete page is returned.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
+const RESPONSE_MARGIN: Duration = Duration::from_secs(1);
 
 /// The position where a page starts: a slot, and the id in it after which to continue, if any.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -111,7 +111,9 @@ impl Call {
         &self,
         request: v1::SearchGroupsRequest,
     ) -> Result<v1::SearchGroupsResponse, Failure> {
-        self.by.may_read_messages().map_err(|why| denied(&why))?;
+        self.caller
+            .may_read_messages()
+            .map_err(|why| denied(&why))?;
         check_name_query(&request.query)?;
         let query = |slot, page| query::GroupsOfSlot {
             slot,
@@ -145,7 +147,10 @@ impl Call {
             "" => None,
             id => Some(id.parse().map_err(|_| invalid_page_token())?),
         };
+
+        // The position after the last item of the page.
         let mut next = from.clone();
+
         let slots = (from.slot..SLOTS).map(|slot| {
             // One more result tells whether the slot has a next page.
             let page = PageRequest {
@@ -159,8 +164,9 @@ impl Call {
             }
         });
         let mut answers = pin!(stream::iter(slots).buffered(SLOTS_CONCURRENT_MAX));
-        let ends = self.deadline.checked_sub(ANSWERS_WITHIN);
-        let ends = ends.unwrap_or_else(Instant::now);
+        let pause_at = self.deadline.checked_sub(RESPONSE_MARGIN);
+        let pause_at = pause_at.unwrap_or_else(Instant::now);
+
         let (mut page, mut bytes) = (Vec::new(), 0);
         loop {
             let answer = if next == from {
@@ -168,7 +174,7 @@ impl Call {
                 // caller would only repeat the request.
                 answers.next().await
             } else {
-                match timeout_at(ends, answers.next()).await {
+                match timeout_at(pause_at, answers.next()).await {
                     Ok(answer) => answer,
                     Err(_) => return Ok((page, next.token())),
                 }
@@ -176,6 +182,7 @@ impl Call {
             let Some(answer) = answer else {
                 return Ok((page, String::new()));
             };
+
             let (slot, answer) = answer?;
             for (id, item) in answer {
                 bytes += item.encoded_len();
@@ -187,6 +194,7 @@ impl Call {
                 next = SlotPosition { slot, after_id };
                 page.push(item);
             }
+
             next = SlotPosition {
                 slot: slot + 1,
                 after_id: String::new(),
@@ -201,7 +209,9 @@ impl Call {
         &self,
         request: v1::SearchRequest,
     ) -> Result<v1::SearchResponse, Failure> {
-        self.by.may_read_messages().map_err(|why| denied(&why))?;
+        self.caller
+            .may_read_messages()
+            .map_err(|why| denied(&why))?;
         let terms = self.gateway.search_terms(&request)?;
         let scope = match request.conversation_id.as_str() {
             "" => SearchScope::Slots(SlotRange::ALL),

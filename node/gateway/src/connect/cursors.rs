@@ -1,4 +1,5 @@
-//! Gathers the cursors that the streams of this node acknowledge, and stores them in rounds.
+//! Gathers the cursors that the streams of this node acknowledge, and stores them in rounds. A
+//! cursor is the position up to which a device has read its user's inbox.
 //!
 //! A round takes [`CURSOR_INTERVAL`], in which each range of slots has one turn. So the cursors of a
 //! shard share a write to its link and a log entry, and a stream needs no timer for its cursor.

@@ -16,7 +16,8 @@ use crate::metrics::DisconnectReason;
 /// Maximum time over which the clients of a node reconnect, in milliseconds. Below it, one client
 /// reconnects in each millisecond.
 const RECONNECT_SPREAD_MS_MAX: usize = 30_000;
-/// The same for a node that is cut off, whose clients get no messages meanwhile.
+/// The shorter time for a node that is cut off from its cluster, because its clients get no
+/// messages meanwhile.
 const CUT_OFF_SPREAD_MS_MAX: usize = 4_000;
 /// What such a node tells its clients.
 const CUT_OFF: &str = "this node cannot reach its cluster; connect to another node";

@@ -43,8 +43,9 @@ pub(super) async fn wait(streams: &Streams, identity: &Identity, listener: &List
     }
 }
 
-/// Whether the application backend has not learned of the end of the device's previous stream, and
-/// so needs no event about this one.
+/// Whether the application backend still believes that the device is online, and so needs no event
+/// about this stream. That is so if the device was sent here, and its previous node has not
+/// reported it offline.
 pub(super) async fn is_known_online(streams: &Streams, identity: &Identity) -> bool {
     let events = streams.transient_events.as_deref();
     identity.is_handover

@@ -47,6 +47,7 @@ impl Identity {
                 return Err(Failure::argument_limit(limit, max as u64, actual));
             }
         }
+
         let user = UserId::parse(hello.user_id)?;
         let device = DeviceId::parse(hello.device_id)?;
         caller
@@ -56,6 +57,7 @@ impl Identity {
         caller
             .may_use_conversation(None)
             .map_err(|why| denied(&why))?;
+
         let is_stale = history::is_other(&hello.history_generation, &generation);
         Ok(Self {
             share_key: device_key(user.as_bytes(), device.as_bytes()),

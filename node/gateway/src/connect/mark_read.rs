@@ -38,7 +38,8 @@ impl Reader {
         request_id: u64,
         request: v1::MarkReadRequest,
     ) {
-        // A ban after this ends the mark, and one before it is found by the check.
+        // The mark registers before it checks the account. So a later ban ends it, and the check
+        // finds an earlier one.
         let activity = self
             .streams
             .accounts
@@ -107,12 +108,14 @@ impl AcceptedMark {
                 return session.finish_read_mark(Frame::Error(error));
             }
         };
+
         let took = self.received_at.elapsed();
         session.finish_read_mark(Frame::MarkReadAck(v1::MarkReadAck {
             request_id,
             read_seq: response.read_seq,
             unread: response.unread,
         }));
+
         // Neither a ban nor a drain waits for this task from here on.
         drop((activity, session));
         // The client does not repeat the mark, so the receipt gets the longest deadline.

@@ -108,10 +108,11 @@ pub(super) fn connect(
     if let Err(status) = check_uncompressed(&parts.headers) {
         return status.into_http();
     }
-    // A crowd is turned away before it costs a session.
+    // If too many streams wait for their start, this one is rejected before it costs a session.
     if let Err(failure) = streams.start_queue.check_space() {
         return failure.into_status().into_http();
     }
+
     let frames = FrameDecoder::new(body, streams.admission.pacer(&caller));
     let origin = Origin::of(Some(&caller), &parts.headers, &parts.extensions);
     let (number, session) = match streams.sessions.open_session(caller) {
@@ -128,6 +129,7 @@ pub(super) fn connect(
     {
         session.charge_to(admitted.permit.clone());
     }
+
     let now = Instant::now();
     let reader = Reader {
         streams: streams.clone(),
@@ -150,6 +152,7 @@ pub(super) fn connect(
         discard: Arc::new(DiscardReplies),
     };
     tokio::spawn(reader.run());
+
     let mut response = http::Response::new(tonic::body::Body::new(SessionBody(session)));
     let grpc = http::HeaderValue::from_static("application/grpc");
     response
@@ -169,6 +172,7 @@ enum Wake {
 struct Reader {
     streams: Arc<Streams>,
     session: Arc<Session>,
+    /// The number of the stream on this node.
     number: u64,
     frames: FrameDecoder,
     /// For the audit log, until the stream is welcomed.
@@ -176,7 +180,9 @@ struct Reader {
     /// The hello timeout; later the next check for an idle stream. It is moved when it fires, not
     /// with every frame. The checks are on the timer grid, so that idle streams share wake-ups.
     timer: Pin<Box<Sleep>>,
+    /// When the last frame has arrived.
     heard_at: Instant,
+    /// Limits the rate of the client's ephemeral events.
     ephemeral_events: Bucket,
     /// When the device was last reported online to the user's shard.
     reported_at: Instant,
@@ -204,6 +210,7 @@ impl Reader {
             self.session.identify(&identity.user, &identity.device);
             let active_users = &self.streams.accounts.cache.active_users;
             let activity = active_users.begin(self.session.caller(), &identity.user);
+
             let listener = Listener::Session {
                 device: identity.device.clone(),
                 session: self.session.clone(),
@@ -222,6 +229,7 @@ impl Reader {
                 }
                 Err(failure) => self.session.reject(failure),
             }
+
             self.session.closed().await;
             let session_id = self.streams.sessions.session_id(self.number);
             tracing::debug!(session = session_id, "stream closed");
@@ -232,7 +240,7 @@ impl Reader {
     /// Waits for the hello, and then for the stream's turn. The hello proves that the client still
     /// waits. Returns `None` when the stream has ended.
     async fn wait_for_start(&mut self) -> Option<(Identity, StartPermit)> {
-        let identity = self.hello().await?;
+        let identity = self.read_hello().await?;
         // Both branches are cancel-safe.
         let started = tokio::select! {
             biased;
@@ -265,10 +273,12 @@ impl Reader {
                 let redirects = &self.streams.redirects;
                 redirects.open(self.number, identity.scheduled_client());
                 Box::pin(self.join_broadcasts(identity)).await;
-                self.live(identity).await;
+                self.read_frames(identity).await;
             }
             Ok(())
         });
+
+        // A ban, a deletion or a revocation of the user's tokens interrupts the stream.
         if let Err(why) = activity.run(served).await {
             // The user may be erased next, and a later cursor would remain.
             self.streams.cursors.take(self.number, &identity.user);
@@ -281,6 +291,7 @@ impl Reader {
             }
         }
         drop(activity);
+
         self.streams.redirects.close(self.number);
         let rooms = self.session.leave_rooms();
         self.set_watched_users(&identity.user, BTreeSet::new());
@@ -289,6 +300,8 @@ impl Reader {
         }
         self.teams = None;
         self.set_watched(&identity.user, Vec::new());
+
+        // A device that this node has sent away stays online while it connects to another node.
         let mut is_elsewhere = false;
         if was_live && self.session.is_sent_away() {
             self.session.closed().await;
@@ -302,6 +315,8 @@ impl Reader {
         }
         // Accepted sends are still answered; pushes have stopped.
         self.streams.live.unlisten(&identity.user, listener);
+
+        // The device is offline, unless it has a new stream on this node or another.
         let is_back = || {
             let registry = &self.streams.live.registry;
             registry.has_device(&identity.user, &identity.device)
@@ -314,7 +329,7 @@ impl Reader {
     }
 
     /// Waits for the hello. Returns `None` when the stream has ended.
-    async fn hello(&mut self) -> Option<Identity> {
+    async fn read_hello(&mut self) -> Option<Identity> {
         let failure = match std::future::poll_fn(|cx| self.poll_wake(cx)).await {
             Wake::Frame(Some(Ok(ClientFrame {
                 frame: Some(Frame::Hello(hello)),
@@ -376,6 +391,7 @@ impl Reader {
                 failure,
             );
         })?;
+
         tenants::tenant_of(self.streams.limits.tenancy, identity.user.as_str())?;
         self.streams.redirects.admit(&identity.scheduled_client())?;
         if !matches!(self.session.caller(), Caller::User(_)) {
@@ -409,6 +425,7 @@ impl Reader {
                 return false;
             }
         };
+
         let interval = self.streams.limits.heartbeat_interval;
         let session_id = self.streams.sessions.session_id(self.number);
         tracing::debug!(
@@ -419,8 +436,10 @@ impl Reader {
             client = ?identity.client,
             "stream opened"
         );
+
         self.heard_at = Instant::now();
         self.schedule_idle_check();
+
         let version = self.streams.cluster.meta().cluster_version;
         let features = self.streams.features.names(version);
         let nodes = self.streams.redirects.nodes(&identity.scheduled_client());
@@ -440,7 +459,7 @@ impl Reader {
     }
 
     /// Reads frames until the stream ends.
-    async fn live(&mut self, identity: &Identity) {
+    async fn read_frames(&mut self, identity: &Identity) {
         loop {
             match std::future::poll_fn(|cx| self.poll_wake(cx)).await {
                 Wake::Frame(Some(Ok(mut frame))) => {
@@ -454,6 +473,8 @@ impl Reader {
                     if !self.has_broadcasts && matches!(frame.frame, Some(Frame::Heartbeat(_))) {
                         Box::pin(self.join_broadcasts(identity)).await;
                     }
+
+                    // These two frames may wait for other systems. Later frames then wait, too.
                     let request_id = frame.request_id;
                     if let Some(Frame::Watch(watch)) = frame.frame {
                         Box::pin(self.watch(identity, request_id, watch)).await;
@@ -494,6 +515,8 @@ impl Reader {
         true
     }
 
+    /// Waits for the next event. Reads no frame while the session's queue is full, so that a client
+    /// that reads no answers cannot cause more.
     fn poll_wake(&mut self, cx: &mut Context<'_>) -> Poll<Wake> {
         let gate = self.session.poll_gate(cx);
         if gate == ReadGate::Closed {
@@ -524,28 +547,13 @@ impl Reader {
                 };
                 self.session.answer(ServerFrame::HeartbeatAck(ack));
             }
-            Some(Frame::EphemeralEvent(event)) => {
-                if self
-                    .ephemeral_events
-                    .acquire(EPHEMERAL_EVENT_RATE, self.heard_at)
-                    && check_agent(self.session.caller(), event.conversation_id.as_bytes()).is_ok()
-                    && self
-                        .streams
-                        .intake
-                        .allows_event(self.session.caller(), &event)
-                {
-                    self.streams
-                        .live
-                        .ephemeral_events
-                        .on_client_event(&identity.user, event);
-                }
-            }
+            Some(Frame::EphemeralEvent(event)) => self.on_ephemeral_event(identity, event),
             Some(Frame::MarkRead(request)) => self.mark_read(identity, frame.request_id, request),
             Some(Frame::RoundTrips(round_trips)) => {
                 let redirects = &self.streams.redirects;
                 redirects.set_round_trips(self.number, &round_trips);
             }
-            // `live` handles these frames.
+            // `read_frames` handles these frames.
             Some(Frame::Send(_) | Frame::Watch(_) | Frame::Activity(_)) => {}
             Some(Frame::Hello(_)) => {
                 let message = "hello may be sent only once";
@@ -559,6 +567,18 @@ impl Reader {
             }
         }
         Ok(())
+    }
+
+    /// Passes on an event such as typing. One that is not allowed is dropped without an answer.
+    fn on_ephemeral_event(&mut self, identity: &Identity, event: v1::EphemeralEvent) {
+        let (caller, bucket) = (self.session.caller(), &mut self.ephemeral_events);
+        if bucket.acquire(EPHEMERAL_EVENT_RATE, self.heard_at)
+            && check_agent(caller, event.conversation_id.as_bytes()).is_ok()
+            && self.streams.intake.allows_event(caller, &event)
+        {
+            let events = &self.streams.live.ephemeral_events;
+            events.on_client_event(&identity.user, event);
+        }
     }
 
     /// Joins the broadcasts to all users and to the user's tags. If the tags cannot be read now, a

@@ -49,9 +49,12 @@ impl Progress {
             0 => usize::MAX,
             peers => (peers * WINDOW_PER_NODE).saturating_sub(self.in_transit),
         };
+
         // Devices that never return must not make the move endless.
         let at_least = self.elapsed.as_secs_f64() * f64::from(DRAIN_STREAMS_PER_S_MIN);
         let overdue = (at_least as usize).saturating_sub(self.sent);
+
+        // The move must not end before `spread`.
         let at_most = if self.elapsed < self.spread {
             1 + (self.streams as f64 * self.elapsed.div_duration_f64(self.spread)) as usize
         } else {

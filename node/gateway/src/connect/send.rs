@@ -33,11 +33,14 @@ impl Reader {
             client_message: send.client_message_id.clone(),
         };
         let size_bytes = send.content.len();
+
         let draft = self.draft(actor, identity, send);
         let checked = async {
             let draft = draft?;
             let (conversation, id) = draft.ids();
             check_agent(caller, conversation.as_bytes())?;
+
+            // Under overload, the shard prefers a stream that waits for no other send.
             let priority = if self.session.has_sends_in_flight() {
                 SendPriority::Low
             } else {
@@ -48,11 +51,13 @@ impl Reader {
             self.retry_order
                 .admit(conversation, id, self.heard_at, admit)
                 .await?;
+
             let checked = streams.intake.check(draft)?;
             let paid = streams.intake.pay_storage(actor, size_bytes, self.heard_at);
             paid.await.map(|()| checked)
         };
         let checked = checked.await;
+
         let accepted = match checked {
             Ok(Checked::Accepted(accepted)) => Ok(accepted),
             // Boxed: otherwise each idle stream would hold the memory of a review.
@@ -63,6 +68,7 @@ impl Reader {
             Ok(accepted) => accepted,
             Err(failure) => return self.reject_send(request_id, failure, &ids),
         };
+
         if !self.session.begin_send() {
             let max = u64::from(SENDS_IN_FLIGHT_MAX);
             let failure = Failure::rate_limited("sends_in_flight_max", max, max + 1);
@@ -71,7 +77,7 @@ impl Reader {
         let message = accepted.command();
         let mut sink = self.sink(message.conversation, ids);
         if let Some(flagged) = accepted.flagged() {
-            sink = flagged.before(sink);
+            sink = flagged.wrap_sink(sink);
         }
         let send = PendingSend {
             slot: message.conversation.slot(),
@@ -83,6 +89,9 @@ impl Reader {
                 at: self.heard_at,
             },
         };
+
+        // A direct message or a reply in a thread may need a second attempt. `DirectSends` keeps
+        // the later sends behind it.
         let router = &streams.shards.router;
         let needs_consent = message.conversation.is_direct() && message.can_message.is_none();
         if !needs_consent && !message.conversation.is_thread() {

@@ -4,9 +4,10 @@
 //! it has time ([`Priority::NewStreams`]). And only [`STARTING_MAX`] streams may wait for their
 //! shards at once, so a slow leader slows the starts, too.
 //!
-//! The queue holds what starts within about a second, because a client waits three. A further stream
-//! is told over how long the crowd must spread. A client that returns earlier only gets the same
-//! answer again, before its stream has cost a session or a query.
+//! The queue holds the streams that can start within about a second, because a client waits three
+//! seconds. Further streams are turned away; together they are the **crowd**. Each learns a time
+//! over which the crowd must spread its return. A client that returns earlier gets the same answer
+//! again, before its stream has cost a session or a query.
 //!
 //! Owner of the state: the mutex around the [`Crowd`], and two semaphores, which are fair.
 
@@ -30,9 +31,9 @@ const STARTING_MAX: usize = 256;
 const STARTING_TIME_MAX: Duration = Duration::from_secs(1);
 /// Number of streams that may start after one turn.
 const TICKETS_PER_TURN: usize = 32;
-/// The queue holds the streams that start in this time,
+/// The queue holds the streams that can start in this time.
 const QUEUE_TIME: Duration = Duration::from_secs(1);
-/// and at least this many.
+/// The queue holds at least this number of streams, however slowly they start.
 const QUEUE_STREAMS_MIN: usize = 256;
 /// Maximum time in the queue.
 const WAIT_MAX: Duration = Duration::from_millis(1_500);
@@ -40,7 +41,8 @@ const WAIT_MAX: Duration = Duration::from_millis(1_500);
 const RATE_INTERVAL: Duration = Duration::from_millis(200);
 /// The rate that a node assumes until it has seen a crowd, in streams a second.
 const RATE_FIRST: f64 = 1_000.0;
-/// The lowest rate that it assumes. While it turns a crowd away, it starts fewer streams than later.
+/// The lowest rate that a node assumes. While it turns a crowd away, it starts fewer streams than
+/// later.
 const RATE_MIN: f64 = 250.0;
 /// The bounds of the time over which a crowd spreads.
 const SPREAD_MIN: Duration = Duration::from_secs(1);
@@ -212,6 +214,7 @@ impl StartQueue {
         StartPermit(place.expect(NEVER_CLOSED))
     }
 
+    /// Asks [`Self::run`] for the next batch, if no ticket is left.
     fn order_tickets(&self) {
         if self.tickets.available_permits() == 0 {
             self.sold_out.notify_one();

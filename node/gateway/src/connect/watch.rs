@@ -38,6 +38,7 @@ impl Reader {
                     .answer(Frame::Error(failure.into_request_error(request_id)));
             }
         };
+
         let (ids, conversations): (Vec<_>, Vec<_>) = checked.conversations.into_iter().unzip();
         let rooms = ids
             .iter()
@@ -45,6 +46,7 @@ impl Reader {
             .filter(|(id, one)| one.kind() == v1::ConversationKind::Room || id.is_thread());
         let rooms: Vec<ConversationId> = rooms.map(|(id, _)| id.clone()).collect();
         let user = &identity.user;
+
         // No frame of an old conversation follows the answer, and none of a new one precedes it.
         let remaining = self.watched.iter().filter(|id| ids.contains(id));
         self.set_watched(user, remaining.cloned().collect());
@@ -53,13 +55,14 @@ impl Reader {
             conversations,
             not_found_ids: checked.not_found_ids,
         }));
+
         if std::mem::replace(&mut self.gets_live_messages, is_live) != is_live {
             // The remaining conversations start again, so that a first frame confirms the change.
             let subscriptions = &self.streams.live.subscriptions;
             for id in &self.watched {
                 subscriptions.unwatch(id, user, self.number);
                 subscriptions.watch(id, user, self.number, &self.session, is_live);
-                subscriptions.await_deliveries(user, id);
+                subscriptions.end_buffering(user, id);
             }
         }
         self.set_watched(user, ids);
@@ -68,6 +71,7 @@ impl Reader {
                 self.streams.live.subscriptions.enter_room(user, room);
             }
         }
+
         self.set_watched_users(user, checked.users);
         let live = &self.streams.live;
         live.watch_feed(&self.session, &mut self.feed, user, has_feed);
@@ -90,7 +94,7 @@ impl Reader {
             subscriptions.unwatch(id, user, self.number);
             if self.gets_live_messages {
                 // The device now shows its conversation list, which follows the inbox.
-                subscriptions.await_deliveries(user, id);
+                subscriptions.end_buffering(user, id);
             }
             // A stream is always in its broadcasts.
             if !id.is_broadcast() && self.session.leave_room(id) {
@@ -109,6 +113,7 @@ impl Reader {
         self.watched = ids;
     }
 
+    /// Checks the frame, and reads the conversations that it names.
     async fn check_watch(
         &mut self,
         identity: &Identity,
@@ -123,7 +128,9 @@ impl Reader {
             "Watch",
             self.heard_at,
         )?;
-        // An error would also keep the client from watching its conversations.
+
+        // If users may not read presence, their ids are ignored. An error would also keep the
+        // client from watching its conversations.
         if streams
             .limits
             .consent
@@ -131,23 +138,8 @@ impl Reader {
         {
             watch.user_ids.clear();
         }
-        for (limit, max, ids) in [
-            (
-                "watched_conversations_max",
-                WATCHED_CONVERSATIONS_MAX,
-                &watch.conversation_ids,
-            ),
-            ("watched_users_max", WATCHED_USERS_MAX, &watch.user_ids),
-            (
-                "watched_teams_max",
-                WATCHED_TEAMS_MAX,
-                &watch.support_team_ids,
-            ),
-        ] {
-            if ids.len() > max {
-                return Err(Failure::argument_limit(limit, max as u64, ids.len() as u64));
-            }
-        }
+        check_counts(&watch)?;
+
         let users = watch
             .user_ids
             .into_iter()
@@ -162,11 +154,12 @@ impl Reader {
                 ids.push(id);
             }
         }
+
         let deadline = self.heard_at + streams.limits.op_timeout;
         let found = try_join_all(ids.iter().map(|id| async move {
             match streams.shards.conversation(user, id, deadline).await {
                 Err(failure) if failure.reason == Reason::ConversationNotFound => {
-                    Ok(unwritten(id, user))
+                    Ok(empty_direct_conversation(id, user))
                 }
                 // An error would keep the client from watching its other conversations.
                 Err(failure) if failure.reason == Reason::UpgradeNotFinalized => Ok(None),
@@ -174,6 +167,7 @@ impl Reader {
             }
         }));
         let found = found.await?;
+
         let mut checked = CheckedWatch {
             conversations: Vec::new(),
             not_found_ids: Vec::new(),
@@ -190,8 +184,30 @@ impl Reader {
     }
 }
 
+/// Checks the number of ids in each list of the frame.
+fn check_counts(watch: &v1::Watch) -> Result<(), Failure> {
+    for (limit, max, ids) in [
+        (
+            "watched_conversations_max",
+            WATCHED_CONVERSATIONS_MAX,
+            &watch.conversation_ids,
+        ),
+        ("watched_users_max", WATCHED_USERS_MAX, &watch.user_ids),
+        (
+            "watched_teams_max",
+            WATCHED_TEAMS_MAX,
+            &watch.support_team_ids,
+        ),
+    ] {
+        if ids.len() > max {
+            return Err(Failure::argument_limit(limit, max as u64, ids.len() as u64));
+        }
+    }
+    Ok(())
+}
+
 /// A direct conversation of the user before its first message; `None` for all other ids.
-fn unwritten(id: &ConversationId, user: &UserId) -> Option<v1::Conversation> {
+fn empty_direct_conversation(id: &ConversationId, user: &UserId) -> Option<v1::Conversation> {
     Side::of(id, user).map(|_| v1::Conversation {
         conversation_id: id.as_str().to_owned(),
         kind: v1::ConversationKind::Direct.into(),

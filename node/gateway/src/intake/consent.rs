@@ -1,6 +1,9 @@
 //! Consent and the budget of new contacts: the steps that protect users from strangers before a
 //! conversation's shard gets a command. Application backends skip them.
 //!
+//! Consent: each user's settings say who may add the user to a group; others can only invite. The
+//! budget limits how many strangers a user can approach in a day.
+//!
 //! Owner of no state.
 
 use carillon_api::error::Failure;
@@ -149,8 +152,9 @@ impl Intake {
         Ok(full)
     }
 
-    /// Asks users whether `actor` may add them to a group, and spends the actor's budget. Returns
-    /// `None` if the caller needs no consent.
+    /// Asks the shards of `users` whether `actor` may add them to a group, and spends the actor's
+    /// budget. `is_new` says that the call creates the group. Returns `None` if the caller needs no
+    /// consent.
     pub(crate) async fn ask_for_consent(
         &self,
         actor: Actor<'_>,
@@ -162,6 +166,7 @@ impl Intake {
         if !ConsentRules::apply_to(caller) {
             return Ok(None);
         }
+
         let ask = |users| {
             let query = query::Admissions {
                 actor: user.clone(),
@@ -170,6 +175,7 @@ impl Intake {
             };
             self.shards.query(query, deadline)
         };
+
         // Members and users who asked to join cost nothing, and neither does a forbidden call.
         let has_budget = self.admission.limits.consent.budget(caller).is_some();
         let groups_max = self.admission.limits.consent.groups_max(caller);
@@ -184,6 +190,7 @@ impl Intake {
             users.to_vec()
         };
         self.spend_budget(actor, &candidates, deadline).await?;
+
         // All users are asked: a member may leave before the group's shard gets the command.
         let router = &self.shards.router;
         let answers = router
@@ -200,12 +207,15 @@ impl Intake {
                 Admission::Withhold => consent.withhold.push(other),
             }
         }
+
+        // A user who is already in too many groups is only invited.
         if let Some(groups_max) = groups_max {
             let mut added = candidates.clone();
             added.retain(|other| consent.admission(other) == Admission::Add);
             let full = self.reserve_memberships(user, &added, groups_max, deadline);
             consent.invite.extend(full.await?);
         }
+
         let mut invitees = candidates;
         invitees.retain(|invitee| consent.admission(invitee) != Admission::Add);
         // The budget counts each person once, so it does not limit invitations to ever new groups.

@@ -76,7 +76,8 @@ pub(crate) fn is_markdown(encoded: &[u8]) -> bool {
     !is_plain(encoded) && MarkdownField::decode(encoded).is_ok_and(|content| content.markdown)
 }
 
-/// Checks a part and all parts in it.
+/// Checks a part (a protobuf message inside of the content) and all parts in it. `depth` is the
+/// number of forwarded messages around it.
 fn walk(part: &Part, mut rest: &[u8], depth: u32) -> Result<(), Failure> {
     let mut found = [0_u32; FIELDS_MAX];
     while !rest.is_empty() {
@@ -95,11 +96,14 @@ fn walk(part: &Part, mut rest: &[u8], depth: u32) -> Result<(), Failure> {
         }
         check_value(part, field, wire_type, &mut rest, depth)?;
     }
+
     for (field, found) in part.fields.iter().zip(found) {
         if field.times.is_needed() && found == 0 {
             return Err(invalid(part, &format!("lacks its {}", field.name)));
         }
     }
+
+    // A part with a `oneof` must set exactly one of its fields.
     let kinds = part.fields.iter().zip(found);
     let kinds = kinds.filter(|(field, _)| field.times == Times::OneOf);
     match kinds.map(|(_, found)| found).sum::<u32>() {
@@ -122,6 +126,8 @@ fn check_value(
     if wire_type != field.kind.wire_type() {
         return Err(wrong("has the wrong wire type"));
     }
+
+    // A number is checked here. All other kinds have a length, and are checked below.
     let value = match wire_type {
         WireType::Varint => {
             let number = decode_varint(rest).map_err(malformed)?;
@@ -148,8 +154,9 @@ fn check_value(
             value
         }
     };
+
     // Required fields must not be empty.
-    if value.is_empty() && field.times == Times::Once && !matches!(field.kind, Kind::Part(_)) {
+    if value.is_empty() && field.times == Times::Required && !matches!(field.kind, Kind::Part(_)) {
         return Err(wrong("is empty"));
     }
     match field.kind {

@@ -108,7 +108,8 @@ impl DirectSends {
         PendingSend { sink, ..send }.submit(&self.router);
     }
 
-    /// Removes the next waiting send. If there is none, later sends no longer wait.
+    /// Removes the next waiting send. If there is none, later sends no longer wait. `has_begun`
+    /// says that the conversation now has a message.
     fn next(&self, conversation: Fingerprint, has_begun: bool) -> Option<PendingSend> {
         let mut state = self.state.lock();
         let next = state.waiting.get_mut(&conversation)?.pop_front();

@@ -1,4 +1,7 @@
-//! The purposes of content: for each, how a request becomes a [`Draft`], and which command the
+//! A [`Draft`] is a content that a request has, before it becomes a command. Its [`Purpose`] says
+//! what the request does with it: send, schedule, edit or import.
+//!
+//! For each purpose, this file has the constructor of the draft, and the command that the
 //! [`Accepted`] draft becomes.
 
 use std::sync::Arc;

@@ -1,6 +1,8 @@
 //! Decides who may download a file or attach it (`docs/internals/decisions/0120-file-access.md`).
 //!
-//! A request has only the address. So the node asks the file's holders whether the user sees a use.
+//! A request has only the address of a file. The file's **holders** are the conversations and users
+//! whose messages or avatars use it. A user gets a file that they have uploaded, or of which they
+//! can see a use at one of its holders. So the node asks the shards of the holders.
 //!
 //! Has no state.
 
@@ -21,12 +23,12 @@ use crate::intake::{Actor, Intake};
 /// The number of a file's holders that are asked first. Few files have more.
 const FEW_HOLDERS_MAX: usize = 16;
 
-/// The uploaders whose right to their files a call has.
+/// The uploads that a call may use as its own.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Uploaders {
-    /// Its user, in a call of `Chat`.
+    /// Those of its user, in a call of `Chat`.
     User,
-    /// All users of its API key in its user's tenant, in a call of `Backend`.
+    /// Those of all users of its API key in its user's tenant, in a call of `Backend`.
     OfKey,
 }
 
@@ -39,7 +41,7 @@ pub(crate) struct FileAccess<'a> {
 }
 
 impl Intake {
-    /// Reads nothing yet.
+    /// Prepares the checks for the files of one call.
     pub(crate) fn file_access<'a>(
         &'a self,
         actor: Actor<'a>,
@@ -74,6 +76,7 @@ impl FileAccess<'_> {
     pub async fn records(&self, files: &[MediaId]) -> Result<Vec<Option<FileRecord>>, Failure> {
         let found = self.references(files, FEW_HOLDERS_MAX).await?;
         let (mut allowed, mut uses, mut popular) = (BTreeSet::new(), Vec::new(), BTreeSet::new());
+
         for (&file, (record, holders)) in files.iter().zip(&found) {
             let Some(record) = record else { continue };
             if self.is_own(record) {
@@ -81,7 +84,8 @@ impl FileAccess<'_> {
             } else if let Some(info) = record.readable() {
                 uses.extend(holders.iter().map(|holder| (file, holder.clone())));
                 if record.references > FEW_HOLDERS_MAX as u64 {
-                    // No number of forwards hides the file where its uploader has put it.
+                    // The holders that were read may all be forwards. So the places where the
+                    // uploader has put the file are asked, too.
                     let first = record.first_holders.iter();
                     uses.extend(first.map(|holder| (file, holder.clone())));
                     let posts = Holder::Conversation(ConversationId::posts(&info.uploader));
@@ -90,11 +94,15 @@ impl FileAccess<'_> {
                 }
             }
         }
+
         allowed.extend(self.seen(uses).await?);
+
+        // A popular file has more holders than were read. The user may see it at another one.
         popular.retain(|file| !allowed.contains(file));
         if !popular.is_empty() {
             allowed.extend(self.seen_popular(popular).await?);
         }
+
         let records = files.iter().zip(found);
         Ok(records
             .map(|(file, (record, _))| record.filter(|_| allowed.contains(file)))
@@ -121,7 +129,8 @@ impl FileAccess<'_> {
             && !(is_limited && record.was_used)
     }
 
-    /// Returns those files with many holders that the user sees at a likely one.
+    /// Returns those files with many holders that the user sees. The file's shard selects the
+    /// holders to ask, with the help of the user's conversation list.
     async fn seen_popular(&self, files: BTreeSet<MediaId>) -> Result<Vec<MediaId>, Failure> {
         let (shards, user) = (&self.intake.shards, self.actor.user.clone());
         let mut own = vec![Holder::User(user.clone())];
@@ -142,6 +151,7 @@ impl FileAccess<'_> {
         Ok(seen)
     }
 
+    /// Reads the record of each file, and at most `limit` of its holders.
     async fn references(
         &self,
         files: &[MediaId],

@@ -129,7 +129,7 @@ impl Flagged {
     }
 
     /// A sink that reports a stored message, and then passes the reply on.
-    pub fn before(self: Arc<Self>, sink: Arc<dyn CommandSink>) -> Arc<dyn CommandSink> {
+    pub fn wrap_sink(self: Arc<Self>, sink: Arc<dyn CommandSink>) -> Arc<dyn CommandSink> {
         Arc::new(ReportingSink(self, sink))
     }
 }
@@ -187,13 +187,14 @@ impl Intake {
         comment: ReportComment,
     ) -> Result<(), Failure> {
         let (limits, user) = (&self.admission.limits, &source.user);
-        // The quote would bring back the text of an erased user. An erasure that the check does not
-        // see yet waits for this activity.
+        // A report quotes the text, so none may be stored for an erased user. If the check below
+        // does not see an erasure yet, that erasure waits for this activity.
         let _activity = self.reports.active_users.begin(&Caller::Anyone, user);
         let deadline = Instant::now() + limits.op_timeout;
         if self.is_deleted(user, deadline).await? {
             return Ok(());
         }
+
         let subject = Box::new(match &source.conversation {
             Some(conversation) => ReportSubject::Messages {
                 conversation: conversation.clone(),
@@ -202,6 +203,7 @@ impl Intake {
             },
             None => ReportSubject::User(user.clone()),
         });
+
         let spend = SpendBudget {
             user: user.clone(),
             // A repeated subject counts, too: each new profile would get a new report.
@@ -209,6 +211,7 @@ impl Intake {
             per_day: REPORTS_PER_DAY.into(),
         };
         self.shards.execute(&spend, deadline).await?;
+
         let command = CreateReport {
             subject,
             reporter: None,

@@ -1,4 +1,8 @@
-//! Decides `ForwardedMessage.verified` (`docs/internals/decisions/0122-verified-forwards.md`).
+//! Decides `ForwardedMessage.verified`, "the mark"
+//! (`docs/internals/decisions/0122-verified-forwards.md`).
+//!
+//! A client forwards a message as a copy, and may name the original in `source`. The node reads the
+//! original, and sets the mark if both are equal.
 //!
 //! Invariant: a stored copy has the mark only if it equalled a message that its forwarder could
 //! read. No stored copy has a source, because a conversation's id can tell who talks to whom.
@@ -69,6 +73,7 @@ impl Intake {
         };
         let actor = draft.actor;
         let deadline = Instant::now() + self.admission.limits.op_timeout;
+
         let mut checks = Vec::new();
         for copy in copies(&mut content) {
             let Some(mut source) = copy.source.take() else {
@@ -90,6 +95,7 @@ impl Intake {
             let (max, actual) = (u64::from(FORWARDS_MAX), checks.len() as u64);
             return Err(Failure::argument_limit("forwards_max", max, actual));
         }
+
         let reads = async move {
             work::prepay(work::price(ORIGINAL_PRICE, checks.len()))?;
             let checks = stream::iter(checks).buffer_unordered(QUERIES_CONCURRENT_MAX);
@@ -100,6 +106,7 @@ impl Intake {
             .metered(actor.caller, actor.user, reads)
             .await?;
         let mut verified = Verified(found.into_iter().flatten().collect());
+
         // An edit has no sources for the copies that its message has already.
         if let Some(seq) = draft.purpose.edited_seq() {
             let conversation = draft.conversation.clone();
@@ -114,6 +121,7 @@ impl Intake {
             let marked = copies(&mut stored).filter(|copy| copy.verified);
             verified.0.extend(marked.map(std::mem::take));
         }
+
         verified.apply(&mut draft.content);
         Ok(verified)
     }

@@ -55,6 +55,7 @@ impl Inflater {
         if compressed.is_empty() {
             return Ok(compressed);
         }
+
         let invalid = |error: io::Error| {
             let message = format!("the request is not valid gzip: {error}");
             Failure::new(Reason::InvalidRequest, message)
@@ -72,6 +73,8 @@ impl Inflater {
             }
             tokio::task::yield_now().await;
         }
+
+        // From here on, the inflated bytes count as a part of the request.
         drop(charge);
         let inflated = decoder.finish().map_err(invalid)?;
         check_size(&inflated, bytes_max)?;

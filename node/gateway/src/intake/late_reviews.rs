@@ -1,9 +1,11 @@
-//! Reviews the texts that the failure policy has accepted, once the review webhook works again, and
-//! reports those that it does not accept.
+//! Reviews texts late that were accepted while the review webhook was down. When the webhook works
+//! again, the node sends it these texts, and reports those that it does not accept.
 //!
-//! Owner of the state: [`LateReviews`]. A node that stops loses it. Invariants: one late review is
-//! in flight, so a failure belongs to its text; the texts that a sender has waiting stop the backend
-//! at most once.
+//! Owner of the state: [`LateReviews`]. A node that stops loses it.
+//!
+//! A text may itself make the webhook fail. So only one late review is in flight, and a failure
+//! belongs to its text. After a failure, the other waiting texts of that sender are dropped. So
+//! they stop the webhook at most once.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -20,7 +22,8 @@ use crate::intake::Intake;
 
 /// Maximum size of the texts that wait on a node, in bytes. Further ones get no review.
 const WAITING_BYTES_MAX: usize = 16 << 20;
-/// The same for one sender. Further ones are reported, so that no sender can avoid the review.
+/// Maximum size of one sender's waiting texts. Further ones are reported, so that no sender can
+/// avoid the review.
 const SENDER_BYTES_MAX: usize = 512 << 10;
 /// The memory that a waiting text needs beside its request, in bytes.
 const OVERHEAD_BYTES: usize = 256;
@@ -153,6 +156,7 @@ impl Intake {
         if is_deleted.unwrap_or(false) {
             return;
         }
+
         let request = late.decoded();
         let finding = match webhook.ask_late(&request).await {
             Ok(ReviewOutcome::Rejected(why)) => format!("The late review rejects it ({why})"),

@@ -94,7 +94,8 @@ impl Intake {
             sizes.push(ReferencedFile { id, size_bytes });
             names.push((id, file.name));
         }
-        // In this order, no object is kept without a reference that ends its life.
+        // The reference comes first. A file is deleted when its references end, so one that was
+        // kept without a reference would stay.
         self.files.refer(holder, by, names).await?;
         Ok(media.retain(sizes).await?)
     }

@@ -67,7 +67,7 @@ use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
 use carillon_config::ReviewKind;
 use carillon_core::files::{CONTENT_FILES_MAX, named_files};
-use carillon_core::{CommandError, ConversationId, Seq, UserId};
+use carillon_core::{CommandError, ConversationId, UserId};
 use carillon_media::{Files, Media};
 use carillon_proto::errors::Reason;
 use carillon_proto::v1;
@@ -142,6 +142,7 @@ impl Intake {
         self.check_reserved_attributes(&draft)?;
         let tenancy = self.admission.limits.tenancy;
         tenants::check_content(tenancy, draft.actor.user, &draft.content)?;
+
         if P::HAS_CONVERSATION_LIMIT {
             let caller = draft.actor.caller;
             if draft.conversation.is_broadcast() && matches!(caller, Caller::User(_)) {
@@ -162,6 +163,8 @@ impl Intake {
                 return Ok(Checked::Limited(Unreviewed(draft)));
             }
         }
+
+        // Each condition stands for a step of `review` that has something to do.
         if has_repost
             || !self.mentioned_in_posts(&draft).is_empty()
             || self.may_have_price(&draft)
@@ -196,6 +199,8 @@ impl Intake {
                 draft
             }
         };
+
+        // Step 4: reserved kinds and prices.
         if self.may_begin_reserved(&draft) {
             let deadline = Instant::now() + self.admission.limits.op_timeout;
             self.check_may_begin(draft.actor, &draft.conversation, deadline)
@@ -210,15 +215,21 @@ impl Intake {
             let files = named_files(&draft.content).len().min(CONTENT_FILES_MAX);
             self.admission.pay_files(caller, user, files)?;
         }
+
+        // Step 5: the filters, after the originals of forwards and reposts are read.
         let verified = Box::pin(self.verify_forwards(&mut draft)).await?;
         Box::pin(self.resolve_repost(&mut draft)).await?;
         self.check_reserved_attributes(&draft)?;
         self.filter_draft(&mut draft).await?;
         self.check_attributes(&draft.content)?;
+
+        // Step 6: the files.
         self.check_media(draft.actor, P::IS_HISTORY, &draft.content)
             .await?;
         let (holder, user) = (draft.holder(), draft.actor.user);
         self.store_media(&holder, user, &draft.content).await?;
+
+        // Step 7: the review webhook.
         if let Some(webhook) = self.webhook_for(&draft) {
             let passed = reviews::ask(webhook, &draft).await?;
             match passed {
@@ -239,7 +250,11 @@ impl Intake {
                 Passed::Unchanged | Passed::Unreviewed(_) => {}
             }
         }
+
+        // A forwarded copy that the filters or the webhook have changed loses its mark.
         verified.apply(&mut draft.content);
+
+        // Step 8: the budget of new contacts.
         let mentioned = self.mentioned_in_posts(&draft);
         let deadline = Instant::now() + self.admission.limits.op_timeout;
         Box::pin(self.spend_budget(draft.actor, &mentioned, deadline)).await?;
@@ -253,11 +268,7 @@ impl Intake {
         actor: Actor<'_>,
         conversation: &ConversationId,
     ) -> Result<(), Failure> {
-        let query = query::ReadCheck {
-            user: actor.user.clone(),
-            conversation: conversation.clone(),
-            read_seq: Seq(0),
-        };
+        let query = query::ReadCheck::without_quorum(actor.user.clone(), conversation.clone());
         let deadline = Instant::now() + self.admission.limits.op_timeout;
         let rate_limiter = &self.admission.rate_limiter;
         match self.shards.query(query, deadline).await {

@@ -1,4 +1,8 @@
-//! Checks the `Repost` of a content (`docs/internals/decisions/0139-reposts-and-search-of-posts.md`).
+//! Checks the `Repost` of a content
+//! (`docs/internals/decisions/0139-reposts-and-search-of-posts.md`).
+//!
+//! A repost is an attachment that points to another post, its original. Only the pointer is stored.
+//! Reads fill in the field `original` for each reader.
 //!
 //! Invariant: a stored repost is in a post, names a post, and has no `original`.
 
@@ -24,7 +28,7 @@ pub(crate) fn repost_of(content: &v1::Content) -> Option<&v1::Repost> {
     })
 }
 
-/// The same, to change it.
+/// Like [`repost_of`], but mutable.
 pub(crate) fn repost_mut(content: &mut v1::Content) -> Option<&mut v1::Repost> {
     let mut attachments = content.attachments.iter_mut();
     attachments.find_map(|attachment| match &mut attachment.kind {
@@ -92,6 +96,7 @@ impl Intake {
         };
         let (actor, named) = (draft.actor, repost.clone());
         let deadline = Instant::now() + self.admission.limits.op_timeout;
+
         // An author can still edit their own words after the original is gone.
         if let Some(seq) = draft.purpose.edited_seq() {
             let stored = self.read_original(actor, draft.conversation.clone(), seq, deadline);
@@ -100,6 +105,7 @@ impl Intake {
                 return Ok(());
             }
         }
+
         let original = self.read_reposted(actor, &named, deadline).await?;
         if let Some(inner) = plain_repost(&original) {
             self.read_reposted(actor, inner, deadline).await?;

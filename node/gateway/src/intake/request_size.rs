@@ -74,7 +74,7 @@ pub(crate) async fn read_message(
     inflater: Option<Inflater>,
 ) -> Result<Bytes, Status> {
     let invalid = |message: &str| Failure::new(Reason::InvalidRequest, message).into_status();
-    let mut is_valid = false;
+    let mut is_valid_message = false;
     let (mut first, mut all) = (Bytes::new(), BytesMut::new());
     while let Some(frame) = body.frame().await {
         // tonic reports a client that violates HTTP/2 as an error of the server.
@@ -85,6 +85,7 @@ pub(crate) async fn read_message(
         let Ok(data) = frame.into_data() else {
             continue;
         };
+
         // Most bodies have a single part, which needs no copy.
         let received: &[u8] = if first.is_empty() && all.is_empty() {
             first = data;
@@ -94,6 +95,8 @@ pub(crate) async fn read_message(
             all.extend_from_slice(&data);
             &all
         };
+
+        // The prefix of gRPC: a flag that is 1 for a compressed message, and the message's length.
         let Some((&[flag, length @ ..], message)) =
             received.split_first_chunk::<GRPC_PREFIX_BYTES>()
         else {
@@ -106,13 +109,15 @@ pub(crate) async fn read_message(
                 "the body has more than one message; a unary call takes one",
             ));
         }
-        is_valid = flag <= u8::from(inflater.is_some()) && message.len() == length;
+        is_valid_message = flag <= u8::from(inflater.is_some()) && message.len() == length;
     }
-    if !is_valid {
+
+    if !is_valid_message {
         return Err(invalid(
             "the message of the call is missing, incomplete or compressed",
         ));
     }
+
     let whole = if all.is_empty() { first } else { all.freeze() };
     let message = whole.slice(GRPC_PREFIX_BYTES..);
     match inflater.filter(|_| whole.starts_with(&[1])) {
@@ -140,6 +145,7 @@ pub(crate) fn count_fields(kind: &MessageDescriptor, encoded: &[u8]) -> Result<u
     checked(&Count::of(kind, encoded, REQUEST_FIELDS_MAX))
 }
 
+/// Returns the number of fields, if the request is within all limits and well-formed.
 fn checked(count: &Count<'_>) -> Result<usize, Failure> {
     if count.content_bytes > CONTENT_BYTES_MAX {
         let (max, actual) = (CONTENT_BYTES_MAX as u64, count.content_bytes as u64);
@@ -183,6 +189,7 @@ fn within_limit(fields: usize) -> Result<usize, Failure> {
     }
 }
 
+/// The result of counting the fields of a request, up to `fields_max`.
 #[derive(Default)]
 struct Count<'a> {
     fields: usize,
@@ -214,6 +221,7 @@ impl<'a> Count<'a> {
             if self.fields > self.fields_max || depth > DEPTH_MAX {
                 return None;
             }
+
             let (number, wire_type) = decode_key(&mut rest).ok()?;
             if number != known_number {
                 known_number = number;
@@ -226,6 +234,7 @@ impl<'a> Count<'a> {
                 skip_field(wire_type, number, &mut rest, DecodeContext::default()).ok()?;
                 continue;
             }
+
             let length = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
             let value = rest.split_off(..length)?;
             match &known_kind {

@@ -36,7 +36,8 @@ impl Intake {
         Ok(())
     }
 
-    /// The same for a draft whose form is checked.
+    /// Does [`Self::check_attribute_names`] for a draft whose form is checked, and for its
+    /// forwarded copies.
     pub(super) fn check_reserved_attributes<P: Purpose>(
         &self,
         draft: &Draft<'_, P>,

@@ -43,16 +43,20 @@ impl RetryOrder {
     ) -> Result<(), OperationError> {
         let conversation = Some(xxh3_64(conversation.as_bytes()));
         let message = xxh3_64(message.as_bytes());
+
+        // A hold ends after its time, or when the client repeats its send.
         self.holds.retain(|hold| {
             now < hold.ends_at && (hold.conversation, hold.message) != (conversation, message)
         });
         if self.holds.is_empty() {
             self.holds.shrink_to_fit();
         }
+
         let mut holds = self.holds.iter();
         if let Some(hold) = holds.find(|hold| [conversation, None].contains(&hold.conversation)) {
             return Err(hold.error.clone());
         }
+
         admit.await.inspect_err(|error| {
             self.holds.push(Hold {
                 conversation: conversation.filter(|_| self.holds.len() < HOLDS_MAX),

@@ -13,11 +13,12 @@ use crate::intake::{Draft, Purpose};
 
 /// How a text has passed the review.
 pub(super) enum Passed {
-    /// As it is.
+    /// The webhook has accepted it as it is.
     Unchanged,
-    /// With this content instead, which is not checked yet.
+    /// The webhook has replaced it with this content, which is not checked yet.
     Changed(Box<v1::Content>),
-    /// By the failure policy. This encoded request needs a late review.
+    /// The webhook is down, and the configuration accepts texts meanwhile. This encoded request
+    /// needs a late review.
     Unreviewed(Vec<u8>),
 }
 
@@ -55,6 +56,7 @@ pub(super) async fn ask_about_texts(
     if texts.is_empty() {
         return Ok(None);
     }
+
     let lines: Vec<&str> = texts.iter().map(|one| one.text.as_str()).collect();
     let lines = lines.join("\n");
     let conversation = conversation_of(message).map(|id| id.to_string());
@@ -66,6 +68,7 @@ pub(super) async fn ask_about_texts(
         texts,
         ..Default::default()
     };
+
     match outcome(webhook, &request).await? {
         // The lines of a replacement cannot be assigned to the fields.
         Passed::Changed(changed) if changed.text != lines => {

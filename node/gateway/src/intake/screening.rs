@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 use crate::admission::work::FILTERED_BYTES_FREE;
 use crate::intake::filter_reports::Flagged;
-use crate::intake::filters::Matcher;
+use crate::intake::filters::{ANY_VERSION, Matcher};
 use crate::intake::visible_text::{
     TextClass, VisibleText, conversation_of, for_each_visible_text, kind_of,
 };
@@ -80,7 +80,7 @@ impl Intake {
             return Ok(());
         }
         let deadline = Instant::now() + self.admission.limits.op_timeout;
-        let matcher = self.filters.matcher(0, deadline).await?;
+        let matcher = self.filters.matcher(ANY_VERSION, deadline).await?;
         if matcher.is_empty() {
             return Ok(());
         }
@@ -117,14 +117,16 @@ impl Intake {
         encoded: Bytes,
         deadline: Instant,
     ) -> Result<(Bytes, Option<Arc<Flagged>>), Failure> {
-        let matcher = self.filters.matcher(0, deadline).await?;
+        let matcher = self.filters.matcher(ANY_VERSION, deadline).await?;
         self.admission
             .pay_filtering(actor.caller, actor.user, encoded.len())?;
         let mut message = decode(request, encoded)?;
         check_sizes(&mut message)?;
+
         let filtered = filter(&matcher, &mut message)?;
         let conversation = conversation_of(&message);
         let mut flagged = self.flag(actor, conversation.as_ref(), filtered);
+
         if let Some(webhook) = self.webhook.as_ref().filter(|hook| hook.covers(kind)) {
             let unreviewed =
                 reviews::ask_about_texts(webhook, actor.user, kind, &mut message).await?;

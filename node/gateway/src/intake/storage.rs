@@ -1,8 +1,8 @@
 //! The daily budget of stored bytes. Each message on a stream and each call that writes pays with
 //! its size, so a new call needs no code for it.
 //!
-//! The budget is in the user's shard. A node first uses the user's storage allowance, so that an
-//! ordinary send needs no further command.
+//! The budget is in the user's shard. A node takes a part of it in advance, the **allowance**, and
+//! pays from that first. So an ordinary send needs no further command.
 //!
 //! Owner of the state: the rate limiter has the allowances.
 
@@ -49,8 +49,11 @@ impl Intake {
         if method.is_read() || FREE_WRITES.contains(&method.name()) {
             return Ok(());
         }
+
         let now = Instant::now();
         let paid = self.pay_storage(actor, size_bytes, now).await;
+
+        // The reserve is an allowance under the key of user and method, at a multiple of the price.
         if paid.is_err() && method.quota() != Quota::Sends {
             let key = method_key(actor.user.as_bytes(), method.name());
             let price = (size_bytes as u64 + WRITE_BYTES) * RESERVE_PART;

@@ -56,7 +56,7 @@ impl EphemeralEvents {
         let worker = events.clone();
         tokio::spawn(async move {
             while let Some((shard, body)) = queued.recv().await {
-                worker.to_nodes(shard, body);
+                worker.send_to_nodes(shard, body);
             }
         });
         events
@@ -80,7 +80,7 @@ impl EphemeralEvents {
         self.send_except(user, conversation, kind, &[]);
     }
 
-    /// The same without some of the watchers.
+    /// Like [`Self::send`], but the watchers in `except` get nothing.
     pub fn send_except(
         &self,
         user: &UserId,
@@ -90,7 +90,7 @@ impl EphemeralEvents {
     ) {
         let event = encoded(user, conversation, kind);
         let shard = self.cluster.shard_of(conversation.slot());
-        let body = addressed(&event, except.iter().map(UserId::as_bytes));
+        let body = encode_with_users(&event, except.iter().map(UserId::as_bytes));
         self.forward(EPHEMERAL, shard, None, body);
     }
 
@@ -105,16 +105,17 @@ impl EphemeralEvents {
         let event = encoded(sender, conversation, Some(Kind::Partial(piece)));
         let shard = self.cluster.shard_of(conversation.slot());
         for (node, users) in recipients {
-            let body = addressed(&event, users.iter().map(UserId::as_bytes));
+            let body = encode_with_users(&event, users.iter().map(UserId::as_bytes));
             self.forward(EPHEMERAL_STREAMS, shard, Some(*node), body);
         }
     }
 
-    /// Handles an ephemeral event from another node.
+    /// Handles an event at one of its two steps: `EPHEMERAL` at the leader, or `EPHEMERAL_STREAMS`
+    /// at a node with watchers.
     pub fn on_frame(&self, step: FrameKind, shard: ShardId, body: Bytes) {
         match step {
             EPHEMERAL => drop(self.queue.try_send((shard, body))),
-            _ => self.to_streams(body),
+            _ => self.send_to_streams(body),
         }
     }
 
@@ -132,9 +133,9 @@ impl EphemeralEvents {
         }
     }
 
-    /// Runs on the leader of the conversation: finds the watchers and their nodes.
-    /// The users after the event do not get it.
-    fn to_nodes(&self, shard: ShardId, mut except: Bytes) {
+    /// Runs on the leader of the conversation: finds the watchers and their nodes. `except` is the
+    /// encoded event, followed by the users who must not get it.
+    fn send_to_nodes(&self, shard: ShardId, mut except: Bytes) {
         let Some(event) = &read_event(&mut except) else {
             return;
         };
@@ -149,7 +150,7 @@ impl EphemeralEvents {
         let is_writing = matches!(kind, Kind::Typing(_) | Kind::Custom(_));
         for (node, users) in local.event_recipients(shard, &conversation, &sender, is_writing) {
             let users = users.iter().map(UserId::as_bytes);
-            let body = addressed(
+            let body = encode_with_users(
                 event,
                 users.filter(|user| Addressees(&except).all(|other| other != *user)),
             );
@@ -158,7 +159,7 @@ impl EphemeralEvents {
     }
 
     /// Runs on a node with watchers: sends the event to their streams.
-    fn to_streams(&self, mut body: Bytes) {
+    fn send_to_streams(&self, mut body: Bytes) {
         let Some(event) = read_event(&mut body) else {
             return;
         };
@@ -210,7 +211,7 @@ fn origin_of(event: &Bytes) -> Option<(ConversationId, UserId, Kind)> {
 
 /// Encodes an event and some users: u32 length and `v1::EphemeralEvent`, then u8 length and id of
 /// each user.
-fn addressed<'a>(event: &[u8], users: impl Iterator<Item = &'a [u8]>) -> Bytes {
+fn encode_with_users<'a>(event: &[u8], users: impl Iterator<Item = &'a [u8]>) -> Bytes {
     let mut body = BytesMut::with_capacity(4 + event.len());
     body.put_u32_le(event.len() as u32);
     body.put_slice(event);
@@ -247,7 +248,7 @@ mod tests {
 
     #[test]
     fn recipients_are_decoded_until_damaged_data() {
-        let mut body = addressed(b"event", [&b"al"[..], b"bob"].into_iter());
+        let mut body = encode_with_users(b"event", [&b"al"[..], b"bob"].into_iter());
         let mut cut = body.slice(..body.len() - 1);
         assert_eq!(read_event(&mut body).as_deref(), Some(&b"event"[..]));
         assert_eq!(Addressees(&body).collect::<Vec<_>>(), [&b"al"[..], b"bob"]);

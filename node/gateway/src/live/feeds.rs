@@ -1,7 +1,7 @@
 //! The streams that watch their feed.
 //!
-//! Level-triggered: a push only says that a topic has changed, and marks the streams that need it. The
-//! task of a stream then sends one `FeedChanged`, and its client reads the feed. So each read checks
+//! A push only says that a topic has changed, and marks the streams that need it. The task of a
+//! marked stream then sends one `FeedChanged`, and its client reads the feed. So each read checks
 //! what the user may see, and a slow stream needs no queue.
 //!
 //! A stream needs the topic of its user, and one for each channel and popular author. Ordinary authors
@@ -61,7 +61,7 @@ impl FeedWatch {
     }
 
     /// Waits for a mark. Returns false if the watch has ended.
-    pub(super) async fn marked(&self) -> bool {
+    pub(super) async fn wait_for_mark(&self) -> bool {
         self.pending.notified().await;
         !self.has_ended()
     }
@@ -70,10 +70,15 @@ impl FeedWatch {
         self.has_ended.load(Ordering::Acquire)
     }
 
-    pub(super) fn mark(&self, has_stale_topics: bool) {
-        self.has_stale_topics
-            .fetch_or(has_stale_topics, Ordering::AcqRel);
+    /// Makes the stream's task send a frame.
+    pub(super) fn mark(&self) {
         self.pending.notify_one();
+    }
+
+    /// Makes the task read which topics the stream needs, and then send a frame.
+    fn mark_topics_stale(&self) {
+        self.has_stale_topics.fetch_or(true, Ordering::AcqRel);
+        self.mark();
     }
 
     /// Ends the watch, because the stream has ended.
@@ -121,7 +126,10 @@ impl FeedWatches {
             return false;
         };
         for watch in watches.values() {
-            watch.mark(matches!(topic, FeedTopic::User(_)));
+            match topic {
+                FeedTopic::User(_) => watch.mark_topics_stale(),
+                FeedTopic::Source(_) => watch.mark(),
+            }
         }
         true
     }
@@ -155,26 +163,26 @@ impl Live {
             started
         });
         if watch.is_on.swap(is_on, Ordering::AcqRel) != is_on {
-            watch.mark(true);
+            watch.mark_topics_stale();
         }
     }
 
     /// Tells a stream of the changes of its feed, until it ends.
     async fn report_feed(self: Arc<Self>, session: Weak<Session>, watch: Arc<FeedWatch>) {
         let mut topics = BTreeSet::new();
-        while watch.marked().await {
+        while watch.wait_for_mark().await {
             if watch.is_on.load(Ordering::Acquire) {
                 if watch.has_stale_topics.swap(false, Ordering::AcqRel)
                     && let Err(failure) = self.renew_feed_topics(&watch, &mut topics).await
                 {
                     tracing::debug!(error = %failure, "cannot query a feed's sources; will retry");
-                    watch.mark(true);
+                    watch.mark_topics_stale();
                 }
                 let Some(session) = session.upgrade() else {
                     break;
                 };
                 if !session.try_push(Frame::FeedChanged(v1::FeedChanged {})) {
-                    watch.mark(false);
+                    watch.mark();
                 }
             } else {
                 self.set_feed_topics(&watch, &mut topics, BTreeSet::new());
@@ -207,6 +215,7 @@ impl Live {
         Ok(())
     }
 
+    /// Replaces the topics of a watch with `needed`, and subscribes or unsubscribes this node.
     pub(super) fn set_feed_topics(
         &self,
         watch: &Arc<FeedWatch>,

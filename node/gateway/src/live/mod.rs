@@ -47,7 +47,7 @@ use tokio::time::Instant;
 use crate::accounts::cache::AccountCache;
 use crate::admission::limits::Limits;
 use crate::live::ephemeral::EphemeralEvents;
-use crate::live::presence::Watches;
+use crate::live::presence::PresenceWatches;
 use crate::live::push_rounds::PushRounds;
 use crate::live::registry::{Listener, PushResult, Registry};
 use crate::live::subscriptions::Subscriptions;
@@ -65,7 +65,7 @@ pub(crate) struct Live {
     metrics: Arc<GatewayMetrics>,
     tracer: Option<Arc<Tracer>>,
     overload: Arc<OverloadMonitor>,
-    watches: Arc<Watches>,
+    watches: Arc<PresenceWatches>,
     redirects: Arc<Redirects>,
     pub registry: Arc<Registry>,
     pub subscriptions: Arc<Subscriptions>,
@@ -89,7 +89,7 @@ impl Live {
     pub fn new(options: LiveOptions) -> Self {
         let registry = Arc::new(Registry::new());
         let push_rounds = Arc::<PushRounds>::default();
-        let watches = Arc::<Watches>::default();
+        let watches = Arc::<PresenceWatches>::default();
         let subscriptions = Subscriptions::new(
             options.cluster.clone(),
             options.shards.router.clone(),
@@ -140,6 +140,8 @@ impl Live {
     /// Resync.
     fn push_entry(&self, kind: EntryKind, subject: &Bytes, targets: Targets<'_>) {
         let began = self.tracer.as_ref().map(|tracer| (tracer, Instant::now()));
+
+        // `Enlarging` is a message after which the user may have another large group.
         let (kind, enlarges) = match kind {
             EntryKind::Enlarging => (EntryKind::Message, true),
             kind => (kind, false),
@@ -151,6 +153,7 @@ impl Live {
             },
             _ => (Envelope::default(), &subject[..]),
         };
+
         let (mut users, mut queued) = (0, 0);
         let mut wakers = Vec::with_capacity(targets.size_hint().0);
         for target in targets {
@@ -173,6 +176,7 @@ impl Live {
             {
                 self.ephemeral_events.report_delivery(&user, &message);
             }
+
             if is_here && !enlarges {
                 continue;
             }
@@ -186,6 +190,8 @@ impl Live {
             }
         }
         self.push_rounds.add(wakers);
+
+        // Only messages have an envelope, and only they are measured and traced.
         if queued > 0 && envelope != Envelope::default() && !envelope.was_buffered {
             // The id has the time of the log entry, also for an imported message. The estimates of
             // the cluster time differ a little between nodes, so the age can be negative.

@@ -1,5 +1,8 @@
-//! Executes commands on a user's conversation row, which may be behind the conversation: a device
-//! learns of messages and conversations from live messages and responses, before its inbox does.
+//! Executes commands on a user's row of a conversation: the entry in the user's conversation list.
+//!
+//! Deliveries to the inbox create and advance the row, so it may be behind the conversation. For
+//! example, Bob sees a live message and marks it as read before it has reached his inbox. The
+//! command then waits for the delivery.
 //!
 //! Has no state.
 
@@ -8,7 +11,7 @@ use std::time::Duration;
 
 use carillon_api::error::{Failure, Reason};
 use carillon_core::command::RoutedCommand;
-use carillon_core::{CommandError, ConversationId, Seq, UserId};
+use carillon_core::{CommandError, ConversationId, UserId};
 use carillon_proto::v1::ConversationKind;
 use carillon_routing::operation::CommandResult;
 use carillon_routing::query;
@@ -50,6 +53,7 @@ impl Live {
             Err(CommandError::NotDeliveredYet) => false,
             result => return Ok(result),
         };
+
         if lacks_row && !self.gets_row(user, conversation, deadline).await? {
             return Ok(Err(CommandError::ConversationNotFound));
         }
@@ -57,6 +61,8 @@ impl Live {
             // The row exists by now, or none will come: the messages were withheld from the user.
             return Ok(router.command(command, deadline).await?);
         }
+
+        // A delivery is in flight. Listen to the inbox, and retry whenever it grows.
         let waiter = Arc::new(InboxWaiter::default());
         let listener = Listener::InboxWaiter(waiter.clone());
         if self.listen(user, listener.clone()).is_err() {
@@ -67,6 +73,7 @@ impl Live {
             user,
             listener,
         };
+
         let until = deadline.min(Instant::now() + DELIVERY_WAIT_MAX);
         loop {
             let head = self.subscriptions.inbox_head(user, deadline).await?;
@@ -74,7 +81,7 @@ impl Live {
                 Err(CommandError::ConversationNotFound | CommandError::NotDeliveredYet) => {}
                 result => return Ok(result),
             }
-            let grown = tokio::time::timeout_at(until, waiter.beyond(head)).await;
+            let grown = tokio::time::timeout_at(until, waiter.wait_beyond(head)).await;
             if grown.is_err() || Instant::now() >= until {
                 return Ok(Err(CommandError::NotDeliveredYet));
             }
@@ -88,12 +95,7 @@ impl Live {
         id: &ConversationId,
         deadline: Instant,
     ) -> Result<bool, Failure> {
-        let query = query::ReadCheck {
-            user: user.clone(),
-            conversation: id.clone(),
-            // No state has this position, so the answer is from the latest one.
-            read_seq: Seq(u64::MAX),
-        };
+        let query = query::ReadCheck::latest(user.clone(), id.clone());
         let check = self.shards.query(query, deadline).await?;
         Ok(check.has_no_row || check.delivered_through >= check.last_seq)
     }

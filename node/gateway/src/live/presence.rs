@@ -48,13 +48,13 @@ const V1_READ_INTERVAL: Duration = Duration::from_secs(150);
 
 /// The users whom the streams of this node watch.
 #[derive(Default)]
-pub(crate) struct Watches {
+pub(crate) struct PresenceWatches {
     table: Mutex<PresenceTable<Weak<Session>>>,
     /// Notified when a report or an expiry may be due earlier than before.
     changed: Notify,
 }
 
-impl Watches {
+impl PresenceWatches {
     /// Whether a stream watches the user.
     pub fn contains(&self, user: &UserId) -> bool {
         self.table.lock().contains(user)

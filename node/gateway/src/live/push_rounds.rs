@@ -1,8 +1,9 @@
 //! Wakes the streams of a burst of pushes together, without a pause.
 //!
-//! A log entry or a packet of another node often has several frames for one stream. Another thread
-//! would write the first of them at once, and each further one with its own system call. The task of
-//! the rounds runs next on the pushing thread, when the pushing task has queued them all.
+//! A log entry or a packet of another node often has several frames for one stream. If the first
+//! frame woke the stream, another thread would write it at once, and each further one with its own
+//! system call. So pushes only collect wakers here. The task of the rounds runs next on the pushing
+//! thread, when the pushing task has queued all frames, and wakes the streams.
 //!
 //! Owner of the state: the list of wakers, under its mutex. Invariant: a stream's body is listed at
 //! most once, since its waker is taken from it.

@@ -66,7 +66,7 @@ impl InboxWaiter {
     }
 
     /// Waits until the inbox ends beyond `cursor`. Cancel-safe.
-    pub async fn beyond(&self, cursor: u64) {
+    pub async fn wait_beyond(&self, cursor: u64) {
         while self.head.load(Ordering::Acquire) <= cursor {
             self.news.notified().await;
         }
@@ -123,11 +123,13 @@ impl Registry {
                 |other| matches!(other, Listener::Session { device: same, .. } if same == device),
             ),
         };
+
         let others = listeners.len() - usize::from(replaced.is_some());
         if others >= listeners_max {
             let (max, actual) = (listeners_max as u64, others as u64 + 1);
             return Err(Failure::rate_limited("streams_per_user_max", max, actual));
         }
+
         let replaced = replaced.map(|index| listeners.swap_remove(index));
         listeners.push(listener);
         match replaced {
@@ -219,7 +221,7 @@ impl Registry {
     /// Pushes a message of a large group, as a complete frame, to the streams of a user. Those of a
     /// non-member get it only if they have entered the room. Returns false if the user has no
     /// listeners for it. Adds the wakers that must be woken to send it.
-    pub fn post(
+    pub fn push_timeline(
         &self,
         user: &UserId,
         group: &ConversationId,
@@ -234,7 +236,7 @@ impl Registry {
         };
         for listener in listeners {
             if let Listener::Session { session, .. } = listener {
-                wakers.extend(session.post(group, seq, frame, is_member));
+                wakers.extend(session.push_timeline(group, seq, frame, is_member));
             }
         }
         true
@@ -259,7 +261,7 @@ impl Registry {
         }
     }
 
-    /// Sends the last `seq` of a large group or a room to the same streams.
+    /// Sends the last `seq` of a large group or a room to the streams that get its messages.
     pub fn timeline_head(&self, user: &UserId, group: &ConversationId, last: Seq, is_member: bool) {
         let stripe = self.stripe(user.as_bytes()).lock();
         for listener in stripe.get(user.as_bytes()).into_iter().flatten() {
@@ -357,10 +359,10 @@ mod tests {
     async fn inbox_waiter_wakes_when_inbox_grows() {
         let waiter = InboxWaiter::default();
         waiter.advance(4);
-        waiter.beyond(3).await;
-        let (woken, ()) = tokio::join!(waiter.beyond(4), async { waiter.advance(5) });
+        waiter.wait_beyond(3).await;
+        let (woken, ()) = tokio::join!(waiter.wait_beyond(4), async { waiter.advance(5) });
         let () = woken;
         waiter.advance(2);
-        waiter.beyond(4).await;
+        waiter.wait_beyond(4).await;
     }
 }

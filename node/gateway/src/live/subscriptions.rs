@@ -1,7 +1,6 @@
 //! Subscribes this node to the topics that its streams and calls need, at the leaders of their
-//! shards: inboxes, timelines of large groups and rooms, watched conversations, and the presence of
-//! users. The leaders
-//! push later changes to this node.
+//! shards. A topic is an inbox, the timeline of a large group or a room, a watched conversation, a
+//! feed, or the presence of a user. The leaders push later changes to this node.
 //!
 //! Level-triggered: a topic that may have changed is **marked**. Each shard with marked topics has
 //! one task for each kind of topic. It takes a batch of them, looks up which ones this node needs,
@@ -44,7 +43,7 @@ use tokio::time::Instant;
 
 use crate::accounts::cache::AccountCache;
 use crate::live::feeds::FeedWatches;
-use crate::live::presence::Watches;
+use crate::live::presence::PresenceWatches;
 use crate::live::push_rounds::PushRounds;
 use crate::live::registry::Registry;
 use crate::live::timelines::{TimelineRequest, Timelines};
@@ -138,7 +137,7 @@ pub(crate) struct Subscriptions {
     overload: Arc<OverloadMonitor>,
     registry: Arc<Registry>,
     accounts: Arc<AccountCache>,
-    watches: Arc<Watches>,
+    watches: Arc<PresenceWatches>,
     timelines: Timelines,
     /// The streams that watch their feed.
     pub feeds: FeedWatches,
@@ -208,7 +207,7 @@ impl Subscriptions {
         overload: Arc<OverloadMonitor>,
         registry: Arc<Registry>,
         accounts: Arc<AccountCache>,
-        watches: Arc<Watches>,
+        watches: Arc<PresenceWatches>,
         push_rounds: Arc<PushRounds>,
     ) -> Arc<Self> {
         Arc::new_cyclic(|myself| Self {
@@ -328,14 +327,15 @@ impl Subscriptions {
             (0, live.users.clone())
         });
         for user in &missed {
-            self.await_deliveries(user, &live.conversation);
+            self.end_buffering(user, &live.conversation);
         }
         queued
     }
 
-    /// Ends the buffering of deliveries whose live messages the user does not see: a new subscription
-    /// to the inbox does that. Direct messages to a connected user are never buffered.
-    pub fn await_deliveries(&self, user: &UserId, conversation: &ConversationId) {
+    /// Makes the user's shard deliver what it has buffered, because the user does not see the live
+    /// messages of this conversation. A new subscription to the inbox does that. Direct messages to
+    /// a connected user are never buffered.
+    pub fn end_buffering(&self, user: &UserId, conversation: &ConversationId) {
         if !conversation.is_direct() {
             self.mark(Topic::Inbox(user.clone()));
         }
@@ -408,6 +408,7 @@ impl Subscriptions {
             if task.0 == PRESENCE && self.backlog(task) < PRESENCE_BACKLOG_MAX {
                 self.overload.turn(Priority::Presence).await;
             }
+
             let version = self.router.routing_version();
             let Some(batch) = self.next_batch(task) else {
                 return;
@@ -416,6 +417,7 @@ impl Subscriptions {
             if topics == 0 {
                 continue;
             }
+
             match self.send(&batch).await {
                 Ok(states) => {
                     backoff.reset();
@@ -471,6 +473,7 @@ impl Subscriptions {
             }
             (marked, pending.leader_changed.clone())
         };
+
         let mut batch = Batch {
             needed: Vec::with_capacity(marked.len()),
             ended: Vec::new(),
@@ -537,6 +540,7 @@ impl Subscriptions {
             Ok(states) if states.len() == batch.needed.len() => states,
             other => return Err(OperationError::unexpected_answer("a subscription", other)),
         };
+
         let watched = batch
             .needed
             .iter()
@@ -595,6 +599,8 @@ impl Subscriptions {
                 Topic::Presence(_) => {}
             }
         }
+
+        // A user without listeners here no longer needs the timelines of their large groups.
         for topic in batch.ended {
             if let Topic::Inbox(user) = topic
                 && self.timelines.has_large_groups(&user)

@@ -66,8 +66,10 @@ impl Live {
         let mut topics = BTreeSet::new();
         let needed = BTreeSet::from([FeedTopic::Source(team.clone())]);
         self.set_feed_topics(&watch, &mut topics, needed);
-        watch.mark(false);
-        while watch.marked().await {
+        watch.mark();
+
+        while watch.wait_for_mark().await {
+            // The page is not used. The read fails if the user is no longer a member.
             let read = ClientRead {
                 user: watch.user.clone(),
                 request: v1::ListSupportConversationsRequest {
@@ -85,15 +87,17 @@ impl Live {
                     false
                 }
             };
+
             let frame = Frame::SupportQueueChanged(v1::SupportQueueChanged {
                 team_id: team.as_str().to_owned(),
             });
             let is_sent = is_member && session.upgrade().is_some_and(|open| open.try_push(frame));
             if !is_sent {
-                watch.mark(false);
+                watch.mark();
             }
             sleep(REPORT_INTERVAL).await;
         }
+
         watch.end();
         self.set_feed_topics(&watch, &mut topics, BTreeSet::new());
     }

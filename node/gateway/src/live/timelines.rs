@@ -20,6 +20,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::task::Waker;
 
 use bytes::{Bytes, BytesMut};
 use carillon_api::concealment::ConcealedEntry;
@@ -147,6 +148,7 @@ impl Group {
                 }
             }
         }
+
         if self.is_subscribed && seq > self.last_seq.next() {
             self.reset();
             self.last_seq = seq;
@@ -159,7 +161,8 @@ impl Group {
         Some(self.receivers(seq))
     }
 
-    /// The same for an entry of a thread. A user who leaves it may go on reading.
+    /// Like [`Self::accept`], for an entry of a thread. A user who leaves a thread may go on
+    /// reading it, so the leader is asked about that user again.
     fn accept_in_thread(&mut self, update: &TimelineUpdate) -> Option<Vec<(UserId, bool)>> {
         if self.is_subscribed && update.access_epoch != self.access_epoch {
             self.reset();
@@ -206,6 +209,58 @@ struct State {
     groups: HashMap<ConversationId, Group>,
     /// The large groups of each user, as reported by the user's shard.
     of_users: HashMap<UserId, Vec<ConversationId>>,
+}
+
+impl State {
+    /// Accepts an entry. Returns its receivers, and whether each is a member; `None` if the group is
+    /// unknown or entries are missing.
+    fn accept(&mut self, update: &TimelineUpdate) -> Option<Vec<(UserId, bool)>> {
+        if matches!(update.remaining, RemainingMembers::Nobody) {
+            // The timeline ends. Members get the entry through their inboxes.
+            let group = self.groups.remove(&update.group).unwrap_or_default();
+            let mut receivers = group.receivers(update.seq);
+            receivers.retain(|(_, is_member)| !is_member);
+            return Some(receivers);
+        }
+
+        let group = self.groups.get_mut(&update.group)?;
+        if update.group.is_thread() {
+            group.accept_in_thread(update)
+        } else {
+            group.accept(update.seq, &update.remaining)
+        }
+    }
+}
+
+/// Encodes one entry for its different readers.
+struct EntryFrames<'a> {
+    update: &'a TimelineUpdate,
+    /// Set if the entry must not tell who the group's members are.
+    concealed: Option<ConcealedEntry>,
+}
+
+impl<'a> EntryFrames<'a> {
+    fn of(update: &'a TimelineUpdate) -> Self {
+        // This node does not know the roles, so admins get the concealed entry, too.
+        let concealed = update.conceals_members.then(|| {
+            ConcealedEntry::of(v1::Message::decode(update.message.clone()).unwrap_or_default())
+        });
+        Self { update, concealed }
+    }
+
+    /// The frame for all users who have none of their own.
+    fn common(&self) -> Bytes {
+        match &self.concealed {
+            Some(entry) => frame_of(&entry.anonymous().encode_to_vec().into()),
+            None => frame_of(&self.update.message),
+        }
+    }
+
+    /// The frame for a user whom a concealed entry names.
+    fn own(&self, user: &UserId) -> Option<Bytes> {
+        let own = self.concealed.as_ref()?.own(user)?;
+        Some(frame_of(&own.encode_to_vec().into()))
+    }
 }
 
 /// What the leader of a group is asked.
@@ -321,88 +376,78 @@ impl Timelines {
 
     /// Passes the next entry of a group to the streams of its subscribers.
     pub fn on_update(&self, update: &TimelineUpdate) -> StaleSubscriptions {
-        // This node does not know the roles, so admins get the concealed entry, too.
-        let concealed = update.conceals_members.then(|| {
-            ConcealedEntry::of(v1::Message::decode(update.message.clone()).unwrap_or_default())
-        });
-        let common_frame = || match &concealed {
-            Some(entry) => frame_of(&entry.anonymous().encode_to_vec().into()),
-            None => frame_of(&update.message),
-        };
-        let own_frame = |user: &UserId| {
-            let own = concealed.as_ref()?.own(user)?;
-            Some(frame_of(&own.encode_to_vec().into()))
-        };
+        let frames = EntryFrames::of(update);
         let mut state = self.state.lock();
         let is_thread = update.group.is_thread();
+
         if let RemainingMembers::AllBut(removed) = &update.remaining
             && !is_thread
         {
             // Removed users must enter again if they return. Visitors get the entry in no inbox.
-            let (common, mut wakers) = (common_frame(), Vec::new());
+            let (common, mut wakers) = (frames.common(), Vec::new());
             for user in removed {
-                let frame = own_frame(user).unwrap_or_else(|| common.clone());
+                let frame = frames.own(user).unwrap_or_else(|| common.clone());
                 self.registry
                     .leave_room(user, &update.group, &frame, &mut wakers);
             }
             self.push_rounds.add(wakers);
         }
-        let (accepted, ends) = match update.remaining {
-            // Members get the entry through their inboxes.
-            RemainingMembers::Nobody => {
-                let group = state.groups.remove(&update.group).unwrap_or_default();
-                let mut receivers = group.receivers(update.seq);
-                receivers.retain(|(_, is_member)| !is_member);
-                (Some(receivers), true)
-            }
-            _ if is_thread => {
-                let group = state.groups.get_mut(&update.group);
-                (
-                    group.and_then(|group| group.accept_in_thread(update)),
-                    false,
-                )
-            }
-            _ => {
-                let group = state.groups.get_mut(&update.group);
-                let accepted = group.and_then(|group| group.accept(update.seq, &update.remaining));
-                (accepted, false)
-            }
-        };
-        let has_unknown = |group: &Group| is_thread && !group.unknown.is_empty();
-        let must_ask = state.groups.get(&update.group).is_some_and(has_unknown);
-        let mut stale = StaleSubscriptions {
-            group: ends || accepted.is_none() || must_ask,
-            users: Vec::new(),
-        };
+
+        let accepted = state.accept(update);
+        let group = state.groups.get(&update.group);
+        let has_ended = matches!(update.remaining, RemainingMembers::Nobody);
+        let must_ask = is_thread && group.is_some_and(|group| !group.unknown.is_empty());
+        let is_stale = has_ended || accepted.is_none() || must_ask;
+
         let receivers = accepted.unwrap_or_default();
         let mut wakers = Vec::with_capacity(receivers.len());
-        if !receivers.is_empty() {
-            let plain = common_frame();
-            let with_changed = update
-                .with_changed
-                .as_ref()
-                .map(|(seq, entry)| (*seq, frame_of(entry)));
-            let subscribers = state.groups.get(&update.group).map(|group| &group.users);
-            for (user, is_member) in receivers {
-                let may_see = |seq: Seq| {
-                    subscribers
-                        .and_then(|all| all.get(&user))
-                        .is_some_and(|member| member.visible_from <= seq)
-                };
-                let own = own_frame(&user);
-                let frame = match &with_changed {
-                    Some((seq, frame)) if may_see(*seq) => frame,
-                    _ => own.as_ref().unwrap_or(&plain),
-                };
-                let (registry, group) = (&self.registry, &update.group);
-                if !registry.post(&user, group, update.seq, frame, is_member, &mut wakers) {
-                    stale.users.push(user);
-                }
-            }
-        }
+        let users = self.queue_entry(&frames, group, receivers, &mut wakers);
         drop(state);
         self.push_rounds.add(wakers);
-        stale
+        StaleSubscriptions {
+            group: is_stale,
+            users,
+        }
+    }
+
+    /// Queues an entry to the streams of its receivers. Returns the users without listeners.
+    fn queue_entry(
+        &self,
+        frames: &EntryFrames<'_>,
+        group: Option<&Group>,
+        receivers: Vec<(UserId, bool)>,
+        wakers: &mut Vec<Waker>,
+    ) -> Vec<UserId> {
+        let (update, mut gone) = (frames.update, Vec::new());
+        if receivers.is_empty() {
+            return gone;
+        }
+
+        let plain = frames.common();
+        // The entry about an edit or a deletion contains the changed message, but only for the users
+        // who may see that message.
+        let with_changed = update
+            .with_changed
+            .as_ref()
+            .map(|(seq, entry)| (*seq, frame_of(entry)));
+
+        for (user, is_member) in receivers {
+            let may_see = |seq: Seq| {
+                group
+                    .and_then(|group| group.users.get(&user))
+                    .is_some_and(|member| member.visible_from <= seq)
+            };
+            let own = frames.own(&user);
+            let frame = match &with_changed {
+                Some((seq, frame)) if may_see(*seq) => frame,
+                _ => own.as_ref().unwrap_or(&plain),
+            };
+            let registry = &self.registry;
+            if !registry.push_timeline(&user, &update.group, update.seq, frame, is_member, wakers) {
+                gone.push(user);
+            }
+        }
+        gone
     }
 
     /// Whether the user was in large groups when they were last read.
@@ -425,6 +470,7 @@ impl Timelines {
             group.expect(user).is_member = true;
             stale.push(id.clone());
         }
+
         let before = if groups.is_empty() {
             state.of_users.remove(user)
         } else {
@@ -486,6 +532,7 @@ impl Timelines {
             group.reset();
             return true;
         }
+
         for (index, first) in answer.members.iter().zip(&answer.visible_from) {
             let user = request.users.get(*index as usize);
             if let Some(subscriber) = user.and_then(|user| group.users.get_mut(user)) {
@@ -496,6 +543,7 @@ impl Timelines {
         let members = answer.members.iter();
         let members = members.filter_map(|index| request.users.get(*index as usize).cloned());
         self.admit(id, group, Seq(answer.last_entry), members.collect());
+
         // Users who are not members get nothing. If they join again, their inbox reports it. Those
         // who were removed and joined again during the query are asked about again.
         for user in &request.users {
@@ -506,6 +554,7 @@ impl Timelines {
                 group.remove(user);
             }
         }
+
         // The participants of a broadcast change with each stream, and are reported after a delay.
         group.users.is_empty()
             || !group.unknown.is_empty()

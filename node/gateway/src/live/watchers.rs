@@ -1,9 +1,10 @@
 //! The streams of this node that watch conversations, and the changes that they get.
 //!
-//! Level-triggered: the leader of a conversation pushes only its new revision. A task of this node
-//! then reads the changes once for up to [`WATCHERS_PER_QUERY_MAX`] streams, together with what
-//! each may see, and pauses. So the work follows the number of watchers, not the number of
-//! reactions, and a slow stream gets the changes later instead of losing them.
+//! Each change of a message, such as a reaction, increases the revision of its conversation. The
+//! leader pushes only the new revision. A task of this node then reads the changes once for up to
+//! [`WATCHERS_PER_QUERY_MAX`] streams, together with what each may see, and pauses. So the work
+//! follows the number of watchers, not the number of reactions. A slow stream gets the changes
+//! later instead of losing them.
 //!
 //! Live messages take a shorter way: the leader names the users who may get one, and their streams
 //! send it at once.
@@ -39,7 +40,7 @@ use crate::session::frames::{put_frame, put_live_message};
 
 /// Minimum time between two frames of a conversation to a stream.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(50);
-/// The same for a crowded conversation, after an error, and for slow streams.
+/// The time between two frames for a crowded conversation, after an error, and for slow streams.
 const LONG_UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit of a query before it is retried.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -97,6 +98,7 @@ struct Conversation {
     revision: u64,
     /// The number of the last subscription that the leader has answered.
     answered: u64,
+    /// [`Watchers::run`] is running for it.
     has_task: bool,
 }
 
@@ -299,6 +301,7 @@ impl Watchers {
         Some((queued, missed))
     }
 
+    /// Notes a revision, and starts the conversation's task unless it runs.
     fn advance(
         self: &Arc<Self>,
         id: &ConversationId,
@@ -320,6 +323,8 @@ impl Watchers {
             } else {
                 UPDATE_INTERVAL
             };
+
+            // One query serves the next watchers whose revisions are near each other.
             let mut rest = &behind[..];
             while let Some((_, first)) = rest.first() {
                 let after = first.after();
@@ -336,6 +341,7 @@ impl Watchers {
                 }
                 self.send(&id, watchers, answer.as_ref());
             }
+
             tokio::time::sleep(interval).await;
         }
     }
@@ -410,6 +416,8 @@ impl Watchers {
         answer: Option<&ChangesAnswer>,
     ) {
         let mut wakers = Vec::with_capacity(asked.len());
+
+        // Watchers with the same start and the same hidden messages share one encoded frame.
         let mut shared: HashMap<(u64, &[u32]), Bytes> = HashMap::new();
         for (index, (user, before)) in asked.iter().enumerate() {
             let answer = answer.and_then(|answer| Some((answer, answer.views.get(index)?)));
@@ -428,6 +436,8 @@ impl Watchers {
                         encode()
                     }
                 });
+
+            // The stream may have stopped watching, or may have been reset, during the query.
             let mut state = self.state.lock();
             let watchers = state
                 .conversations
@@ -442,6 +452,8 @@ impl Watchers {
                 let session = watcher.session.upgrade();
                 session.is_some_and(|session| session.try_push_encoded(&frame, &mut wakers))
             });
+
+            // `take_behind` has cleared this. It is set again until all own reactions are sent.
             let mut reacted_after = before.reacted_after;
             if let Some((answer, _)) = answer.filter(|_| is_sent) {
                 watcher.revision = watcher.revision.max(Some(answer.revision));

@@ -78,6 +78,7 @@ pub(super) async fn begin(
         return Ok(None);
     };
     let origin = Origin::of(Some(caller), head.headers(), head.extensions());
+
     // A denial counts against the limit of denials, so it must not get the record of a call.
     if !method.is_of(CHAT)
         && let Err(failure) = check_backend_call(caller, method, encoded)
@@ -86,6 +87,7 @@ pub(super) async fn begin(
         audit.deny_targets(caller, &origin, method, subject.targets, &failure);
         return Err(failure);
     }
+
     // A part of the caller's timeout is left for the error. A repair runs without its record, so it
     // keeps most of the timeout.
     let wait = timeout.map_or(audit.call_timeout, |timeout| {
@@ -101,6 +103,7 @@ pub(super) async fn begin(
     let recorded = audit
         .begin(caller, &origin, method, subject, deadline)
         .await?;
+
     call.timeout = timeout.map(|timeout| timeout.saturating_sub(began.elapsed()));
     Ok(Some(Box::new(Begun {
         recorded,

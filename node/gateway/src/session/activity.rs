@@ -39,8 +39,8 @@ impl Session {
         inner.activity = inner.activity.after(frame, at);
     }
 
-    /// The cluster time of the last frame after the hello, or else 0. `None` if the device is
-    /// inactive.
+    /// The cluster time of the device's last frame; 0 if it has sent only its hello. `None` if the
+    /// device is inactive.
     pub fn last_active_frame(&self) -> Option<TimestampMs> {
         let activity = self.inner.lock().activity;
         match activity {

@@ -47,7 +47,7 @@ use crate::rejections::{self, RequestIds};
 use crate::session::activity::DeviceActivity;
 use crate::session::frames::Entry;
 use crate::session::permits::SessionPermit;
-use crate::session::queue::{End, NextFrame, PushOutcome, ReadGate, SessionQueue};
+use crate::session::queue::{End, NextFrame, PushOutcome, ReadGate, SessionQueue, Unsent};
 pub use crate::session::table::SessionTable;
 
 struct Inner {
@@ -180,7 +180,7 @@ impl Session {
     /// Queues a message of a large group or a room, as a complete frame. Returns the waker that
     /// must be woken to send it.
     #[must_use]
-    pub fn post(
+    pub fn push_timeline(
         &self,
         group: &ConversationId,
         seq: Seq,
@@ -189,7 +189,7 @@ impl Session {
     ) -> Option<Waker> {
         let (outcome, body) = {
             let mut inner = self.inner.lock();
-            let outcome = inner.queue.post(group, seq, frame, is_member);
+            let outcome = inner.queue.push_timeline(group, seq, frame, is_member);
             (outcome, inner.body.take())
         };
         match outcome {
@@ -378,7 +378,7 @@ impl Session {
             disconnect: Some(disconnect_frame(DisconnectReason::Replaced, message, 0)),
             ..End::orderly()
         };
-        self.disconnect(DisconnectReason::Replaced, end, false);
+        self.disconnect(DisconnectReason::Replaced, end, Unsent::Send);
     }
 
     /// Ends the stream because the device was removed or replaced, or its user was banned, deleted
@@ -392,7 +392,7 @@ impl Session {
             )),
             ..End::orderly()
         };
-        self.disconnect(DisconnectReason::DeviceRemoved, end, false);
+        self.disconnect(DisconnectReason::DeviceRemoved, end, Unsent::Send);
     }
 
     /// Ends the stream at once, and asks the client to connect again after a delay. The client then
@@ -402,7 +402,7 @@ impl Session {
             disconnect: Some(disconnect_frame(reason, message, after_ms)),
             ..End::orderly()
         };
-        self.disconnect(reason, end, false);
+        self.disconnect(reason, end, Unsent::Send);
     }
 
     /// Ends the stream because the client sent nothing for too long. Queued frames are discarded.
@@ -416,7 +416,7 @@ impl Session {
             )),
             ..End::orderly()
         };
-        self.disconnect(DisconnectReason::HeartbeatTimeout, end, true);
+        self.disconnect(DisconnectReason::HeartbeatTimeout, end, Unsent::Discard);
     }
 
     /// Ends the stream because the client's credentials have become invalid.
@@ -427,7 +427,7 @@ impl Session {
             disconnect: Some(disconnect),
             status: failure.into_status(),
         };
-        self.disconnect(DisconnectReason::CredentialInvalid, end, true);
+        self.disconnect(DisconnectReason::CredentialInvalid, end, Unsent::Discard);
     }
 
     /// Ends the stream because the client violated the protocol.
@@ -438,7 +438,7 @@ impl Session {
             disconnect: Some(disconnect),
             status: failure.into_status(),
         };
-        self.disconnect(DisconnectReason::ProtocolError, end, false);
+        self.disconnect(DisconnectReason::ProtocolError, end, Unsent::Send);
     }
 
     /// Ends a stream with only a status, for example one that could not start.
@@ -447,7 +447,8 @@ impl Session {
         self.turn_away(failure);
     }
 
-    /// The same without an entry in the recent errors, from which a crowd would push all others.
+    /// Like [`Self::reject`], but without an entry in the recent errors. Under overload, the many
+    /// rejected streams would displace all other entries.
     pub fn turn_away(&self, failure: Failure) {
         self.change(|queue| {
             queue.close(
@@ -455,14 +456,14 @@ impl Session {
                     disconnect: None,
                     status: failure.into_status(),
                 },
-                false,
+                Unsent::Send,
             )
         });
         self.reader.wake();
     }
 
-    fn disconnect(&self, reason: DisconnectReason, end: End, discard: bool) {
-        if self.change(|queue| queue.close(end, discard)) {
+    fn disconnect(&self, reason: DisconnectReason, end: End, unsent: Unsent) {
+        if self.change(|queue| queue.close(end, unsent)) {
             self.metrics.disconnect(reason);
         }
         self.reader.wake();
@@ -531,7 +532,7 @@ impl Session {
         result: Result<Reply, OperationError>,
         ids: &RequestIds,
     ) {
-        let result = sent(result.and_then(typed_reply::<SendMessage>))
+        let result = flatten_send_result(result.and_then(typed_reply::<SendMessage>))
             .map_err(|failure| advice::reworded(failure, "SendMessage", &ids.conversation));
         if let Some(tracer) = &self.tracer {
             trace_send(tracer, context.at, &result);
@@ -564,7 +565,7 @@ pub(crate) fn trace_send(
 }
 
 /// Converts both kinds of errors of a send into the error for the client.
-pub(crate) fn sent(
+pub(crate) fn flatten_send_result(
     result: Result<CommandResult<SendMessage>, OperationError>,
 ) -> Result<MessageSent, Failure> {
     Ok(result??)

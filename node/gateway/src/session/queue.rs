@@ -1,5 +1,9 @@
 //! The frames that one stream still has to send: the session's state machine, without I/O.
 //!
+//! A slow client cannot make the queue grow. Instead, inbox entries are dropped, and a `Resync`
+//! frame tells the client which range to read with `Sync`. For a large group, a `TimelineHead` does
+//! the same.
+//!
 //! The phases are registering → live → finishing → closed. Frames are queued in encoded form; the
 //! stream's body takes all of them at once.
 //!
@@ -12,7 +16,7 @@
 //!   another `TimelineHead`.
 //! - Deliveries fill the queue up to `bytes_max`, as far as the user's budget allows. Answers may
 //!   exceed both; they are bounded because frames are read only while the queue is shorter.
-//! - `in_flight ≤ SENDS_IN_FLIGHT_MAX`, and `read_marks_in_flight ≤ READ_MARKS_IN_FLIGHT_MAX`.
+//! - `sends_in_flight ≤ SENDS_IN_FLIGHT_MAX`, and `read_marks_in_flight ≤ READ_MARKS_IN_FLIGHT_MAX`.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +31,7 @@ use crate::admission::budget::{Charge, UNCHARGED_BYTES};
 use crate::session::frames::{Entry, inbox_entry_len, put_frame, put_inbox_entry};
 use crate::session::rooms::Rooms;
 
-/// Ephemeral events are dropped while more than 1/N of the queue is full; N is this value.
+/// Frames that may be dropped or sent later can fill only the queue's size divided by this.
 const EPHEMERAL_QUEUE_PARTS: usize = 4;
 
 /// How a stream ends.
@@ -47,6 +51,13 @@ impl End {
             status: Status::new(Code::Ok, ""),
         }
     }
+}
+
+/// What happens to the queued frames of a stream that is closed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unsent {
+    Send,
+    Discard,
 }
 
 #[derive(Debug)]
@@ -111,14 +122,14 @@ pub(crate) struct SessionQueue {
     charge: Option<Charge>,
     phase: Phase,
     /// The last inbox entry that was queued, covered by a Resync, or dropped.
-    last: u64,
-    /// Entries after this one, up to `last`, were dropped; their Resync is not queued yet.
+    last_inbox_seq: u64,
+    /// Entries after this one, up to `last_inbox_seq`, were dropped; their Resync is not queued yet.
     overflowed_after: Option<u64>,
     /// Large groups whose `TimelineHead` must be sent. Their messages are dropped until then.
     pending_heads: BTreeMap<ConversationId, Seq>,
     /// The rooms that the stream has entered, and their waiting messages.
     rooms: Rooms,
-    in_flight: u32,
+    sends_in_flight: u32,
     read_marks_in_flight: u32,
 }
 
@@ -130,11 +141,11 @@ impl SessionQueue {
             bytes_max,
             charge: None,
             phase: Phase::Registering { dropped_max: 0 },
-            last: 0,
+            last_inbox_seq: 0,
             overflowed_after: None,
             pending_heads: BTreeMap::new(),
             rooms: Rooms::default(),
-            in_flight: 0,
+            sends_in_flight: 0,
             read_marks_in_flight: 0,
         }
     }
@@ -158,9 +169,9 @@ impl SessionQueue {
         let Phase::Registering { dropped_max } = self.phase else {
             return None;
         };
-        self.last = head.max(dropped_max);
+        self.last_inbox_seq = head.max(dropped_max);
         self.phase = Phase::Live;
-        Some(self.last)
+        Some(self.last_inbox_seq)
     }
 
     /// Queues a committed inbox entry.
@@ -174,11 +185,12 @@ impl SessionQueue {
             }
             Phase::Finishing(_) | Phase::Closed(_) => return PushOutcome::Dropped,
         }
-        if inbox_seq <= self.last {
+
+        if inbox_seq <= self.last_inbox_seq {
             return PushOutcome::Dropped;
         }
-        let after = self.last;
-        self.last = inbox_seq;
+        let after = self.last_inbox_seq;
+        self.last_inbox_seq = inbox_seq;
         if self.overflowed_after.is_some() {
             return PushOutcome::Dropped;
         }
@@ -186,6 +198,7 @@ impl SessionQueue {
             self.overflowed_after = Some(after);
             return PushOutcome::Overflowed;
         }
+
         let gap = inbox_seq > after + 1;
         if gap {
             self.queue_resync(after, inbox_seq - 1, resync::Reason::Gap);
@@ -200,7 +213,7 @@ impl SessionQueue {
 
     /// Queues a message of a large group or a room, as a complete frame. Messages of a room go only
     /// to the streams that have entered it.
-    pub fn post(
+    pub fn push_timeline(
         &mut self,
         group: &ConversationId,
         seq: Seq,
@@ -210,7 +223,7 @@ impl SessionQueue {
         if self.is_ending() {
             return PushOutcome::Dropped;
         }
-        match self.rooms.post(group, frame) {
+        match self.rooms.push_timeline(group, frame) {
             Some(true) => return PushOutcome::DeliveredForOlder,
             Some(false) => return PushOutcome::Delivered,
             None if !is_member => return PushOutcome::Dropped,
@@ -274,10 +287,10 @@ impl SessionQueue {
     /// Handles the inbox's end as reported by a new leader. Entries that did not arrive become a
     /// Resync. Returns true if there are any.
     pub fn on_inbox_head(&mut self, head: u64) -> bool {
-        if !matches!(self.phase, Phase::Live) || head <= self.last {
+        if !matches!(self.phase, Phase::Live) || head <= self.last_inbox_seq {
             return false;
         }
-        let after = std::mem::replace(&mut self.last, head);
+        let after = std::mem::replace(&mut self.last_inbox_seq, head);
         // Entries that were dropped before are covered by the same Resync.
         if self.overflowed_after.is_none() {
             self.queue_resync(after, head, resync::Reason::Gap);
@@ -287,19 +300,19 @@ impl SessionQueue {
 
     /// Counts a new send. Returns false when too many are unanswered.
     pub fn begin_send(&mut self) -> bool {
-        let fits = self.in_flight < SENDS_IN_FLIGHT_MAX;
-        self.in_flight += u32::from(fits);
+        let fits = self.sends_in_flight < SENDS_IN_FLIGHT_MAX;
+        self.sends_in_flight += u32::from(fits);
         fits
     }
 
     pub fn has_sends_in_flight(&self) -> bool {
-        self.in_flight > 0
+        self.sends_in_flight > 0
     }
 
     /// Queues the answer to a send that was counted.
     pub fn finish_send(&mut self, answer: Frame) {
-        self.in_flight = self
-            .in_flight
+        self.sends_in_flight = self
+            .sends_in_flight
             .checked_sub(1)
             .expect("every answered send was counted");
         self.answer(answer);
@@ -329,7 +342,7 @@ impl SessionQueue {
 
     /// The last inbox entry that was delivered or covered by a Resync.
     pub fn delivered_through(&self) -> u64 {
-        self.overflowed_after.unwrap_or(self.last)
+        self.overflowed_after.unwrap_or(self.last_inbox_seq)
     }
 
     /// Ends the stream once every send and read mark is answered. Returns false if it is already ending.
@@ -342,13 +355,12 @@ impl SessionQueue {
         true
     }
 
-    /// Ends the stream now. Queued frames are still sent, unless `discard`. Returns false if the
-    /// stream is already closed.
-    pub fn close(&mut self, end: End, discard: bool) -> bool {
+    /// Ends the stream now. Returns false if it is already closed.
+    pub fn close(&mut self, end: End, unsent: Unsent) -> bool {
         if matches!(self.phase, Phase::Closed(_)) {
             return false;
         }
-        if discard {
+        if unsent == Unsent::Discard {
             // The queue holds only complete frames, so the stream stays valid without them.
             self.buffer = BytesMut::new();
         }
@@ -415,7 +427,7 @@ impl SessionQueue {
             return;
         }
         if let Some(after) = self.overflowed_after.take() {
-            self.queue_resync(after, self.last, resync::Reason::SlowConsumer);
+            self.queue_resync(after, self.last_inbox_seq, resync::Reason::SlowConsumer);
         }
         for (group, last) in std::mem::take(&mut self.pending_heads) {
             self.answer(Frame::TimelineHead(TimelineHead {
@@ -435,7 +447,7 @@ impl SessionQueue {
     }
 
     fn end_if_finished(&mut self) {
-        let is_answering = self.in_flight > 0 || self.read_marks_in_flight > 0;
+        let is_answering = self.sends_in_flight > 0 || self.read_marks_in_flight > 0;
         if is_answering || !matches!(self.phase, Phase::Finishing(_)) {
             return;
         }

@@ -82,16 +82,18 @@ impl Rooms {
 
     /// Queues a message of a room. Returns `None` if the stream is not in the room, otherwise
     /// whether an older message was dropped.
-    pub fn post(&mut self, id: &ConversationId, frame: &Bytes) -> Option<bool> {
-        self.wait(id, WaitingFrame::Message(frame.clone()))
+    pub fn push_timeline(&mut self, id: &ConversationId, frame: &Bytes) -> Option<bool> {
+        self.enqueue(id, WaitingFrame::Message(frame.clone()))
     }
 
     /// Queues the last `seq` of a room. Returns false if the stream is not in the room.
     pub fn head(&mut self, id: &ConversationId, last: Seq) -> bool {
-        self.wait(id, WaitingFrame::Head(last)).is_some()
+        self.enqueue(id, WaitingFrame::Head(last)).is_some()
     }
 
-    fn wait(&mut self, id: &ConversationId, new: WaitingFrame) -> Option<bool> {
+    /// Queues a frame of a room. Returns `None` if the stream is not in the room, otherwise whether
+    /// an older message was dropped.
+    fn enqueue(&mut self, id: &ConversationId, new: WaitingFrame) -> Option<bool> {
         let room = self.0.iter_mut().find(|room| room.id == *id)?;
         let mut skips = false;
         if room.waiting.len() >= ROOM_WAITING_MAX {
@@ -128,6 +130,7 @@ impl Rooms {
                     }
                 }
             }
+            // An idle stream keeps no buffer.
             if room.waiting.is_empty() {
                 room.waiting = VecDeque::new();
             }
@@ -146,14 +149,14 @@ mod tests {
     #[test]
     fn slow_stream_gets_newest_room_messages() {
         let (mut rooms, id) = (Rooms::default(), room("live"));
-        assert_eq!(rooms.post(&id, &Bytes::from_static(b"x")), None);
+        assert_eq!(rooms.push_timeline(&id, &Bytes::from_static(b"x")), None);
         assert!(rooms.enter(&id) && rooms.enter(&id));
         assert!(rooms.head(&id, Seq(9)));
         let posted = |number: usize| Bytes::from(vec![number as u8; 10]);
         let skipped: Vec<_> = (0..ROOM_WAITING_MAX + 4)
             .map(|number| {
                 rooms
-                    .post(&id, &posted(number))
+                    .push_timeline(&id, &posted(number))
                     .expect("the stream is in the room")
             })
             .collect();

@@ -31,7 +31,7 @@ enum Phase {
     Draining {
         spread: Duration,
     },
-    /// The same because the node stops. It accepts no stream again.
+    /// Like `Draining`, because the node stops. It accepts no stream again.
     Stopping {
         spread: Duration,
     },

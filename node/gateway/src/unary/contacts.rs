@@ -22,7 +22,7 @@ use crate::unary::Call;
 impl Call {
     /// Changes the relation between the caller and another user. Returns the caller's contact, and
     /// the `seq` of the system message or 0 if there is none.
-    async fn relate(
+    async fn change_relation(
         &self,
         other: &UserId,
         change: RelationChange,
@@ -31,6 +31,7 @@ impl Call {
             let message = "a user cannot be their own contact or block themselves; name another";
             return Err(Failure::new(Reason::InvalidId, message).with("field", "user id"));
         }
+
         let conversation = ConversationId::direct(&self.user, other);
         if matches!(change, RelationChange::Request(_)) {
             self.check_may_begin(&conversation).await?;
@@ -40,6 +41,7 @@ impl Call {
                 .spend_budget(self.actor(), others, self.deadline)
                 .await?;
         }
+
         let command = ChangeRelation {
             conversation,
             actor: self.user.clone(),
@@ -49,6 +51,8 @@ impl Call {
         let contact = self.save_contact(other, ContactChange::Status(changed.status));
         let system_message_seq = changed.system_message_seq.unwrap_or_default();
         let contact = contact.await?;
+
+        // A block or its end is also recorded in the other user's shard.
         if matches!(command.change, RelationChange::Block(_)) {
             let command = UpdateBlocker {
                 user: other.clone(),
@@ -59,8 +63,8 @@ impl Call {
                 },
             };
             self.execute(&command).await?;
-            // Only now does the other user's shard hide or show the posts. So the caller's streams must
-            // read the feed again. The record changes nothing.
+            // Only now does the other user's shard hide or show the posts, so the caller's streams
+            // must read the feed again. This command tells them; its empty record changes nothing.
             let command = UpdateFollow {
                 user: self.user.clone(),
                 author: other.clone(),
@@ -93,7 +97,7 @@ impl Call {
         let message =
             text::<REQUEST_MESSAGE_BYTES_MAX>("request_message_bytes_max", request.message)?;
         let (contact, system_message_seq) = self
-            .relate(&other, RelationChange::Request(message))
+            .change_relation(&other, RelationChange::Request(message))
             .await?;
         Ok(v1::AddContactResponse {
             contact: Some(contact),
@@ -106,7 +110,7 @@ impl Call {
         request: v1::DeleteContactRequest,
     ) -> Result<v1::DeleteContactResponse, Failure> {
         let other = UserId::parse(request.user_id)?;
-        let (contact, _) = self.relate(&other, RelationChange::Delete).await?;
+        let (contact, _) = self.change_relation(&other, RelationChange::Delete).await?;
         Ok(v1::DeleteContactResponse {
             contact: Some(contact),
         })
@@ -122,7 +126,7 @@ impl Call {
         };
         let other = UserId::parse(request.user_id)?;
         let change = RelationChange::Block(Some(block_mode));
-        let (contact, _) = self.relate(&other, change).await?;
+        let (contact, _) = self.change_relation(&other, change).await?;
         // The block may have ended since the first attempt of this call.
         if contact.block_mode() != v1::BlockMode::Unspecified {
             self.decline_invitations_from(&other).await?;
@@ -137,7 +141,9 @@ impl Call {
         request: v1::UnblockUserRequest,
     ) -> Result<v1::UnblockUserResponse, Failure> {
         let other = UserId::parse(request.user_id)?;
-        let (contact, _) = self.relate(&other, RelationChange::Block(None)).await?;
+        let (contact, _) = self
+            .change_relation(&other, RelationChange::Block(None))
+            .await?;
         Ok(v1::UnblockUserResponse {
             contact: Some(contact),
         })

@@ -35,6 +35,7 @@ impl Call {
                 )
             }
         };
+
         let query = query::ConversationList {
             user: self.user.clone(),
             filter,
@@ -46,6 +47,9 @@ impl Call {
         let history_generation = self.gateway.history_generation();
         let (mut list, mut token) = self.rows(query.clone(), earlier.as_ref()).await?;
         let mut previews = self.previews(&list.rows).await?;
+
+        // After a recovery, rows can name messages that their conversations have lost. If the inbox
+        // is corrected for that, the page is read again.
         let position = |row: &ListedRow| {
             (
                 row.conversation.clone(),
@@ -64,6 +68,7 @@ impl Call {
                 token.inbox_head,
             ));
         }
+
         let conversations = self.complete_rows(&list.rows, previews).await?;
         // A page may end early because of its size in bytes.
         let more = list.more || conversations.len() < list.rows.len();
@@ -140,44 +145,33 @@ impl Call {
             .map(|message| message.sender_id.as_str());
         let groups = resolved.conversations.values();
         let inviters = groups.map(|group| group.inviter_id.as_str());
-        let profiles = self
-            .profiles(
-                others
-                    .iter()
-                    .flatten()
-                    .map(UserId::as_str)
-                    .chain(senders)
-                    .chain(inviters)
-                    .collect(),
-            )
-            .await?;
-        let summaries =
-            shown
-                .iter()
-                .zip(others)
-                .zip(resolved.messages)
-                .map(|((row, other), last_message)| {
-                    let about = resolved
-                        .conversations
-                        .remove(row.conversation.as_str())
-                        .unwrap_or_default();
-                    v1::ConversationSummary {
-                        conversation_id: row.conversation.as_str().to_owned(),
-                        kind: about.kind,
-                        inviter: profiles.get(&about.inviter_id).cloned(),
-                        name: about.name,
-                        avatar_url: about.avatar_url,
-                        root: about.root,
-                        attributes: about.attributes.into_iter().collect(),
-                        other_user: other.and_then(|user| profiles.get(user.as_str()).cloned()),
-                        last_sender: last_message
-                            .as_ref()
-                            .and_then(|message| profiles.get(&message.sender_id).cloned()),
-                        last_message,
-                        active_at_ms: row.last_at.0,
-                        state: Some(row.state.clone()),
-                    }
-                });
+        let users = others.iter().flatten().map(UserId::as_str);
+        let users = users.chain(senders).chain(inviters);
+        let profiles = self.profiles(users.collect()).await?;
+
+        let rows = shown.iter().zip(others).zip(resolved.messages);
+        let summaries = rows.map(|((row, other), last_message)| {
+            let about = resolved
+                .conversations
+                .remove(row.conversation.as_str())
+                .unwrap_or_default();
+            v1::ConversationSummary {
+                conversation_id: row.conversation.as_str().to_owned(),
+                kind: about.kind,
+                inviter: profiles.get(&about.inviter_id).cloned(),
+                name: about.name,
+                avatar_url: about.avatar_url,
+                root: about.root,
+                attributes: about.attributes.into_iter().collect(),
+                other_user: other.and_then(|user| profiles.get(user.as_str()).cloned()),
+                last_sender: last_message
+                    .as_ref()
+                    .and_then(|message| profiles.get(&message.sender_id).cloned()),
+                last_message,
+                active_at_ms: row.last_at.0,
+                state: Some(row.state.clone()),
+            }
+        });
         Ok(summaries.collect())
     }
 }

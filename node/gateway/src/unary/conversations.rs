@@ -39,6 +39,7 @@ impl Call {
             let message = "only groups are created; choose an id without ':'";
             return Err(Failure::new(Reason::InvalidId, message).with("field", "conversation id"));
         }
+
         let name = ConversationName::parse(request.name)?;
         let kind = enum_value("conversation kind", request.kind)?;
         let kind = twin!(kind, v1::ConversationKind => ConversationKind {
@@ -49,6 +50,7 @@ impl Call {
                 return Err(Failure::new(Reason::InvalidRequest, message));
             }
         });
+
         // A reserved prefix applies in each tenant.
         let in_tenant = id.as_str().strip_prefix(tenant.prefix());
         let in_tenant = ConversationId::copied(in_tenant.unwrap_or_default())?;
@@ -59,6 +61,8 @@ impl Call {
             .check_attribute_names(&self.caller, update.attributes.keys())?;
         let settings = Box::new(first_settings(kind, update)?);
         let members = members::first_members(&self.user, request.member_ids)?;
+
+        // The request is valid. The following steps need other shards.
         let picture = settings.avatar_url.as_ref();
         let (intake, holder) = (&self.gateway.intake, Holder::Conversation(id.clone()));
         intake
@@ -72,6 +76,7 @@ impl Call {
             .intake
             .ask_for_consent(self.actor(), (&id, true), &members, self.deadline)
             .await?;
+
         let command = CreateGroup {
             conversation: id,
             name,

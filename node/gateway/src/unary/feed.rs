@@ -30,20 +30,25 @@ const INBOX_PAGES_MAX: usize = 4;
 /// Maximum number of rounds for one page. One fills it, unless the newest posts are deleted or hidden.
 const ROUNDS_MAX: usize = 4;
 
+/// In place of a position: no older messages remain. Page tokens contain this value.
+const ALL_READ: u64 = 0;
+/// In place of a position in the inbox: its end, which is not known yet.
+const INBOX_END: u64 = u64::MAX;
+
 /// Messages that are read from their conversations.
-struct Groups {
+struct ConversationMessages {
     /// Newest first.
     messages: Vec<FeedMessage>,
-    /// The messages before this id have not been read; 0 if there are none.
+    /// The messages before this id have not been read; [`ALL_READ`] if there are none.
     rest_before: u64,
 }
 
 /// Messages of an inbox.
 #[derive(Default)]
-struct Inbox {
+struct InboxMessages {
     /// Each with its `inbox_seq`, newest first.
     messages: Vec<(u64, FeedMessage)>,
-    /// The entries before this one have not been read; 0 if there are none.
+    /// The entries before this one have not been read; [`ALL_READ`] if there are none.
     rest_before: u64,
 }
 
@@ -64,37 +69,46 @@ impl Call {
         let limit = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT);
         let before = FEED.parse(&request.page_token)?.unwrap_or(FeedPosition {
             message_id: 0,
-            inbox_seq: if request.with_inbox { u64::MAX } else { 0 },
+            inbox_seq: if request.with_inbox {
+                INBOX_END
+            } else {
+                ALL_READ
+            },
         });
         let (groups, inbox) = tokio::try_join!(
             self.groups_before(before.message_id, limit, request.with_inbox),
             self.inbox_before(before.inbox_seq, limit),
         )?;
-        let (messages, next) = page(before, groups, inbox, limit as usize);
+        let (messages, next) = merge_page(before, groups, inbox, limit as usize);
         Ok(v1::ListFeedResponse {
             next_page_token: FEED.after(next.as_ref()),
             ..without_known(messages, known)
         })
     }
 
-    /// Reads the newest posts, and messages of the caller's channels or of all large groups.
+    /// Reads the newest posts, and messages of the caller's channels or of all large groups. A
+    /// `before_message_id` of 0 starts at the newest one.
     async fn groups_before(
         &self,
         before_message_id: u64,
         limit: u32,
         all_groups: bool,
-    ) -> Result<Groups, Failure> {
-        let mut groups = self.round(before_message_id, limit, all_groups).await?;
+    ) -> Result<ConversationMessages, Failure> {
+        let mut groups = self
+            .read_round(before_message_id, limit, all_groups)
+            .await?;
         for _ in 1..ROUNDS_MAX {
             let missing = limit.saturating_sub(groups.messages.len() as u32);
-            if missing == 0 || groups.rest_before == 0 {
+            if missing == 0 || groups.rest_before == ALL_READ {
                 break;
             }
             let bytes: usize = groups.messages.iter().map(FeedMessage::bytes).sum();
             if bytes > PAGE_BYTES_MAX as usize / 2 {
                 break;
             }
-            let older = self.round(groups.rest_before, missing, all_groups).await?;
+            let older = self
+                .read_round(groups.rest_before, missing, all_groups)
+                .await?;
             groups.messages.extend(older.messages);
             groups.rest_before = older.rest_before;
         }
@@ -102,12 +116,12 @@ impl Call {
     }
 
     /// Sends one query to the caller's shard, and then one to each shard with conversations to read.
-    async fn round(
+    async fn read_round(
         &self,
         before_message_id: u64,
         limit: u32,
         all_groups: bool,
-    ) -> Result<Groups, Failure> {
+    ) -> Result<ConversationMessages, Failure> {
         let before = (before_message_id > 0).then_some(MessageId(before_message_id));
         let query = query::FeedSources {
             user: self.user.clone(),
@@ -137,7 +151,7 @@ impl Call {
             )
             .await?;
         let parts = answers.into_iter().map(|(_, part)| part);
-        let groups = merge(
+        let groups = merge_shards(
             parts.collect(),
             sources.floor.0,
             limit as usize,
@@ -147,7 +161,10 @@ impl Call {
     }
 
     /// Fills in the originals of reposts, and drops the reposts that have nothing left to show.
-    async fn with_originals(&self, mut groups: Groups) -> Result<Groups, Failure> {
+    async fn with_originals(
+        &self,
+        mut groups: ConversationMessages,
+    ) -> Result<ConversationMessages, Failure> {
         let messages = Vec::from_iter(groups.messages.iter_mut().map(|one| &mut one.message));
         let fitting = self.fill_originals(messages).await?;
         if let Some(next) = groups.messages.get(fitting) {
@@ -160,19 +177,22 @@ impl Call {
 
     /// Reads the messages before an entry of the caller's inbox, without system messages and
     /// deleted ones.
-    async fn inbox_before(&self, before: u64, limit: u32) -> Result<Inbox, Failure> {
-        let mut inbox = Inbox {
+    async fn inbox_before(&self, before: u64, limit: u32) -> Result<InboxMessages, Failure> {
+        let mut inbox = InboxMessages {
             messages: Vec::new(),
             rest_before: before,
         };
-        if before == u64::MAX {
+        if before == INBOX_END {
             // The first page starts at the inbox's end, which must be read first.
             inbox.rest_before = self.inbox_entries(before, limit).await?.inbox_head + 1;
         }
+
         for _ in 0..INBOX_PAGES_MAX {
             if inbox.rest_before <= 1 || inbox.messages.len() >= limit as usize {
                 break;
             }
+
+            // An inbox can only be read forward, so read the page that ends at the position.
             let after = inbox.rest_before.saturating_sub(u64::from(limit) + 1);
             let page = self.inbox_entries(after, limit).await?;
             let is_wanted = |entry: &InboxRef| entry.inbox_seq < inbox.rest_before;
@@ -185,10 +205,12 @@ impl Call {
                 message_ids,
                 ..
             } = self.resolver().resolve(&refs).await?;
+
+            // The resolver stops when a page is full in bytes.
             let is_cut = messages.len() < refs.len();
             inbox.rest_before = match positions.get(messages.len()) {
                 Some(next) => next + 1,
-                None if after <= page.expired_through => 0,
+                None if after <= page.expired_through => ALL_READ,
                 None => after + 1,
             };
             for ((position, message), message_id) in
@@ -208,8 +230,10 @@ impl Call {
                 break;
             }
         }
+
+        // The first entry has the number 1.
         if inbox.rest_before == 1 {
-            inbox.rest_before = 0;
+            inbox.rest_before = ALL_READ;
         }
         Ok(inbox)
     }
@@ -250,10 +274,10 @@ fn without_known(messages: Vec<FeedMessage>, known: &[u8]) -> v1::ListFeedRespon
 
 /// Merges the newest messages of both sources. Returns the position of the next page, or `None` at
 /// the end.
-fn page(
+fn merge_page(
     mut before: FeedPosition,
-    groups: Groups,
-    inbox: Inbox,
+    groups: ConversationMessages,
+    inbox: InboxMessages,
     limit: usize,
 ) -> (Vec<FeedMessage>, Option<FeedPosition>) {
     let (mut messages, mut bytes) = (Vec::new(), 0);
@@ -264,10 +288,11 @@ fn page(
             (Some(one), Some((_, other))) => other.message_id > one.message_id,
             // Stop when a source has unread messages: they may be newer than the other source's
             // next one.
-            (None, Some(_)) if groups.rest_before == 0 => true,
-            (Some(_), None) if inbox.rest_before == 0 => false,
+            (None, Some(_)) if groups.rest_before == ALL_READ => true,
+            (Some(_), None) if inbox.rest_before == ALL_READ => false,
             _ => break,
         };
+
         let next = if is_next_in_inbox {
             in_inbox.peek().map(|(_, message)| message)
         } else {
@@ -277,6 +302,7 @@ fn page(
         if bytes > PAGE_BYTES_MAX as usize && !messages.is_empty() {
             break;
         }
+
         let next = if is_next_in_inbox {
             in_inbox.next().map(|(_, message)| message)
         } else {
@@ -290,6 +316,7 @@ fn page(
             };
         }));
     }
+
     if in_groups.peek().is_none() && groups.rest_before > 0 {
         // Also after a page without messages, the next one must start further on.
         before.message_id = groups.rest_before;
@@ -304,11 +331,17 @@ fn page(
 
 /// Merges the newest messages of the shards, which have none before `floor`. The result ends where the
 /// first incomplete part ends.
-fn merge(parts: Vec<Page<FeedMessage, u64>>, floor: u64, limit: usize, bytes_max: usize) -> Groups {
+fn merge_shards(
+    parts: Vec<Page<FeedMessage, u64>>,
+    floor: u64,
+    limit: usize,
+    bytes_max: usize,
+) -> ConversationMessages {
     let rests = parts.iter().filter_map(|part| part.next);
     let complete_from = rests.fold(floor, u64::max);
     let mut messages: Vec<_> = parts.into_iter().flat_map(|part| part.items).collect();
     messages.sort_unstable_by_key(|message| std::cmp::Reverse(message.message_id));
+
     let mut bytes = 0;
     let mut fits = |(position, message): (usize, &FeedMessage)| {
         bytes += message.bytes();
@@ -321,9 +354,10 @@ fn merge(parts: Vec<Page<FeedMessage, u64>>, floor: u64, limit: usize, bytes_max
         .enumerate()
         .take_while(|entry| fits(*entry))
         .count();
+
     let after_next = messages.get(shown).map_or(0, |next| next.message_id + 1);
     messages.truncate(shown);
-    Groups {
+    ConversationMessages {
         messages,
         rest_before: after_next.max(complete_from),
     }
@@ -357,7 +391,7 @@ mod tests {
     #[test]
     fn merged_feed_ends_with_first_incomplete_shard_page() {
         let merged = |parts, floor, limit| {
-            let groups = merge(parts, floor, limit, usize::MAX);
+            let groups = merge_shards(parts, floor, limit, usize::MAX);
             (ids(&groups.messages), groups.rest_before)
         };
         let parts = || vec![part(&[9, 7], 6), part(&[8, 3], 0), part(&[], 0)];
@@ -367,7 +401,7 @@ mod tests {
         assert_eq!(merged(all(), 0, 10), (vec![9, 8, 7, 3], 0));
         assert_eq!(merged(all(), 2, 10), (vec![9, 8, 7, 3], 2));
         assert_eq!(merged(Vec::new(), 0, 10), (vec![], 0));
-        let groups = merge(vec![part(&[9, 7], 0)], 0, 10, 1);
+        let groups = merge_shards(vec![part(&[9, 7], 0)], 0, 10, 1);
         assert_eq!(
             (groups.messages.len(), groups.rest_before),
             (1, 8),
@@ -381,8 +415,8 @@ mod tests {
             message_id,
             inbox_seq: 0,
         };
-        let groups = merge(vec![part(&[], 0)], 5, 10, usize::MAX);
-        let (messages, next) = page(at(9), groups, Inbox::default(), 10);
+        let groups = merge_shards(vec![part(&[], 0)], 5, 10, usize::MAX);
+        let (messages, next) = merge_page(at(9), groups, InboxMessages::default(), 10);
         assert_eq!((messages.len(), next), (0, Some(at(5))));
     }
 
@@ -398,19 +432,19 @@ mod tests {
             let is_left = |id: &&u64| before.message_id == 0 || **id < before.message_id;
             let left: Vec<u64> = groups.iter().filter(is_left).copied().collect();
             let now = left.len().min(read);
-            let in_groups = Groups {
+            let in_groups = ConversationMessages {
                 messages: left[..now].iter().copied().map(message).collect(),
                 rest_before: left.get(now).map_or(0, |next| next + 1),
             };
             let first = before.inbox_seq.saturating_sub(read as u64).max(1);
             let positions = (first..before.inbox_seq.max(1)).rev();
-            let in_inbox = Inbox {
+            let in_inbox = InboxMessages {
                 messages: positions
                     .map(|position| (position, message(inbox[position as usize - 1])))
                     .collect(),
                 rest_before: if first == 1 { 0 } else { first },
             };
-            let (messages, next) = page(before, in_groups, in_inbox, limit);
+            let (messages, next) = merge_page(before, in_groups, in_inbox, limit);
             assert!(messages.len() <= limit);
             shown.extend(ids(&messages));
             pages += 1;

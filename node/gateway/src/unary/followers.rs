@@ -1,4 +1,5 @@
-//! `Follow`, `Unfollow`, `AddFollowers`, `RemoveFollowers` and `GetAuthor`.
+//! `Follow`, `Unfollow`, `AddFollowers`, `RemoveFollowers` and `GetAuthor`. An author is a user
+//! with posts, which are a conversation whose members are the followers.
 //!
 //! The author's shard decides, and its fan-out tells the shards of the followers. A call that adds a
 //! follower, and `Unfollow`, do not wait for that: they also write the result to the follower's shard.
@@ -101,6 +102,7 @@ impl Call {
             let message = "only the author changes the rules of their posts; name your own posts";
             return Err(Failure::new(Reason::InsufficientRole, message));
         }
+
         let (join_rule, large_group_threshold) = (change.join_rule, change.large_group_threshold);
         let reply_permission = change.reply_permission;
         let allowed = SettingsChange {
@@ -113,13 +115,15 @@ impl Call {
             let message = "posts have no such setting; set only join_rule, reply_permission and large_group_threshold";
             return Err(Failure::new(Reason::NotAGroup, message));
         }
+
         let change = FollowersChange::Rules {
             join_rule,
             large_group_threshold,
             reply_permission,
         };
         let mut reply = self.change_followers(change).await?;
-        // The rule may have changed again since the first attempt of this call.
+        // Public posts need no approval, so the waiting requests are approved. The rule is read
+        // again, because it may have changed since the first attempt of this call.
         if join_rule == Some(JoinRule::Public)
             && self.author(&author).await?.author.join_rule() == v1::JoinRule::Public
         {
@@ -158,12 +162,14 @@ impl Call {
         users: Vec<UserId>,
     ) -> Result<GroupChanged, Failure> {
         let reply = self.change_followers(change).await?;
+
         let query = query::Author {
             user: self.user.clone(),
             reader: self.user.clone(),
             followers: users.clone(),
         };
         let answer = self.query(query).await?;
+
         let mut commands = Vec::with_capacity(users.len());
         for (user, record) in users.into_iter().zip(answer.follower_records) {
             if record.state == FollowState::Following {

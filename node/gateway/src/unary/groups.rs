@@ -145,6 +145,7 @@ pub(super) fn settings(update: v1::ConversationUpdate) -> Result<SettingsChange,
         ));
     }
     let slow_mode_s = update.slow_mode_s.map(slow_mode).transpose()?;
+
     Ok(SettingsChange {
         name: update.name.map(ConversationName::parse).transpose()?,
         avatar_url: update

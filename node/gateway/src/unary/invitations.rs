@@ -24,6 +24,7 @@ impl Call {
             now: now(),
             summaries: Default::default(),
         };
+
         loop {
             let list = self.query(query.clone()).await?;
             let refs = list
@@ -41,6 +42,7 @@ impl Call {
                     self.execute(&command).await?;
                 }
             }
+
             let Some(last) = list.rows.last().filter(|_| list.more) else {
                 return Ok(());
             };

@@ -39,9 +39,12 @@ impl Call {
         })
     }
 
-    /// Ends the invitation and the code with which the caller would join, if they come from users who
-    /// are banned or deleted, or from a credential that has ended. The group's shard does not know
-    /// that. The call fails if the shards of these users do not answer.
+    /// Ends the invalid grants with which the caller would join. A grant is an invitation or an
+    /// invite code. It is invalid if its creator is banned or deleted, or if the creator's
+    /// credential has ended.
+    ///
+    /// The group's shard does not know that. The call fails if the shards of the creators do not
+    /// answer.
     async fn end_invalid_grants(&self, join: &JoinGroup) -> Result<(), Failure> {
         let query = query::Grantors {
             user: self.user.clone(),

@@ -13,7 +13,7 @@ impl Call {
     /// Reads the caller's large groups, with their unread counts.
     pub(super) async fn large_groups(&self) -> Result<Vec<v1::ConversationState>, Failure> {
         let mut groups = self.known_large_groups().await?;
-        self.complete(groups.iter_mut()).await?;
+        self.add_large_group_counts(groups.iter_mut()).await?;
         groups.retain(|group| group.large);
         Ok(groups)
     }
@@ -25,7 +25,7 @@ impl Call {
     }
 
     /// Adds the unread counts from outside the caller's inbox to conversation states.
-    pub(super) async fn complete<'a>(
+    pub(super) async fn add_large_group_counts<'a>(
         &self,
         states: impl Iterator<Item = &'a mut v1::ConversationState>,
     ) -> Result<(), Failure> {
@@ -34,7 +34,7 @@ impl Call {
         let summaries = self.summaries(&refs).await?;
         for (state, (group, _)) in states.into_iter().zip(&refs) {
             if let Some(summary) = summaries.get(group) {
-                add(state, summary);
+                add_summary(state, summary);
             }
         }
         Ok(())
@@ -55,7 +55,7 @@ impl Call {
     }
 }
 
-fn add(state: &mut v1::ConversationState, summary: &LargeGroupSummary) {
+fn add_summary(state: &mut v1::ConversationState, summary: &LargeGroupSummary) {
     state.unread += summary.unread;
     state.mentions += summary.mentions;
     let mentions = [state.next_mention_seq, summary.next_mention.0];

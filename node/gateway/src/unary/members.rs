@@ -1,4 +1,4 @@
-//! `AddMembers` and `RemoveMembers`.
+//! `AddMembers` and `RemoveMembers`, and the checks for lists of users that other calls share.
 
 use carillon_api::convert::conversation;
 use carillon_api::error::{Failure, Reason};

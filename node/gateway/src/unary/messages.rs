@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::page_token::MessageOrder;
 use super::reposts::original_of;
 use crate::intake::Draft;
-use crate::session::{sent, trace_send};
+use crate::session::{flatten_send_result, trace_send};
 use crate::unary::Call;
 
 impl Call {
@@ -29,15 +29,17 @@ impl Call {
             .admit_send(conversation, self.actor().user, SendPriority::Normal)
             .await?;
         let accepted = self.accept(draft).await?;
+
         let message = accepted.command();
         let conversation = message.conversation;
         let rules = self.gateway.intake.first_message_rules(&self.caller);
         let result = router.send_message(message, rules, self.deadline);
-        let sent = sent(result.await);
+        let sent = flatten_send_result(result.await);
         if let Some(tracer) = &self.gateway.tracer {
             trace_send(tracer, asked_at, &sent);
         }
         let sent = sent?;
+
         self.gateway.metrics.send_acknowledged(sent.duplicate);
         if !sent.duplicate {
             let rate_limiter = &self.gateway.admission.rate_limiter;
@@ -65,6 +67,7 @@ impl Call {
             request,
         };
         let generation = self.gateway.history_generation();
+
         // With its originals a page may be too large. It is then read again with at most half of its
         // messages, because only the shard knows which range a shorter page covers.
         let (mut page, next) = loop {
@@ -78,6 +81,7 @@ impl Call {
         };
         page.history_generation = generation;
         page.next_page_token = order.token().after(next.as_ref());
+
         let mut senders = Vec::with_capacity(page.messages.len());
         for message in &page.messages {
             senders.push(message.sender_id.as_str());
@@ -116,6 +120,7 @@ fn prepare(request: &mut v1::ListMessagesRequest) -> Result<MessageOrder, Failur
             (MessageOrder::Seqs, PAGE_ENTRIES_MAX)
         }
     };
+
     request.page_size = page_entries(request.page_size, default_size);
     if let Some(position) = order
         .token()

@@ -66,7 +66,7 @@ use crate::{advice, tenants};
 /// The part of the caller's deadline that is reserved for the answer. It lets the call end with its
 /// own error instead of the transport's. It is longer than the router needs to notice a deadline.
 const DEADLINE_MARGIN_MAX: Duration = Duration::from_millis(50);
-/// For short deadlines, the reserved part is 1/N of the timeout; N is this value.
+/// For short deadlines, the reserved part is the timeout divided by this.
 const DEADLINE_MARGIN_PART: u32 = 10;
 /// Maximum number of digits in a `grpc-timeout`.
 const TIMEOUT_DIGITS_MAX: usize = 8;
@@ -97,6 +97,7 @@ pub(super) async fn answer(
     if method.name() == "GetServerInfo" {
         return Ok(Answer::message(&server_info(&gateway)));
     }
+
     let call = Call {
         user: user?,
         caller,
@@ -112,7 +113,9 @@ pub(super) async fn answer(
     }
     let conversation = request.conversation_id_mut().map(|id| id.as_str());
     bound_keys::check_chat_call(&call.caller, method, conversation)?;
-    // A ban after this ends the call, and one before it is found by the check.
+
+    // The call registers before it checks the account. So a later ban ends the call, and the check
+    // finds an earlier one.
     let activity = call.begin_activity();
     let answer = async move {
         call.check_account().await?;
@@ -121,6 +124,7 @@ pub(super) async fn answer(
             .pay_storage_of_call(call.actor(), method, size_bytes)
             .await?;
         let flagged = call.screen(method, &mut request).await?;
+
         let id = request.conversation_id_mut().cloned().unwrap_or_default();
         let answer = request.run(call).await;
         let answer = answer.map_err(|why| advice::reworded(why, method.name(), id.as_bytes()))?;
@@ -129,6 +133,7 @@ pub(super) async fn answer(
         }
         Ok(answer)
     };
+
     match activity {
         Some(mut activity) => activity.run(answer).await,
         None => answer.await,

@@ -22,7 +22,7 @@ const RESULTS_DEFAULT: u32 = 20;
 /// Maximum number of profiles or groups on a page.
 const RESULTS_MAX: u32 = 100;
 
-fn results(page_size: u32) -> usize {
+fn results_per_page(page_size: u32) -> usize {
     page_entries(page_size, RESULTS_DEFAULT).min(RESULTS_MAX) as usize
 }
 
@@ -35,7 +35,7 @@ impl Call {
         let search = self.name_search(NameIndex::Profiles { by_default }, request.query)?;
         let after = PROFILES.parse(&request.page_token)?;
         let (profiles, next) = if NameQuery::new(&search.query).is_specific() {
-            self.find_users(&search, after, results(request.page_size))
+            self.find_users(&search, after, results_per_page(request.page_size))
                 .await?
         } else {
             (self.exact_user(&search).await?, None)
@@ -53,7 +53,7 @@ impl Call {
     ) -> Result<v1::SearchPublicGroupsResponse, Failure> {
         let search = self.name_search(NameIndex::PublicGroups, request.query)?;
         let after = PUBLIC_GROUPS.parse(&request.page_token)?;
-        let limit = results(request.page_size);
+        let limit = results_per_page(request.page_size);
         let (hits, next) = self
             .gateway
             .search_names_by_rank(&search, after, limit, self.deadline)
@@ -74,19 +74,22 @@ impl Call {
         let group = ConversationId::copied(&request.conversation_id)?;
         let search = self.name_search(NameIndex::Members(group.clone()), request.query.clone())?;
         let limit = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT) as usize;
+
         // A search continues in the way in which it began, also if the group changes its size.
         let Ok(after) = MEMBERS_BY_NAME.parse(&request.page_token) else {
-            return self.read_members(request, &search, limit).await;
+            return self.search_member_page(request, &search, limit).await;
         };
         // This also checks the caller's permission, before the search costs anything.
         let is_indexed = self.members_by_id(&group, Vec::new()).await?.is_indexed;
         if after.is_none() && (!is_indexed || NameQuery::new(&search.query).is_empty()) {
-            return self.read_members(request, &search, limit).await;
+            return self.search_member_page(request, &search, limit).await;
         }
+
         let (mut profiles, next) = self.find_users(&search, after, limit).await?;
         if next.is_none() {
             profiles.extend(self.nameless_members(&group, &search).await?);
         }
+
         // The query may be the id of a stranger, and the users' shards learn of a departure late.
         let ids = Vec::from_iter(
             profiles
@@ -131,7 +134,7 @@ impl Call {
 
     /// Searches one page of a conversation's members. That is all of a small group, and costs less
     /// than a seek in each slot.
-    async fn read_members(
+    async fn search_member_page(
         &self,
         request: v1::ListMembersRequest,
         search: &NameSearch,
@@ -154,6 +157,8 @@ impl Call {
                 .flat_map(|member| UserId::copied(&member.user_id)),
         );
         let profiles = self.named_users(search, &ids).await?;
+
+        // The member whose id is the query comes first, and then the best matches of names.
         let query = NameQuery::new(&search.query);
         let place_of = |profile: &v1::Profile| {
             let is_exact = search
@@ -171,6 +176,8 @@ impl Call {
         let mut found = Vec::from_iter(found.members.into_iter().zip(found.profiles));
         found.retain(|(_, profile)| last.as_ref().is_none_or(|last| place_of(profile) > *last));
         found.sort_by_cached_key(|(_, profile)| place_of(profile));
+
+        // Matches that do not fit are found again in the same page of members.
         let next_page_token = if found.len() > limit {
             found.truncate(limit);
             MEMBERS_BY_RANK.after(Some(&MemberPosition {

@@ -109,7 +109,8 @@ pub(super) struct MatchPosition {
     pub conversation_id: String,
 }
 
-/// With 1,000 large groups, a change is missed with a probability of 10^-9.
+/// Size of the hash of a large group and its last `seq`. With 1,000 large groups, a change is
+/// missed with a probability of 10^-9.
 const FINGERPRINT_BYTES: usize = 5;
 /// Maximum number of large groups in a token. Further ones always count as changed.
 const FINGERPRINTS_MAX: usize = 2_500;

@@ -1,4 +1,8 @@
-//! `SendPartialMessage` (`docs/internals/decisions/0126-partial-messages.md`).
+//! `SendPartialMessage`: shows a message while the application backend still writes it, such as the
+//! answer of a language model (`docs/internals/decisions/0126-partial-messages.md`).
+//!
+//! Each call has one piece of the text. Pieces are not stored. The conversation's leader checks the
+//! sender and selects the watchers, and this node sends them the piece as an ephemeral event.
 
 use carillon_api::error::Failure;
 use carillon_api::limits::CONTENT_BYTES_MAX;

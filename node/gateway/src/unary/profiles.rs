@@ -30,8 +30,8 @@ impl Call {
         self.ask_for_profiles(ids, self.deadline, Err).await
     }
 
-    /// The same without the users whose shards do not respond in time. So a conversation can be
-    /// read while other shards are down.
+    /// Like [`Self::profiles`], but leaves out the users whose shards do not respond in time. So a
+    /// conversation can be read while other shards are down.
     pub(super) async fn available_profiles(&self, ids: Vec<&str>) -> BTreeMap<String, v1::Profile> {
         let deadline = self.deadline.min(Instant::now() + PROFILES_TIMEOUT);
         let skip = |failure: Failure| {

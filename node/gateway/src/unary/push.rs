@@ -21,7 +21,9 @@ impl Call {
         self.caller
             .may_chat_as(user.as_str(), Some(device.as_str()), Access::Write)
             .map_err(|why| denied(&why))?;
-        // A deletion needs no `[push]`: the operator may have removed it since the registration.
+
+        // A request without a transport deletes the target. That needs no `[push]`: the operator
+        // may have removed the section since the registration.
         let destination = match request.transport {
             Some(_) => {
                 let providers = self.gateway.providers()?;
@@ -41,6 +43,7 @@ impl Call {
                 }));
             }
         };
+
         if let Some(destination) = destination {
             work::prepay(PUSH_TARGET_PRICE)?;
             let command = SetPushTarget {

@@ -1,4 +1,4 @@
-//! `CreateReport`.
+//! `CreateReport`: a user reports another user, a conversation or messages to the moderators.
 
 use carillon_api::error::{Failure, Reason};
 use carillon_api::limits::text;
@@ -23,7 +23,8 @@ impl Call {
         request: v1::CreateReportRequest,
     ) -> Result<v1::CreateReportResponse, Failure> {
         let conversation = ConversationId::copied(&request.conversation_id);
-        // The shard checks that the user has sent one of the messages.
+        // The reported user must be in the caller's tenant, except for messages of a broadcast.
+        // There the shard checks that this user has sent one of them.
         if request.seqs.is_empty() || !conversation.is_ok_and(|id| id.is_broadcast()) {
             let tenant = tenant_of(self.gateway.limits.tenancy, self.user.as_str())?;
             check_field(tenant, "user_id", request.user_id.as_bytes())?;
@@ -31,6 +32,7 @@ impl Call {
         let request_id = RequestId::copied(&request.request_id)?;
         let subject = Box::new(subject(&request, &self.user)?);
         let statement = Box::new(statement(request)?);
+
         work::prepay(REPORT_PRICE)?;
         let rules = self.gateway.limits.reports;
         if let Some(reports_per_day) = rules.budget(&self.caller) {
@@ -41,6 +43,7 @@ impl Call {
             };
             self.execute(&spend).await?;
         }
+
         let received = self.received(&subject).await?;
         let create = |has_paid: bool| {
             let reporter = Reporter {
@@ -58,7 +61,10 @@ impl Call {
             };
             self.gateway.shards.create_report(command, self.deadline)
         };
-        // Only the report's shard knows the size, and whether the user may learn it.
+
+        // A report stores copies of its messages, which count against the reporter's storage
+        // budget. Only the report's shard knows their size, and whether the user may learn it. So
+        // the first attempt is unpaid.
         match create(false).await? {
             Err(CommandError::CopiesUnpaid { size_bytes }) => {
                 let intake = &self.gateway.intake;

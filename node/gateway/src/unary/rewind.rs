@@ -1,4 +1,8 @@
 //! Repairs inboxes that refer to entries which their conversations have lost in a recovery.
+//!
+//! An inbox and a conversation can be in different shards. If only the conversation's shard loses
+//! its last changes, the inbox may name message 12 of a conversation that now ends at 10. The read
+//! that finds this removes such entries.
 
 use std::collections::BTreeMap;
 
@@ -28,6 +32,7 @@ impl Call {
         if suspects.is_empty() {
             return Ok(false);
         }
+
         // A standby has no generation. One of its shards has reached a checkpoint before another,
         // and the client must not skip the entries in between.
         if history_generation.is_empty() {
@@ -36,7 +41,9 @@ impl Call {
         if self.gateway.history_generation() != history_generation {
             return Ok(false);
         }
-        // A preview may come from a replaced leader. The answer for a missing message never does.
+
+        // The ends are read again before anything is removed. A preview may come from a replaced
+        // leader, but the answer for a missing message never does.
         let refs = Vec::from_iter(suspects.clone());
         for (conversation, end) in self.resolver().resolve(&refs).await?.ends {
             if suspects.get(&conversation).is_none_or(|seq| end >= *seq) {

@@ -22,7 +22,7 @@ impl Call {
         if let Some((first, second)) = conversation.direct_pair()
             && Side::of(conversation, &self.user).is_some()
         {
-            // Only the user who is not the sender can count.
+            // The recipient counts against the budget of new contacts. The shard skips the sender.
             let both = [first, second];
             self.gateway
                 .intake

@@ -42,12 +42,15 @@ impl Call {
             SearchScope::Conversations(ids) => ids.len() >= SEARCHED_CONVERSATIONS_MAX,
             SearchScope::Slots(_) => false,
         };
+
         work::add_search_time();
         let mut response = self
             .gateway
             .search(Some(&self.user), scope, terms, self.deadline)
             .await?;
         response.incomplete |= may_have_more;
+
+        // The originals of reposts make the hits larger, so fewer may fit into the page.
         let hits = &mut response.hits;
         let messages = Vec::from_iter(hits.iter_mut().filter_map(|hit| hit.message.as_mut()));
         let fitting = self.fill_originals(messages).await?;
@@ -103,6 +106,7 @@ impl Gateway {
                 } else {
                     self.query(search, deadline).await
                 };
+
                 // The only message that the query names is that of the page token.
                 let answer = answer.map_err(|failure| match failure.reason {
                     Reason::MessageNotFound => invalid_page_token(),
@@ -118,6 +122,7 @@ impl Gateway {
                 }
             }
         };
+
         let answers = match scope {
             SearchScope::Slots(slots) => {
                 let ask = |slots| ask(SearchScope::Slots(slots));
@@ -148,6 +153,8 @@ fn not_indexed(attribute: &str) -> Failure {
 fn merge(answers: Vec<SearchAnswer>, limit: usize) -> v1::SearchResponse {
     let mut merged = v1::SearchResponse::default();
     let mut hits: Vec<(SearchRank, v1::SearchHit)> = Vec::new();
+
+    // Below this rank, the hits of some shard may be missing.
     let mut end = None::<SearchRank>;
     for answer in answers {
         merged.total += answer.total;
@@ -161,19 +168,23 @@ fn merge(answers: Vec<SearchAnswer>, limit: usize) -> v1::SearchResponse {
             end = Some(last);
         }
     }
+
     let conversations = &mut merged.conversations;
     conversations.sort_by_key(|conversation| std::cmp::Reverse(conversation.hits));
     conversations.truncate(CONVERSATIONS_MAX);
+
     hits.sort_by(|(one, _), (other, _)| other.key.cmp(&one.key));
     if let Some(end) = &end {
         hits.retain(|(rank, _)| rank.key >= end.key);
     }
+
     let mut bytes = 0;
     let full = hits.iter().position(|(_, hit)| {
         bytes += hit.encoded_len();
         bytes > PAGE_BYTES_MAX as usize
     });
     let limit = full.map_or(limit, |fitting| fitting.clamp(1, limit));
+
     let next = match hits.get(limit - 1) {
         Some((last, _)) if hits.len() > limit || end.is_some() => Some(last),
         _ => end.as_ref(),

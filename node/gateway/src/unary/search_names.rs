@@ -28,6 +28,9 @@ impl Call {
         let limit = page_entries(request.page_size, MATCHES_DEFAULT).min(MATCHES_MAX) as usize;
         let after = CONVERSATION_MATCHES.parse(&request.page_token)?;
         let name_query = NameQuery::new(&request.query);
+
+        // A direct conversation matches by its other user, and any other by its own name. `Seq(0)`
+        // asks the resolver for a conversation without a message.
         let (mut refs, mut others) = (Vec::new(), Vec::new());
         for id in self.conversation_ids().await? {
             match id.direct_pair() {
@@ -38,6 +41,7 @@ impl Call {
                 None => refs.push((id, Seq(0))),
             }
         }
+
         let mut profiles: HashMap<String, v1::Profile> = HashMap::new();
         for others in others.chunks(USERS_MAX) {
             let ids: Vec<UserId> = others.iter().map(|(user, _)| user.clone()).collect();
@@ -59,6 +63,7 @@ impl Call {
                 }
             }
         }
+
         let resolved = self.resolver().resolve(&refs).await?;
         let mut matches = Vec::new();
         for (id, conversation) in resolved.conversations {

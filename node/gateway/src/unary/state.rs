@@ -84,7 +84,8 @@ impl Call {
     ) -> Result<v1::ConversationState, Failure> {
         let mut state = conversation_state(conversation, row);
         if row.row.timeline_only_through != Seq(0) {
-            self.complete(std::iter::once(&mut state)).await?;
+            self.add_large_group_counts(std::iter::once(&mut state))
+                .await?;
         }
         Ok(state)
     }
@@ -123,6 +124,9 @@ impl Call {
             let (max, actual) = (HIDDEN_MAX as u64, seqs.len() as u64);
             return Err(Failure::argument_limit("hidden_max", max, actual));
         }
+
+        // The conversation's shard hides the messages. Then the caller's shard tells the caller's
+        // devices.
         let command = HideMessages {
             conversation: conversation.clone(),
             user: self.user.clone(),

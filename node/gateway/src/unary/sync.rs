@@ -74,10 +74,10 @@ impl InboxSubscription {
     /// # Errors
     /// UNAVAILABLE when this node is draining or shutting down; UNAUTHENTICATED when the caller's
     /// credentials have become invalid.
-    async fn beyond(&self, cursor: u64, generation: &str) -> Result<(), Failure> {
+    async fn wait_for_entries(&self, cursor: u64, generation: &str) -> Result<(), Failure> {
         // All branches are cancel-safe.
         tokio::select! {
-            () = self.waiter.beyond(cursor) => Ok(()),
+            () = self.waiter.wait_beyond(cursor) => Ok(()),
             () = history::wait_for_change(&self.gateway.cluster, generation) => Ok(()),
             () = self.gateway.sessions.wait_for_disconnect_turn() => Err(Failure::draining()),
             failure = self.gateway.admission.wait_until_revoked(&self.caller) => Err(failure),
@@ -114,6 +114,7 @@ impl Call {
             let (max, actual) = (u64::from(SYNC_WAIT_MS_MAX), u64::from(request.wait_ms));
             return Err(Failure::argument_limit("sync_wait_ms_max", max, actual));
         }
+
         let began = Instant::now();
         let page = self.inbox_page(&request, limit).await?;
         self.gateway.metrics.call_took(SYNC_METHOD, began.elapsed());
@@ -121,18 +122,21 @@ impl Call {
         if page.inbox_cursor > request.inbox_cursor || request.wait_ms == 0 || is_stale {
             return Ok(page);
         }
+
+        // A long poll: the inbox has nothing new yet.
         let wait_until = self.wait_until(Duration::from_millis(u64::from(request.wait_ms)));
         let subscription = InboxSubscription::new(&self, self.gateway.sessions.admit()?)?;
         crate::admission::work::end_turn();
         subscription.start(self.deadline).await?;
         let generation = page.history_generation.clone();
-        let news = subscription.beyond(request.inbox_cursor, &generation);
+        let news = subscription.wait_for_entries(request.inbox_cursor, &generation);
         match tokio::time::timeout_at(wait_until, news).await {
             Ok(Ok(())) => {}
             Ok(Err(failure)) if failure.code() == Code::Unauthenticated => return Err(failure),
             // No entry arrived in time, or the node stops: the page is empty.
             Ok(Err(_)) | Err(_) => return Ok(page),
         }
+
         if !self.deadline_is_callers {
             self.deadline = Instant::now() + self.gateway.limits.op_timeout;
         }
@@ -191,6 +195,8 @@ impl Call {
         limit: u32,
     ) -> Result<v1::SyncResponse, Failure> {
         let history_generation = self.gateway.history_generation();
+
+        // A cursor of another history generation means nothing, so the client starts again.
         let cursor = if is_stale(request, &history_generation) {
             0
         } else {
@@ -201,6 +207,7 @@ impl Call {
         if self.rewind_inbox(&refs, as_of, &resolved).await? {
             (inbox, refs, resolved) = self.read_inbox(cursor, limit).await?;
         }
+
         let mut messages = resolved.messages.into_iter().zip(refs);
         let mut entries: Vec<v1::InboxEntry> = Vec::with_capacity(inbox.entries.len());
         for entry in inbox.entries {
@@ -208,7 +215,7 @@ impl Call {
                 // A page may end early because of its size in bytes.
                 Some(_) => match messages.next() {
                     Some((message, reference)) => {
-                        Some(message.unwrap_or_else(|| missing(reference)))
+                        Some(message.unwrap_or_else(|| trimmed_message(reference)))
                     }
                     None => break,
                 },
@@ -222,30 +229,19 @@ impl Call {
                 ..Default::default()
             });
         }
+
         let states = entries
             .iter_mut()
             .filter_map(|entry| entry.state.as_deref_mut());
-        self.complete(states.filter(|state| state.large)).await?;
+        self.add_large_group_counts(states.filter(|state| state.large))
+            .await?;
         let large_groups = if request.large_groups {
             self.large_groups().await?
         } else {
             Vec::new()
         };
-        let mut reported = HashSet::new();
-        for message in entries
-            .iter()
-            .rev()
-            .filter_map(|entry| entry.message.as_ref())
-        {
-            if is_direct_message_to(&self.user, message)
-                && reported.insert(&message.conversation_id)
-            {
-                self.gateway
-                    .live
-                    .ephemeral_events
-                    .report_delivery(&self.user, message);
-            }
-        }
+
+        self.report_deliveries(&entries);
         Ok(v1::SyncResponse {
             inbox_cursor: entries
                 .last()
@@ -257,6 +253,20 @@ impl Call {
             history_generation,
         })
     }
+
+    /// Reports the delivery of the newest message to the caller in each direct conversation.
+    fn report_deliveries(&self, entries: &[v1::InboxEntry]) {
+        let events = &self.gateway.live.ephemeral_events;
+        let mut reported = HashSet::new();
+        let newest_first = entries.iter().rev();
+        for message in newest_first.filter_map(|entry| entry.message.as_ref()) {
+            if is_direct_message_to(&self.user, message)
+                && reported.insert(&message.conversation_id)
+            {
+                events.report_delivery(&self.user, message);
+            }
+        }
+    }
 }
 
 /// Whether the request's cursor belongs to another history generation.
@@ -265,6 +275,6 @@ fn is_stale(request: &v1::SyncRequest, generation: &str) -> bool {
 }
 
 /// The entry of a message that the conversation no longer stores. It keeps the inbox without gaps.
-fn missing((conversation, seq): MessageRef) -> v1::Message {
+fn trimmed_message((conversation, seq): MessageRef) -> v1::Message {
     removed_message(conversation.as_str(), seq, v1::deletion::Reason::Retention)
 }

@@ -53,7 +53,7 @@ pub(super) async fn answer(State(web): State<Web>, request: Request) -> Response
         let what = "set the header content-type to application/json or application/proto\n";
         return (StatusCode::UNSUPPORTED_MEDIA_TYPE, what).into_response();
     };
-    match answered(&web, encoding, request).await {
+    match run_call(&web, encoding, request).await {
         Ok(body) => {
             let kind = match encoding {
                 Encoding::Json => "application/json",
@@ -65,10 +65,12 @@ pub(super) async fn answer(State(web): State<Web>, request: Request) -> Response
     }
 }
 
-async fn answered(web: &Web, encoding: Encoding, request: Request) -> Result<Bytes, Status> {
+/// Reads the request, runs the call, and returns its response in the encoding of the request.
+async fn run_call(web: &Web, encoding: Encoding, request: Request) -> Result<Bytes, Status> {
     let caller = guard::caller(&web.admission.security, &request);
     let inflater = Inflater::of(&web.admission, &request, "content-encoding");
     let (parts, body) = request.into_parts();
+
     let path = parts.uri.path();
     let method = unary_method(path).ok_or_else(|| {
         let message = format!(
@@ -81,6 +83,7 @@ async fn answered(web: &Web, encoding: Encoding, request: Request) -> Result<Byt
         let message = "this compression is not supported; use gzip or identity";
         return Err(Failure::new(Reason::NotSupported, message).into());
     }
+
     // The body is read only for authenticated callers. The guard limits its size and time.
     let caller = caller?;
     let body = read_body(body).await.map_err(unreadable)?;
@@ -88,6 +91,7 @@ async fn answered(web: &Web, encoding: Encoding, request: Request) -> Result<Byt
     let meter = admission.meter(&caller, &parts.headers);
     let response_meter = admission.meter(&caller, &parts.headers);
     let admitted = parts.extensions.get::<Admitted>().cloned();
+
     // The dispatcher runs this after it has admitted the call. So a rejected call parses no JSON.
     let message = async move {
         let body = match inflater {
@@ -104,6 +108,7 @@ async fn answered(web: &Web, encoding: Encoding, request: Request) -> Result<Byt
         }
         Ok(from_json(&method.descriptor().input(), &body, UnknownNames::Reject)?.into())
     };
+
     let mut response = dispatch(&web.dispatcher, method, parts, Box::pin(message)).await?;
     if encoding == Encoding::Json {
         if let Some(meter) = response_meter {
@@ -111,6 +116,7 @@ async fn answered(web: &Web, encoding: Encoding, request: Request) -> Result<Byt
         }
         response = to_json(&method.descriptor().output(), &response)?.into();
     }
+
     // HTTP/1.1 cannot report an error after the headers, when the guard charges the response.
     if let Some(admitted) = admitted
         && method.is_read()

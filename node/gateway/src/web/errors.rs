@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 /// The name and HTTP status of a code.
-fn of(code: Code) -> (&'static str, u16) {
+fn name_and_status(code: Code) -> (&'static str, u16) {
     match code {
         Code::Ok => ("ok", 200),
         Code::Cancelled => ("canceled", 499),
@@ -36,7 +36,7 @@ fn of(code: Code) -> (&'static str, u16) {
 
 /// The response to a failed call.
 pub fn response(status: &Status) -> Response {
-    let (code, http) = of(status.code());
+    let (code, http) = name_and_status(status.code());
     let body = json!({
         "code": code,
         "message": status.message(),

@@ -1,5 +1,8 @@
-//! Paces the fragments of WebSocket messages. The library returns only whole messages, and a message
-//! may have any number of empty fragments. Nor does it tell whether it holds a part of a message.
+//! Counts the fragments of WebSocket messages, and charges each to the user's pace.
+//!
+//! The WebSocket library returns only whole messages, and a message may have any number of empty
+//! fragments. The library also does not tell whether it holds a part of a message. So this module
+//! reads the frame headers in the raw bytes.
 
 use std::io;
 use std::pin::Pin;

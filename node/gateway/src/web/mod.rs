@@ -48,7 +48,7 @@ const CHAT_FILES: &[(&str, &str, &[u8])] = include!("generated/files.in");
 const CLIENT: &str = include_str!("generated/carillon.js");
 const JAVASCRIPT: (HeaderName, &str) = (header::CONTENT_TYPE, "text/javascript; charset=utf-8");
 /// How long browsers may cache the answer to a preflight request.
-const ALLOWED_FOR: Duration = Duration::from_secs(60 * 60);
+const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(60 * 60);
 /// Headers that pages may send in addition to the CORS-safelisted ones.
 const HEADERS: [HeaderName; 11] = [
     header::CONTENT_ENCODING,
@@ -96,6 +96,7 @@ pub async fn serve(
     let origins_are_local = origins.local();
     let health = health::routes(gateway.clone(), ready, origins_are_local);
     let web = Web::new(gateway, origins);
+
     let origins = web.origins.clone();
     let allowed = AllowOrigin::predicate(move |origin, _| origins.has(origin));
     let cors = CorsLayer::new()
@@ -103,7 +104,8 @@ pub async fn serve(
         .allow_methods([Method::GET, Method::POST])
         .allow_headers(HEADERS)
         .expose_headers([HeaderName::from_static(REQUEST_ID_METADATA_KEY)])
-        .max_age(ALLOWED_FOR);
+        .max_age(PREFLIGHT_MAX_AGE);
+
     // The demo chat page is served only without authentication.
     let mut page = Router::new();
     if origins_are_local {
@@ -112,6 +114,7 @@ pub async fn serve(
             page = page.route(path, get(([(header::CONTENT_TYPE, kind)], bytes)));
         }
     }
+
     let connect = format!("/{}/Connect", methods::CHAT);
     let app = Router::new()
         .route(&connect, get(stream::connect))

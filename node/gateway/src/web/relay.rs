@@ -37,7 +37,7 @@ use crate::web::frames;
 use crate::web::incoming::IncomingFrames;
 use crate::web::socket::{Io, Socket};
 
-/// JSON is longer than protobuf.
+/// Maximum size of a WebSocket message, in bytes. JSON is longer than protobuf.
 pub(super) const MESSAGE_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
 /// Size from which a write takes no further frame, in bytes. No budget counts converted frames.
 const WRITE_BYTES_MAX: usize = 16 << 10;
@@ -48,7 +48,7 @@ const JSON_VALUES_PER_FRAME: usize = 32;
 /// Time limit for a client to read the remaining frames and to answer the close frame.
 const CLOSE_LIMIT: Duration = Duration::from_secs(2);
 /// The first private close code. The gRPC code is added to it.
-const CLOSED_WITH: u16 = 4_000;
+const CLOSE_CODE_BASE: u16 = 4_000;
 /// Maximum size of the reason in a close frame, in bytes.
 const CLOSE_REASON_BYTES_MAX: usize = 123;
 
@@ -62,7 +62,7 @@ impl<S: Io> FrameSocket<S> {
     /// Queues an encoded `ServerFrame`.
     fn queue(&mut self, frame: &[u8]) -> Result<(), Status> {
         if !self.socket.is_open() {
-            return Err(gone());
+            return Err(client_disconnected());
         }
         match self.encoding {
             Encoding::Proto => self.socket.queue(Data::Binary, frame),
@@ -174,7 +174,7 @@ impl<S: Io> Relay<S> {
             // The gateway now ends the stream. A client that no longer reads must not delay this.
             Ok(()) => timeout(CLOSE_LIMIT, poll_fn(|cx| self.poll_write(cx)))
                 .await
-                .unwrap_or_else(|_| gone()),
+                .unwrap_or_else(|_| client_disconnected()),
         };
         // The stream ends here, and no longer counts for its user.
         drop((self.answer, self.outgoing));
@@ -185,7 +185,7 @@ impl<S: Io> Relay<S> {
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<Status> {
         loop {
             if ready!(self.client.socket.poll_flush(cx)).is_err() {
-                return Poll::Ready(gone());
+                return Poll::Ready(client_disconnected());
             }
             self.unsent_replies = 0;
             if let Err(status) = ready!(self.poll_outgoing(cx)) {
@@ -256,7 +256,8 @@ impl<S: Io> Relay<S> {
                 self.paused = Some((pause, message));
                 return Poll::Pending;
             }
-            let message = ready!(self.client.socket.poll_message(cx)).or_else(broken)?;
+            let message =
+                ready!(self.client.socket.poll_message(cx)).or_else(convert_socket_error)?;
             let values = match &message {
                 Message::Text(json) => {
                     count_json_values(json.as_bytes()).map_err(Failure::into_status)?
@@ -302,7 +303,7 @@ fn request_id(json: &[u8]) -> Option<u64> {
 }
 
 /// Converts a WebSocket error: protocol violations to an error, disconnects to a close frame.
-fn broken(error: Error) -> Result<Message, Status> {
+fn convert_socket_error(error: Error) -> Result<Message, Status> {
     let failure = match error {
         Error::Capacity(CapacityError::MessageTooLong { size, .. }) => {
             Failure::argument_limit("frame_bytes_max", MESSAGE_BYTES_MAX as u64, size as u64)
@@ -318,7 +319,7 @@ fn broken(error: Error) -> Result<Message, Status> {
     Err(failure.into_status())
 }
 
-fn gone() -> Status {
+fn client_disconnected() -> Status {
     Status::cancelled("the client has disconnected")
 }
 
@@ -338,7 +339,7 @@ fn close_frame(status: &Status) -> CloseFrame {
         why = why[..end].to_owned().into();
     }
     CloseFrame {
-        code: CloseCode::from(CLOSED_WITH + status.code() as u16),
+        code: CloseCode::from(CLOSE_CODE_BASE + status.code() as u16),
         reason: why.as_ref().into(),
     }
 }

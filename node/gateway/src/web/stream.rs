@@ -2,8 +2,8 @@
 //! JSON or protobuf.
 //!
 //! A browser cannot set headers for a WebSocket. So pages send the token as one of the offered
-//! subprotocols. It cannot read the status with which a stream ends, either. So the last frame before
-//! the end is an `error` with that status, which says whether to reconnect.
+//! subprotocols. A browser cannot read the status with which a stream ends, either. So the last frame
+//! is an `error` with that status, which says whether to reconnect.
 
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -81,6 +81,7 @@ pub(super) fn open(
         let why = format!("offer the subprotocol {JSON} or {PROTO} as well");
         return reject(why);
     }
+
     let mut response = match create_response_with_body(&request, axum::body::Body::empty) {
         Ok(response) => response,
         Err(error) => return reject(error.to_string()),
@@ -94,16 +95,9 @@ pub(super) fn open(
         let headers = response.headers_mut();
         headers.insert(header::SEC_WEBSOCKET_PROTOCOL, chosen);
     }
-    let mut headers = request.headers().clone();
-    headers.remove(header::SEC_WEBSOCKET_PROTOCOL);
-    let token = offered
-        .iter()
-        .find_map(|protocol| protocol.strip_prefix(TOKEN));
-    if let Some(token) = token {
-        // A token that is not text is invalid.
-        let token = HeaderValue::from_str(&format!("Bearer {token}"));
-        headers.extend(token.map(|token| (header::AUTHORIZATION, token)));
-    }
+
+    // The stream runs as a gRPC call of `Connect`, whose body gets the client's messages.
+    let headers = call_headers(request.headers(), &offered);
     let upgraded = hyper::upgrade::on(&mut request);
     let (incoming, body) = incoming::queue();
     let mut call = http::Request::new(Body::new(body));
@@ -114,6 +108,7 @@ pub(super) fn open(
         call.extensions_mut().insert(caller);
         filter
     });
+
     // The request holds the read buffer of HTTP/1.1. Nothing of it outlives this step.
     let opening = Box::pin(async move {
         // This fails if the client has disconnected.
@@ -126,6 +121,8 @@ pub(super) fn open(
             web.dispatcher.clone(),
         );
         let Ok(answer) = chat.call(call).await;
+
+        // A rejected stream opens, too, because a browser can read the error only from a frame.
         let rejection = Status::from_header_map(answer.headers());
         let bytes_max = match rejection {
             Some(_) => REJECTED_MESSAGE_BYTES_MAX,
@@ -140,6 +137,7 @@ pub(super) fn open(
             client.close(status).await;
             return None;
         }
+
         let answer = match filter {
             Some(filter) => filtered(answer.into_body(), filter),
             None => answer.into_body(),
@@ -149,6 +147,21 @@ pub(super) fn open(
     });
     tokio::spawn(relay::run(opening));
     response
+}
+
+/// The headers for the call of `Connect`. A token among the subprotocols moves to `authorization`.
+fn call_headers(headers: &HeaderMap, offered: &[String]) -> HeaderMap {
+    let mut headers = headers.clone();
+    headers.remove(header::SEC_WEBSOCKET_PROTOCOL);
+    let token = offered
+        .iter()
+        .find_map(|protocol| protocol.strip_prefix(TOKEN));
+    if let Some(token) = token {
+        // A token that is not text is invalid.
+        let token = HeaderValue::from_str(&format!("Bearer {token}"));
+        headers.extend(token.map(|token| (header::AUTHORIZATION, token)));
+    }
+    headers
 }
 
 /// The subprotocols that a client offers.

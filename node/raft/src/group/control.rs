@@ -172,6 +172,7 @@ impl Group {
         let Some((target, old_term)) = target else {
             return Ok(());
         };
+
         tracing::info!(shard = shard.0, %target, "transferring leadership");
         let fatal = |fatal| stopped(shard, &fatal);
         inner
@@ -180,6 +181,7 @@ impl Group {
             .transfer_leader(target.replica.0)
             .await
             .map_err(fatal)?;
+
         let mut leadership = self.leadership();
         let new_leader = async {
             let elected = leadership.wait_for(|now| now.term > old_term && now.leader.is_some());
@@ -229,6 +231,7 @@ impl Group {
                     .map(|leader| leader.node);
                 return Err(TransferError::NotLeader { shard, leader });
             }
+
             let target = status.voters.iter().find(|voter| voter.node == to).copied();
             let target = target.ok_or(TransferError::NotAVoter { shard, to })?;
             if target == inner.me {
@@ -237,6 +240,8 @@ impl Group {
             if !inner.links.link(to).is_up() {
                 return Err(TransferError::Unreachable { shard, to });
             }
+
+            // The target must have answered recently, and have nearly the whole log.
             let follower = status
                 .followers
                 .iter()
@@ -247,6 +252,7 @@ impl Group {
             if answers && lag_entries <= TRANSFER_LAG_ENTRIES_MAX {
                 return Ok(Some((target, status.term)));
             }
+
             if tokio::time::timeout_at(deadline, metrics.changed())
                 .await
                 .is_err()
@@ -337,6 +343,7 @@ impl Group {
                 (ChangeMembers::ReplaceAllVoters(ids), retain)
             }
         };
+
         let only_from = Precondition::LastMembershipLogId {
             last_membership_log_id: Some(log_id_of(from)),
         };

@@ -1,6 +1,6 @@
 //! Stops a replica whose leader lacks committed entries. Raft excludes such a leader, unless one of
 //! its voters has lost data. openraft would take the leader's entries for those that it has, and the
-//! replicas would differ for good.
+//! replicas would differ permanently.
 //!
 //! The terms of a log never decrease. So a leader contradicts the committed entries if it has an
 //! entry of a later term at or before their last index.
@@ -28,11 +28,13 @@ impl Group {
             let known = leader.max((voted.term, voted.node_id));
             (metrics.local_committed, known)
         };
+
         // A replaced leader may well have entries that were never committed.
         let is_current = (vote.leader_id.term, vote.leader_id.node_id) >= known;
         let Some(committed) = committed.filter(|_| is_current) else {
             return false;
         };
+
         let contradicts =
             |entry: &LogId| entry.index <= committed.index && entry.leader_id > committed.leader_id;
         let Some(entry) = entries.find(contradicts) else {

@@ -36,6 +36,7 @@ impl Group {
     }
 }
 
+/// Starts the task that derives the [`Leadership`] from openraft's metrics and the machine's progress.
 pub(super) fn spawn_watcher(
     me: RaftReplica,
     raft: &Raft,
@@ -50,12 +51,14 @@ pub(super) fn spawn_watcher(
                 let server = server.borrow_watched();
                 let leading = server.state == ServerState::Leader
                     && server.current_leader == Some(me.replica.0);
+
                 let own = &server.vote.leader_id;
                 let applied_own = applied
                     .borrow_and_update()
                     .is_some_and(|applied| applied.leader_id == *own);
                 let applies = failed.borrow_and_update().is_none();
                 let me_leading = leading && own.node_id == me.replica.0 && applied_own && applies;
+
                 let leader = server.current_leader.and_then(|id| {
                     let node = server.membership_config.get_node(&id);
                     node.map(|node| member(id, node))
@@ -75,12 +78,15 @@ pub(super) fn spawn_watcher(
                     },
                 )
             };
+
             sender.send_if_modified(|current| {
                 let changed = *current != leadership;
                 *current = leadership;
                 changed
             });
-            // All branches are cancel-safe: they only signal that there is a newer value.
+
+            // All branches are cancel-safe: they only signal that there is a newer value. The applied
+            // position changes with each entry, so only a leader that is not ready yet watches it.
             let alive = tokio::select! {
                 changed = server.changed() => changed.is_ok(),
                 changed = failed.changed() => changed.is_ok(),

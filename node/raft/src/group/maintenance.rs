@@ -109,12 +109,14 @@ impl Group {
         if inner.progress.applied.borrow().is_none() {
             return Ok(None);
         }
+
         let flush = tokio::time::timeout(FLUSH_TIMEOUT, self.flush());
         let last = tokio::select! {
             flushed = flush => flushed.map_err(|_| MaintenanceError::Timeout { shard: inner.shard })??,
             reason = self.stopped() => return Err(self.stopped_error(&reason).into()),
         };
         let Some(last) = last else { return Ok(None) };
+
         // The Raft core learns of the flush shortly after it ends. A purge before that would do
         // nothing.
         let mut known = inner.raft.watch_snapshot_progress();
@@ -123,6 +125,8 @@ impl Group {
             Ok(Err(_)) => return Err(self.stopped_error("the Raft core has stopped").into()),
             Err(_) => return Err(MaintenanceError::Timeout { shard: inner.shard }),
         }
+
+        // Purge what exceeds either limit, but only flushed entries that no archive or follower needs.
         let first_in_bytes = inner.log.first_of_last(retention.bytes);
         let by_entries = last.index.checked_sub(retention.entries);
         let by_bytes = first_in_bytes.checked_sub(1);
@@ -137,6 +141,7 @@ impl Group {
                 .await
                 .map_err(|fatal| stopped(inner.shard, &fatal))?;
         }
+
         drop(one_at_a_time);
         Ok(Some(position_of(&last)))
     }
@@ -207,6 +212,7 @@ impl Group {
         let malformed = |source| InstallError::Malformed { shard, source };
         let vote = codec::whole_vote(vote).map_err(malformed)?;
         let record = AppliedRecord::decode(applied).map_err(malformed)?;
+
         // openraft asserts this condition. Here the values come from the network.
         let possible = vote.committed
             && record
@@ -219,6 +225,7 @@ impl Group {
             let reason = "its leader lacks committed entries";
             return Err(self.stopped_error(reason).into());
         }
+
         let snapshot: SnapshotOf<TypeConfig, SnapshotData> = SnapshotOf::<TypeConfig, SnapshotData> {
             meta: record.meta(),
             snapshot: SnapshotData::Content(content),

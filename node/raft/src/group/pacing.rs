@@ -1,5 +1,5 @@
-//! Triggers a leader's heartbeats on the timer grid, and parks openraft's ticks while they can have
-//! no effect.
+//! Triggers a leader's heartbeats on the timer grid, so that all groups of a node wake together. Also
+//! switches off (*parks*) openraft's ticks while they can have no effect, which saves an idle node's CPU.
 //!
 //! openraft ticks five times in each heartbeat interval, at other times for each group. A tick
 //! sends a leader's heartbeats, and starts the election of another replica. That election begins no
@@ -39,6 +39,7 @@ async fn run(me: RaftReplica, raft: Raft, heartbeat: Duration, election_timeout_
                 voters.eq([me.replica.0]),
             )
         };
+
         let next_round = || grid::round_down(Instant::now() + heartbeat, heartbeat);
         let parked_until = if leads {
             if raft.trigger().heartbeat().await.is_err() {
@@ -54,6 +55,7 @@ async fn run(me: RaftReplica, raft: Raft, heartbeat: Duration, election_timeout_
             };
             Some(grid::round_down(election, heartbeat)).filter(|until| *until > Instant::now())
         };
+
         raft.runtime_config().tick(parked_until.is_none());
         // Both branches are cancel-safe.
         tokio::select! {

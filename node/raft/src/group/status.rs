@@ -104,6 +104,7 @@ impl Group {
             ServerState::Leader => Role::Leader,
             ServerState::Shutdown => Role::Stopped,
         };
+
         let next = metrics.last_log_index.map_or(0, |index| index + 1);
         let purged = metrics.purged.map(|log_id| log_id.index);
         let matched = metrics.replication.iter().flatten();
@@ -122,6 +123,7 @@ impl Group {
                 answered_ago: answered.map(|instant| instant.elapsed()),
             })
         });
+
         let position = |log_id: &Option<_>| log_id.as_ref().map(position_of);
         GroupStatus {
             role,

@@ -38,6 +38,7 @@ pub(super) fn spawn(
             if now.term != term {
                 (term, checks) = (now.term, 0);
             }
+
             // Shares the wake-up of a heartbeat.
             let check_at = grid::round_down(tokio::time::Instant::now() + lease, heartbeat);
             tokio::time::sleep_until(check_at).await;
@@ -45,6 +46,7 @@ pub(super) fn spawn(
                 checks = checks.saturating_sub(1);
                 continue;
             };
+
             checks += 1;
             if checks == CHECKS_WITHOUT_LEASE_MAX {
                 tracing::warn!(
@@ -78,6 +80,7 @@ fn successor_without_lease(
     if has_lease || metrics.state != ServerState::Leader {
         return None;
     }
+
     let membership = metrics.membership_config.membership();
     let mut others = voters(membership);
     others.retain(|voter| *voter != me && links.link(voter.node).is_up());
@@ -85,6 +88,7 @@ fn successor_without_lease(
         let connected = others.iter().filter(|voter| set.contains(&voter.replica.0));
         connected.count() > set.len() / 2
     });
+
     let replication = metrics.replication.as_ref()?;
     let matched = |voter: &RaftReplica| replication.get(&voter.replica.0).copied().flatten();
     let successor = others.iter().copied().max_by_key(matched);

@@ -1,4 +1,8 @@
 //! The macros that turn the rows of `queries!` into code. They use the names of the parent module.
+//!
+//! A row such as `13 Settings(user) { user: UserId, } -> UserSettings;` has the query's tag on the wire,
+//! its name, the field that selects its shard, its fields, and the type of its answer. It becomes a
+//! struct, a variant of `Query` and of `AnswerKind`, and an implementation of `TypedQuery`.
 
 /// Defines all queries. Its first token is `$`, which the macros that it defines need.
 macro_rules! queries {

@@ -89,6 +89,7 @@ impl Breaker {
         if operations == 0 {
             self.heard_at = now;
         }
+
         let silence = now.saturating_duration_since(self.heard_at);
         if silence >= UNANSWERED_MAX && operations >= TRIAL_OPERATIONS_MAX {
             return Err(OperationError::Unreachable {
@@ -102,6 +103,7 @@ impl Breaker {
                 max: LANE_BYTES_MAX as u64,
             });
         }
+
         self.usage.operations.fetch_add(1, Ordering::Relaxed);
         self.usage.bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(LaneShare {

@@ -28,6 +28,7 @@ impl Router {
         {
             return Vec::new();
         }
+
         let (now, next) = (self.cluster.routing(), self.cluster.next_routing());
         let mut moves: Vec<(ShardId, ShardId)> = now
             .iter()
@@ -40,13 +41,18 @@ impl Router {
         if moves.is_empty() {
             return Vec::new();
         }
+
+        // Stop the new lanes first, so that new operations cannot overtake those in the old lanes.
         for (_, to) in &moves {
             let lane = self.lane(*to);
             let mut state = lane.state.lock();
             state.awaited_handovers += 1;
             state.route = None;
         }
+
         self.cluster.set_routing(next);
+
+        // Each old lane hands over now, or when its operations in flight have settled.
         let mut gained = Vec::new();
         for (from, to) in moves {
             let merged = !self.cluster.is_routed(from);
@@ -56,6 +62,7 @@ impl Router {
                 "slots moved to another shard"
             );
             gained.push(to);
+
             let lane = self.lane(from);
             let mut completed = CompletedOperations::new();
             {
@@ -72,13 +79,14 @@ impl Router {
             }
             finish(completed);
         }
+
         gained.dedup();
         gained
     }
 
     /// Whether the shard can no longer answer operations about several slots, because its neighbour
     /// has absorbed it.
-    pub(super) fn has_ended(&self, shard: ShardId, scope: OperationScope) -> bool {
+    pub(super) fn is_absorbed_for(&self, shard: ShardId, scope: OperationScope) -> bool {
         matches!(scope, OperationScope::Slots { .. }) && !self.cluster.is_routed(shard)
     }
 
@@ -92,7 +100,9 @@ impl Router {
         if state.handover_targets.is_empty() || state.unsettled > 0 || state.awaited_handovers > 0 {
             return;
         }
-        state.line_up();
+        state.requeue_failed();
+
+        // Sort the operations: each stays, follows its slot, or returns to its caller.
         let now = self.routing_version();
         let mut remaining = VecDeque::new();
         let mut moved: BTreeMap<ShardId, Vec<Operation>> = BTreeMap::new();
@@ -105,7 +115,7 @@ impl Router {
                 OperationScope::Slots { version } if version < now => {
                     completed.push((operation.sink, Err(OperationError::Moved)));
                 }
-                scope if self.has_ended(lane.shard, scope) => {
+                scope if self.is_absorbed_for(lane.shard, scope) => {
                     completed.push((operation.sink, Err(OperationError::Moved)));
                 }
                 // Built with the current routing: the leader decides whether it has all slots.
@@ -116,6 +126,8 @@ impl Router {
         }
         state.waiting = remaining;
         state.retry_at = None;
+
+        // The moved operations are older than those that wait in the new lane, so they go in front.
         for to in std::mem::take(&mut state.handover_targets) {
             let target = self.lane(to);
             let mut target_state = target.state.lock();
@@ -123,6 +135,10 @@ impl Router {
                 target_state.waiting.push_front(operation);
             }
             self.entered.notify_one();
+            debug_assert!(
+                target_state.awaited_handovers > 0 && target_state.route.is_none(),
+                "the new lane is stopped until the handover"
+            );
             target_state.awaited_handovers -= 1;
             target_state.retry_at = None;
             self.flow(&target, &mut target_state, completed);
@@ -131,6 +147,7 @@ impl Router {
             moved.is_empty(),
             "slots moved to a lane that is no handover target"
         );
+
         // Another change of the routing may have waited for this one.
         self.cluster.request_reroute();
     }

@@ -1,7 +1,16 @@
-//! The lane of a shard: the operations of this node for the shard, in order.
+//! The lane of a shard: the commands, queries and deliveries that this node sends to the shard's
+//! leader, in order. This file has the lane's state; the router decides when and where to send.
+//!
+//! An operation first *waits*. Once it is sent, it is *in flight*, and has a sequence number that the
+//! leader's answer repeats. The answer *settles* it: the operation is completed, or it has *failed*
+//! and must be sent again. Its *route* is the leader's node and epoch.
+//!
+//! For example, the leader answers 1, rejects 2 because it has lost its leadership, and never answers
+//! 3. Meanwhile 4 arrives. The lane drops its route, and sends nothing until 3 has settled or is
+//! retracted. Then it sends 2, 3 and 4 to the next leader, in this order.
 //!
 //! Owner of the state: the lane's mutex. Invariant: an operation is in exactly one of these states:
-//! waiting, in flight, failed (`undone`), completed.
+//! waiting, in flight, failed, completed.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -31,17 +40,23 @@ pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(25);
 /// The ids at the beginning of a command have at most this many bytes.
 const COMMAND_IDS_BYTES_MAX: usize = 1_024;
 
+/// The recipient of an operation's result.
 pub(super) enum Sink {
+    /// A submitted command, for which no task waits.
     Command {
         sink: Arc<dyn CommandSink>,
         context: RequestContext,
     },
+    /// A task that waits for the result.
     Call(oneshot::Sender<Result<Response, OperationError>>),
+    /// The fan-out, which has sent a delivery batch.
     Deliver(Arc<dyn DeliverSink>),
 }
 
+/// A request in a lane, through all of its attempts.
 pub(super) struct Operation {
     pub(super) payload: Payload,
+    /// `None` for a delivery batch, which never expires and is not rejected for overload.
     pub(super) deadline: Option<Instant>,
     pub(super) sink: Sink,
     pub(super) scope: OperationScope,
@@ -84,8 +99,8 @@ impl Operation {
             && matches!(&self.sink, Sink::Call(caller) if caller.is_closed())
     }
 
-    /// Completes the operation after an attempt that the leader has not executed. That `error` would
-    /// mislead the caller of a command whose earlier attempt may have been applied.
+    /// Completes the operation with `error`, after an attempt that the leader has not executed. If an
+    /// earlier attempt of a command may have been applied, the error is `OutcomeUnknown` instead.
     pub(super) fn not_executed(self, shard: ShardId, error: OperationError) -> CompletedOperation {
         if self.may_be_applied && matches!(self.payload, Payload::Command(_)) {
             let unknown = OperationError::OutcomeUnknown { shard: shard.0 };
@@ -107,9 +122,12 @@ impl Operation {
         }
     }
 
-    /// Whether it is a command with this encoded user id among its first fields. All commands of
-    /// the user have it there.
-    pub(super) fn names(&self, encoded_id: &[u8]) -> bool {
+    /// Whether it is a command that may be from or about the user with this encoded id.
+    ///
+    /// The lane has only encoded commands, so it searches their first bytes, where each command of a
+    /// user has that id. Other bytes, such as a message's text, can match too. That is harmless:
+    /// `Router::settled` then waits for one more command.
+    pub(super) fn may_name_user(&self, encoded_id: &[u8]) -> bool {
         match &self.payload {
             Payload::Command(command) => {
                 let first = &command[..command.len().min(COMMAND_IDS_BYTES_MAX)];
@@ -132,8 +150,9 @@ pub(super) enum OperationScope {
     Meta,
 }
 
+/// The operations of a lane, and what it knows about the shard's leader.
 pub(super) struct LaneState {
-    /// The route for new operations; `None` while the lane recovers.
+    /// The route for new operations; `None` after a failure, until the router has chosen the next one.
     pub(super) route: Option<Route>,
     /// The route of the operations in flight.
     pub(super) sent_to: Option<Route>,
@@ -142,21 +161,26 @@ pub(super) struct LaneState {
     /// The last route whose node answered that it does not lead.
     pub(super) not_leader: Option<Route>,
     /// Sequence number of `in_flight[0]`.
-    pub(super) first: u64,
+    pub(super) first_sequence: u64,
+    /// The sent operations, by sequence number. A settled one leaves `None`, so that later ones keep
+    /// their positions.
     pub(super) in_flight: VecDeque<Option<Operation>>,
     /// Number of operations in flight that have not settled.
     pub(super) unsettled: usize,
     /// Failed operations with their sequence numbers, to be sent again.
-    pub(super) undone: Vec<(u64, Operation)>,
+    pub(super) failed: Vec<(u64, Operation)>,
+    /// The operations that will be sent next, in order.
     pub(super) waiting: VecDeque<Operation>,
     /// Number of replicas tried since the last route. Selects the next one.
     pub(super) attempts: usize,
+    /// The lane chooses no new route before this time.
     pub(super) retry_at: Option<Instant>,
     /// Lanes that get operations from this one once nothing is in flight.
     pub(super) handover_targets: Vec<ShardId>,
     /// Number of lanes that still have to hand over operations to this one. Until then it sends
     /// none.
     pub(super) awaited_handovers: usize,
+    /// Rejects new operations while the shard is overloaded or does not answer.
     pub(super) breaker: Breaker,
 }
 
@@ -170,10 +194,10 @@ impl LaneState {
             sent_to: None,
             hint: None,
             not_leader: None,
-            first: rand::random::<u64>() >> 1,
+            first_sequence: rand::random::<u64>() >> 1,
             in_flight: VecDeque::new(),
             unsettled: 0,
-            undone: Vec::new(),
+            failed: Vec::new(),
             waiting: VecDeque::new(),
             attempts: 0,
             retry_at: None,
@@ -185,29 +209,35 @@ impl LaneState {
 
     /// Number of operations that have not completed.
     pub(super) fn len(&self) -> usize {
-        self.unsettled + self.undone.len() + self.waiting.len()
+        self.unsettled + self.failed.len() + self.waiting.len()
     }
 
     /// The operations that have not completed.
     pub(super) fn operations(&mut self) -> impl Iterator<Item = &mut Operation> {
         let in_flight = self.in_flight.iter_mut().flatten();
-        let undone = self.undone.iter_mut().map(|(_, operation)| operation);
-        in_flight.chain(undone).chain(&mut self.waiting)
+        let failed = self.failed.iter_mut().map(|(_, operation)| operation);
+        in_flight.chain(failed).chain(&mut self.waiting)
     }
 
     /// Number of operations in memory: those of [`Self::len`], and completed ones behind an earlier
     /// one in flight.
     pub(super) fn retained(&self) -> usize {
-        self.in_flight.len() + self.undone.len() + self.waiting.len()
+        self.in_flight.len() + self.failed.len() + self.waiting.len()
     }
 
     /// Once nothing is in flight, puts the failed operations in front of the waiting ones, in
     /// order.
-    pub(super) fn line_up(&mut self) {
-        self.first += self.in_flight.len() as u64;
+    pub(super) fn requeue_failed(&mut self) {
+        debug_assert!(
+            self.unsettled == 0 && self.in_flight.iter().all(Option::is_none),
+            "failed operations are resent only when all others have settled"
+        );
+        self.first_sequence += self.in_flight.len() as u64;
         self.in_flight.clear();
-        self.undone.sort_by_key(|(sequence, _)| *sequence);
-        while let Some((_, operation)) = self.undone.pop() {
+
+        // Answers arrive in any order.
+        self.failed.sort_by_key(|(sequence, _)| *sequence);
+        while let Some((_, operation)) = self.failed.pop() {
             self.waiting.push_front(operation);
         }
     }
@@ -216,7 +246,37 @@ impl LaneState {
     pub(super) fn advance(&mut self) {
         while self.in_flight.front().is_some_and(Option::is_none) {
             self.in_flight.pop_front();
-            self.first += 1;
+            self.first_sequence += 1;
+        }
+        debug_assert!(
+            self.unsettled <= self.in_flight.len()
+                && (self.unsettled == 0) == self.in_flight.is_empty(),
+            "`unsettled` counts the operations in flight"
+        );
+    }
+
+    /// Drops the route, because its node has not accepted an operation or does not know the outcome.
+    /// `hint` is the leader that the node has named.
+    fn drop_route(&mut self, hint: Option<Route>) {
+        // A hint to the same route contains no new information.
+        let hint = hint.filter(|hint| Some(*hint) != self.sent_to);
+        match self.sent_to {
+            // A node that was only asked whether it leads has not denied it, and may still be
+            // the hint.
+            Some(route) if route.epoch == LeaderEpoch::ANY => {
+                self.not_leader = self
+                    .not_leader
+                    .filter(|not_leader| Some(*not_leader) != hint);
+            }
+            route => self.not_leader = route,
+        }
+
+        // Only the first failure on a route sets the delay. With a hint, the lane retries at once.
+        if self.route.take().is_some() {
+            self.retry_at = hint.is_none().then(|| Instant::now() + RETRY_INTERVAL);
+        }
+        if hint.is_some() {
+            self.hint = hint;
         }
     }
 }
@@ -250,6 +310,8 @@ pub(super) fn acquire_share(
     Ok(Some(lane_share))
 }
 
+/// Handles the result of the attempt with this sequence number: adds its operation to `completed`, or
+/// keeps it for another attempt.
 pub(super) fn settle_one(
     shard: ShardId,
     state: &mut LaneState,
@@ -258,7 +320,7 @@ pub(super) fn settle_one(
     completed: &mut CompletedOperations,
 ) {
     // Ignore the answer to an attempt that was already abandoned.
-    let Some(index) = sequence.checked_sub(state.first) else {
+    let Some(index) = sequence.checked_sub(state.first_sequence) else {
         return;
     };
     let Some(slot) = state.in_flight.get_mut(index as usize) else {
@@ -268,6 +330,7 @@ pub(super) fn settle_one(
         return;
     };
     state.unsettled -= 1;
+
     operation.may_be_applied |= matches!(settled, Err(AttemptError::Unknown));
     match settled {
         Ok(Response::Reply(Reply::ReadOnly)) => {
@@ -277,6 +340,7 @@ pub(super) fn settle_one(
             };
             completed.push(operation.not_executed(shard, error));
         }
+        // The shard has seen the command's number before, and no longer has the first reply.
         Ok(Response::Reply(Reply::Skipped)) => {
             let error = OperationError::OutcomeUnknown { shard: shard.0 };
             completed.push((operation.sink, Err(error)));
@@ -294,59 +358,53 @@ pub(super) fn settle_one(
         Err(AttemptError::Failed(problem)) => {
             completed.push((operation.sink, Err(OperationError::Internal(problem))))
         }
+        // Its slots may be in several shards now, so only the caller can divide the operation.
         Err(AttemptError::Moved) if matches!(operation.scope, OperationScope::Slots { .. }) => {
             completed.push((operation.sink, Err(OperationError::Moved)));
         }
         // Retry after a delay: this node does not know the new shard yet, or the leader is
         // overloaded.
         Err(AttemptError::Moved | AttemptError::Overloaded { .. }) => {
-            state.undone.push((sequence, operation));
+            state.failed.push((sequence, operation));
             state.route = None;
             state.retry_at = Some(Instant::now() + RETRY_INTERVAL);
         }
-        Err(error @ (AttemptError::Retry(_) | AttemptError::Unknown)) => {
-            state.undone.push((sequence, operation));
-            let hint = match error {
-                // A hint to the same route contains no new information.
-                AttemptError::Retry(hint) => hint.filter(|hint| Some(*hint) != state.sent_to),
-                _ => None,
-            };
-            match state.sent_to {
-                // A node that was only asked whether it leads has not denied it, and may still be
-                // the hint.
-                Some(route) if route.epoch == LeaderEpoch::ANY => {
-                    state.not_leader = state
-                        .not_leader
-                        .filter(|not_leader| Some(*not_leader) != hint);
-                }
-                route => state.not_leader = route,
-            }
-            if state.route.take().is_some() {
-                state.retry_at = hint.is_none().then(|| Instant::now() + RETRY_INTERVAL);
-            }
-            if hint.is_some() {
-                state.hint = hint;
-            }
+        Err(AttemptError::Retry(hint)) => {
+            state.failed.push((sequence, operation));
+            state.drop_route(hint);
+        }
+        Err(AttemptError::Unknown) => {
+            state.failed.push((sequence, operation));
+            state.drop_route(None);
         }
     }
+
     state.advance();
 }
 
 /// Marks all operations in flight as failed, so that they are sent again. Their outcomes are
 /// unknown.
 pub(super) fn retract(state: &mut LaneState) {
-    let first = state.first;
-    state.first += state.in_flight.len() as u64;
+    debug_assert_eq!(
+        state.in_flight.iter().flatten().count(),
+        state.unsettled,
+        "`unsettled` counts the operations in flight"
+    );
+
+    // The sequence numbers are not used again, so late answers match no operation.
+    let first = state.first_sequence;
+    state.first_sequence += state.in_flight.len() as u64;
     for (index, slot) in state.in_flight.drain(..).enumerate() {
         if let Some(mut operation) = slot {
             operation.may_be_applied = true;
-            state.undone.push((first + index as u64, operation));
+            state.failed.push((first + index as u64, operation));
         }
     }
     state.unsettled = 0;
     state.route = None;
 }
 
+/// Completes all operations whose deadline has passed.
 pub(super) fn expire_all(
     shard: ShardId,
     state: &mut LaneState,
@@ -356,6 +414,7 @@ pub(super) fn expire_all(
     let expired =
         |operation: &Operation| operation.deadline.is_some_and(|deadline| deadline <= now);
     let error = || Err(OperationError::DeadlineExceeded { shard: shard.0 });
+
     for slot in &mut state.in_flight {
         if slot.as_ref().is_some_and(expired)
             && let Some(operation) = slot.take()
@@ -365,12 +424,14 @@ pub(super) fn expire_all(
         }
     }
     state.advance();
+
     for (_, operation) in state
-        .undone
+        .failed
         .extract_if(.., |(_, operation)| expired(operation))
     {
         completed.push((operation.sink, error()));
     }
+
     let mut remaining = VecDeque::with_capacity(state.waiting.len());
     for operation in state.waiting.drain(..) {
         if expired(&operation) {
@@ -382,6 +443,8 @@ pub(super) fn expire_all(
     state.waiting = remaining;
 }
 
+/// Passes results to their sinks. The caller must not hold a lane's lock, because a sink may submit
+/// the next operation.
 pub(super) fn finish(completed: CompletedOperations) {
     for (sink, result) in completed {
         match sink {

@@ -39,6 +39,11 @@ impl Numbering {
             OperationScope::Meta => Slot(0),
             OperationScope::Slot(_) | OperationScope::Slots { .. } => return None,
         };
+
+        debug_assert!(
+            operation.id.is_some() || !operation.may_be_applied,
+            "a resent command keeps the id of its first attempt"
+        );
         let attempt = CommandAttempt {
             id: *operation.id.get_or_insert_with(|| self.next_id(command)),
             slot,

@@ -125,6 +125,7 @@ impl SendLimit {
         let Some(limit) = &mut self.limit else {
             return Ok(());
         };
+
         let sends_max = limit.sends_max.max(SENDS_IN_FLIGHT_MIN as f64);
         let sends_max = match priority {
             SendPriority::Low => sends_max * LOW_PRIORITY_SHARE,
@@ -170,9 +171,11 @@ impl SendLimit {
             self.last_unqueued = (now, latency);
         }
         self.unqueued_latency = self.unqueued_latency.min(latency);
+
         self.period.answers = self.period.answers.saturating_add(1);
         self.period.latency_min = self.period.latency_min.min(latency);
         self.period.had_queue |= start.found_queue;
+
         // Rejections alone must not keep a limit: bursts exceed their mean rate on an idle shard, too.
         let wait_max = self.allowed_latency().saturating_sub(self.unqueued_latency);
         let has_waited = latency >= self.unqueued_latency + wait_max.mul_f64(WAITED_SHARE);
@@ -181,6 +184,7 @@ impl SendLimit {
             Some(limit) if now >= limit.waited_at + CALM_TIME => self.limit = None,
             _ => {}
         }
+
         if now >= self.period.began_at + PERIOD && !self.latency_target.is_zero() {
             self.end_period(now);
         }
@@ -202,6 +206,8 @@ impl SendLimit {
         } else {
             0
         };
+
+        // Little's law: the rate of answers, times the allowed latency.
         let sends_max = f64::from(period.answers) * allowed.div_duration_f64(now - period.began_at);
         if let Some(limit) = &mut self.limit {
             // Answers come in batches, so the rate of one period is noisy.

@@ -63,7 +63,7 @@ fn messages_of_a_second_become_one_command() {
         buffer.runs_of(&user(2)).eq([run.number]),
         "a query must wait for it"
     );
-    buffer.ended(run.number, true);
+    buffer.on_run_outcome(run.number, true);
     assert!(buffer.by_user.is_empty() && buffer.due_at().is_none());
 }
 
@@ -93,7 +93,8 @@ fn shard_that_is_behind_releases_little_at_a_time_and_opens_no_run() {
         (runs.len(), buffer.due_at()),
         (RELEASED_USERS_MAX.div_ceil(100), None)
     );
-    runs.iter().for_each(|run| buffer.ended(run.number, true));
+    runs.iter()
+        .for_each(|run| buffer.on_run_outcome(run.number, true));
     assert!(buffer.due_at().is_some());
     assert!(buffer.takes(message("g99", 2, 100), late));
     assert!(!buffer.takes(message("new", 1, 100), late));

@@ -1,9 +1,10 @@
 //! The fan-out: delivers entries of conversations led by this node to the inboxes of the members,
 //! on any node.
 //!
-//! The outbox in the shard's state is the truth; this worker empties it. Shards led here notify it
-//! about new entries, and it reads the outbox once when this node becomes leader. Decisions are in
-//! [`state`], the encoding in [`batch`].
+//! The *outbox* in a shard's state lists the conversations with undelivered entries, and survives a
+//! crash. This worker empties it, in *rounds* that send one batch to each shard of recipients. Shards led
+//! here notify it about new entries, and it reads the outbox once when this node becomes leader.
+//! Decisions are in [`state`], the encoding in [`batch`].
 
 pub mod batch;
 pub mod state;
@@ -124,11 +125,13 @@ impl Fanout {
             observer.stored(shard, &mut conversations);
         }
         self.live_usage.count_stored(entries.len());
+
         let mut state = self.state.lock();
         let mut has_dispatched = false;
         for ((conversation, seq, record), live) in entries.iter().zip(live) {
             has_dispatched |= state.stored(shard, conversation, *seq, record, live, self);
         }
+
         // Only a round repeats a read that has failed.
         let needs_round = has_dispatched || state.has_work();
         self.start_readers(state);
@@ -249,6 +252,7 @@ impl Fanout {
 
     /// Runs delivery rounds until the node stops.
     pub async fn run(self: Arc<Self>) {
+        // Sends the collected batches: at once on a quiet node, and at intervals under load.
         let rounds = async {
             let mut long = Deferral::new(self.deferral_interval);
             let mut short = Deferral::new(self.deferral_interval / SHORT_INTERVAL_DIVISOR);
@@ -270,12 +274,16 @@ impl Fanout {
                 self.send_batches(FanoutState::batches);
             }
         };
+
+        // Sends a batch that has missed its round, as soon as its destination has answered the last one.
         let overdue = async {
             loop {
                 self.overdue.notified().await;
                 self.send_batches(FanoutState::overdue_batches);
             }
         };
+
+        // Records in the outboxes what is delivered, so that a new leader does not repeat it.
         let advances = async {
             let pace = Deferral::new(self.deferral_interval);
             loop {
@@ -287,6 +295,8 @@ impl Fanout {
                 self.check_buffered();
             }
         };
+
+        // Finds the conversations whose backlog keeps growing, so that all nodes throttle their sends.
         let ticks = async {
             loop {
                 self.queued.notified().await;
@@ -300,6 +310,7 @@ impl Fanout {
                 self.router.throttles.announce(&self.cluster, &throttled);
             }
         };
+
         tokio::join!(rounds, overdue, advances, ticks);
     }
 
@@ -457,6 +468,7 @@ impl Source for Fanout {
     }
 }
 
+/// Receives the answer to a batch, and keeps the batch to send it again.
 #[derive(Clone)]
 struct Sink {
     fanout: Weak<Fanout>,

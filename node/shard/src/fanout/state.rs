@@ -5,6 +5,11 @@
 //! A [`Read`] runs without the mutex, and each conversation has at most one. Heavy conversations
 //! also lag while the `window` is full, and a lasting `overload` throttles them.
 //!
+//! An entry is *dispatched* once it is in the batches for its recipients' shards, the *destinations*.
+//! It is *accepted* when all of them have answered, and *delivered* when all have applied it. The
+//! *head* is the last stored entry. A conversation *lags* while its head is not dispatched. It is
+//! *heavy* if it has many recipients, or many deliveries that are not accepted.
+//!
 //! Owner of the state: [`FanoutState`], under the mutex of the fan-out. Invariants for each
 //! conversation: delivered ≤ accepted ≤ dispatched ≤ head; entries go to a destination in the order of their
 //! seq. A destination has at most one batch in flight, and keeps that order for each user (see
@@ -45,10 +50,11 @@ const ARRIVAL_MS: i64 = 100;
 /// A full cache of recipients evicts one part in this many.
 const EVICTED_PARTS: usize = 16;
 
-/// How far the dispatched entries of a conversation have passed a step.
+/// How far the dispatched entries of a conversation are accepted, or delivered.
 struct Progress {
+    /// All entries through this one have passed the step.
     through: Seq,
-    /// For each later entry: the number of its items that have not.
+    /// For each later entry: the number of its deliveries that have not passed it.
     outstanding: VecDeque<usize>,
 }
 
@@ -158,6 +164,7 @@ impl Conversation {
     }
 }
 
+/// The entry to which a delivery in a batch belongs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct ItemRef {
     conversation: ConversationId,
@@ -174,7 +181,9 @@ struct OutboxRecovery {
 /// What an entry waits for when it cannot be dispatched.
 #[derive(PartialEq)]
 enum Wait {
+    /// The next round of batches: a batch is full, or the read has failed.
     Round,
+    /// Its turn among the heavy conversations.
     Turn,
 }
 
@@ -192,9 +201,9 @@ pub struct FanoutState {
     lagging: VecDeque<ConversationId>,
     /// Those that wait for the next round, mostly because a batch is full.
     blocked: Vec<ConversationId>,
-    /// Has those that wait for their turn.
+    /// Limits the deliveries of heavy conversations, and has those that wait for their turn.
     window: Window,
-    /// All of these and those with a [`Read`], with the tick at which they began to lag.
+    /// The conversations in the three queues above or with a [`Read`], and the tick since which they lag.
     lagging_since: HashMap<ConversationId, u64>,
     overload: Overload,
     readers: usize,
@@ -262,6 +271,7 @@ impl FanoutState {
         self.leader_of.insert(shard);
         // No round may follow: a reroute has dropped the full batches that blocked them.
         self.unblock();
+
         let mut all: Vec<(ConversationId, Seq, Seq)> = undelivered
             .into_iter()
             .map(|(conversation, delivered, head)| {
@@ -278,11 +288,12 @@ impl FanoutState {
         // For conversations that a split has moved away, a missing outbox does not mean that
         // everything is delivered.
         all.retain(|(conversation, _, _)| slots.contains(conversation.slot()));
+
         for (conversation, delivered, head) in all {
             self.generation += 1;
             let state = Conversation::new(shard, self.generation, delivered, head);
             self.conversations.insert(conversation.clone(), state);
-            self.list_lagging(&conversation);
+            self.mark_lagging(&conversation);
         }
     }
 
@@ -326,8 +337,9 @@ impl FanoutState {
         if !self.leader_of.contains(&shard) {
             return false;
         }
+
         let generation = &mut self.generation;
-        let mut known_here = || {
+        let mut new_state = || {
             *generation += 1;
             let before = Seq(seq.0 - 1);
             Conversation::new(shard, *generation, before, before)
@@ -336,14 +348,14 @@ impl FanoutState {
             Entry::Vacant(_) => {
                 // The id may be a slice of a log entry, which the cache must not keep.
                 let id = ConversationId::copied(id.as_str()).unwrap_or_else(|_| id.clone());
-                self.conversations.entry(id).or_insert(known_here())
+                self.conversations.entry(id).or_insert(new_state())
             }
             Entry::Occupied(occupied) => {
                 let conversation = occupied.into_mut();
                 if conversation.shard != shard {
                     // The conversation belonged to another shard, and its outbox was empty when it
                     // moved.
-                    *conversation = known_here();
+                    *conversation = new_state();
                 }
                 conversation
             }
@@ -351,6 +363,8 @@ impl FanoutState {
         if seq <= conversation.head {
             return false; // already read from the outbox
         }
+
+        // The usual case needs no read: all earlier entries are dispatched, and the recipients are cached.
         let next_in_line =
             conversation.dispatched.0 + 1 == seq.0 && conversation.head == conversation.dispatched;
         conversation.add_entry(seq, record.at, live);
@@ -364,7 +378,8 @@ impl FanoutState {
                 return true;
             }
         }
-        self.list_lagging(id);
+
+        self.mark_lagging(id);
         false
     }
 
@@ -379,7 +394,7 @@ impl FanoutState {
         self.destinations
             .values()
             .filter(|destination| destination.is_available())
-            .flat_map(|destination| destination.under_way.iter().chain([&destination.collected]))
+            .flat_map(|destination| destination.in_flight.iter().chain([&destination.collected]))
             .map(|batch| batch.heavy_deliveries)
             .sum()
     }
@@ -393,17 +408,18 @@ impl FanoutState {
         prepared: Prepared,
         turn: Option<&Turn>,
     ) -> Result<(), Wait> {
-        let Prepared {
-            recipients,
-            message,
-            concealed,
-            traits,
-        } = prepared;
+        let recipients = &prepared.recipients;
         let mut shards = recipients.shards.iter().map(|(shard, ..)| *shard);
         let full_destination = shards.find(|shard| self.is_full(shard));
         let Some(conversation) = self.conversations.get_mut(id) else {
             return Ok(());
         };
+        debug_assert!(
+            seq == conversation.dispatched.next() && seq <= conversation.head,
+            "the entries of a conversation are dispatched once and in order"
+        );
+
+        // Keep what the read has found, also if the entry must wait.
         if conversation.recipients.is_none() {
             self.cached_bytes += recipients.cached_bytes();
         }
@@ -418,12 +434,43 @@ impl FanoutState {
             (since, live) if *since <= seq => live.clone(),
             _ => LiveRecipients::default(),
         };
+
         if full_destination.is_some() {
             return Err(Wait::Round);
         }
         if is_heavy && turn.is_none() && !self.window.is_open(self.heavy_deliveries()) {
             return Err(Wait::Turn);
         }
+
+        let item = ItemRef {
+            conversation: id.clone(),
+            generation,
+            seq,
+        };
+        let items = self.add_to_batches(&item, record, &prepared, &live, is_heavy);
+        self.advance(id, generation, |conversation| {
+            conversation.dispatched = seq;
+            conversation.accepted.outstanding.push_back(items);
+            conversation.delivered.outstanding.push_back(items);
+        });
+        Ok(())
+    }
+
+    /// Adds the deliveries of an entry to the open batch of each destination, and returns their number.
+    fn add_to_batches(
+        &mut self,
+        item: &ItemRef,
+        record: &MessageRecord,
+        prepared: &Prepared,
+        live: &LiveRecipients,
+        is_heavy: bool,
+    ) -> usize {
+        let Prepared {
+            recipients,
+            message,
+            concealed,
+            traits,
+        } = prepared;
         let mut items = 0;
         for (shard, users, leaving) in &recipients.shards {
             let destination = self.destinations.entry(*shard).or_default();
@@ -433,33 +480,32 @@ impl FanoutState {
             let mut add = |message: &[u8], users: &[UserId], leaving: &[UserId]| {
                 let here = traits.among(users);
                 let entry = DeliverRef {
-                    conversation: id,
-                    seq,
+                    conversation: &item.conversation,
+                    seq: item.seq,
                     at: record.at,
                     sender: &record.sender,
                     countable: record.countable,
-                    delivery_info: here.as_ref().unwrap_or(&traits),
+                    delivery_info: here.as_ref().unwrap_or(traits),
                     users,
                     leaving,
                 };
                 destination
                     .writer
-                    .add(message, &live, |buffer| entry.encode(buffer));
-                destination.collected.items.push(ItemRef {
-                    conversation: id.clone(),
-                    generation,
-                    seq,
-                });
+                    .add(message, live, |buffer| entry.encode(buffer));
+                destination.collected.items.push(item.clone());
                 items += 1;
             };
+
             if concealed.is_empty() {
                 add(&message[..], &users[..], &leaving[..]);
                 continue;
             }
-            // The users' shard pushes one form of the entry for each delivery.
+
+            // Some users may not see the members whom the entry names, and get another form of it.
+            // A delivery has only one form, so each form needs its own.
             let mut forms: BTreeMap<&Bytes, Vec<UserId>> = BTreeMap::new();
             for user in users {
-                let form = concealed.get(user).unwrap_or(&message);
+                let form = concealed.get(user).unwrap_or(message);
                 forms.entry(form).or_default().push(user.clone());
             }
             for (form, users) in forms {
@@ -468,12 +514,7 @@ impl FanoutState {
                 add(&form[..], &users[..], &leaving_here[..]);
             }
         }
-        self.advance(id, generation, |conversation| {
-            conversation.dispatched = seq;
-            conversation.accepted.outstanding.push_back(items);
-            conversation.delivered.outstanding.push_back(items);
-        });
-        Ok(())
+        items
     }
 
     /// Lets the blocked conversations try again, after batches were taken.
@@ -596,7 +637,7 @@ impl FanoutState {
         else {
             return destination.repeat(&self.overload);
         };
-        let batch = destination.under_way.take()?;
+        let batch = destination.in_flight.take()?;
         self.overload.is_busy |=
             self.is_full(&to) || (batch.heavy_deliveries > 0 && self.window.is_limiting(used));
         if !batch.is_stuck {
@@ -630,6 +671,14 @@ impl FanoutState {
             return;
         };
         change(conversation);
+        debug_assert!(
+            [&conversation.accepted, &conversation.delivered]
+                .iter()
+                .all(|step| step.through.0 + step.outstanding.len() as u64
+                    == conversation.dispatched.0),
+            "each dispatched entry is counted until it is accepted and delivered"
+        );
+
         conversation.accepted.advance();
         if conversation.delivered.advance() {
             self.advanced
@@ -702,11 +751,11 @@ impl FanoutState {
     pub fn has_work(&self) -> bool {
         !self.blocked.is_empty()
             || self.destinations.values().any(|destination| {
-                destination.under_way.is_none() && destination.writer.items() > 0
+                destination.in_flight.is_none() && destination.writer.items() > 0
             })
     }
 
-    fn list_lagging(&mut self, id: &ConversationId) {
+    fn mark_lagging(&mut self, id: &ConversationId) {
         // The caller's id may be a slice of a log entry.
         if let Some((id, _)) = self.conversations.get_key_value(id)
             && let Entry::Vacant(vacant) = self.lagging_since.entry(id.clone())
@@ -724,7 +773,7 @@ impl FanoutState {
         })
     }
 
-    /// Puts a listed conversation into the queue for what it needs next, or ends its listing.
+    /// Puts a lagging conversation into the queue for what it needs next, or notes that it has caught up.
     fn enqueue(&mut self, id: ConversationId) {
         let lags = |known: &Conversation| known.dispatched < known.head;
         match self.readable(&id) {

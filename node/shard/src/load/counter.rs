@@ -59,6 +59,7 @@ impl LoadCounter {
         let (commands, bytes) = (1, bytes as u64);
         let (counts, period) = (Counts { commands, bytes }, &mut self.current);
         period.all += counts;
+
         let (slot, conversation) = match command {
             Command::Deliver(Deliver {
                 conversation,
@@ -72,7 +73,8 @@ impl LoadCounter {
                 users,
                 ..
             }) => {
-                // The recipients take turns, so that a large group needs only one hash.
+                // Each delivery counts for the slot of one recipient, in turn. Otherwise a large group
+                // would need a hash for each member.
                 let turn = (seq.0 as usize).checked_rem(users.len());
                 // A split can divide deliveries, so they must not count with the commands that it
                 // cannot divide.
@@ -84,6 +86,7 @@ impl LoadCounter {
             }
             _ => (command.slot(), command.conversation()),
         };
+
         if let Some(slot) = slot {
             *self.slots.entry(slot).or_default() += counts;
         }
@@ -146,6 +149,7 @@ pub fn combine(parts: Vec<ShardLoad>) -> Vec<ShardLoad> {
         sum.conversations.extend(part.conversations);
         sum.senders.extend(part.senders);
     }
+
     let mut shards: Vec<ShardLoad> = sums.into_values().collect();
     shards.sort_by(|a, b| b.commands_per_s.total_cmp(&a.commands_per_s));
     for (rank, shard) in shards.iter_mut().enumerate() {
@@ -162,6 +166,7 @@ pub fn combine(parts: Vec<ShardLoad>) -> Vec<ShardLoad> {
                 bytes_per_s,
             });
         }
+
         let all = senders.into_iter();
         let all = all.map(|of| (of.user_id, (of.commands_per_s, of.bytes_per_s)));
         for (user_id, (commands_per_s, bytes_per_s)) in busiest(all) {

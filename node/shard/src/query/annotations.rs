@@ -34,6 +34,7 @@ impl Answerable for ClientRead<v1::ListReactionsRequest> {
             // The records of a deleted message may still exist.
             return Ok(v1::ListReactionsResponse::default());
         }
+
         let PageRequest { after, limit } = self.page()?;
         let page = read::reactions_page(view, &conversation, seq, &reaction, after.as_ref(), limit);
         let users = page.items.iter().map(|annotation| v1::ReactionUser {
@@ -89,6 +90,8 @@ impl Answerable for query::Receipts {
             // Followers have no read positions, and may be too many to count.
             return Err(CommandError::NotAGroup.into());
         }
+
+        // Without a seq, the counts are for the last entry.
         let seq = match self.seq {
             Seq(0) => {
                 let summary = read::conversation(view, conversation);
@@ -96,12 +99,15 @@ impl Answerable for query::Receipts {
             }
             seq => seq,
         };
+
         let PageRequest { after, limit } = self.page.clone();
         let blocks_reader = |user: &UserId| {
             self.blockers
                 .as_ref()
                 .is_none_or(|all| all.binary_search(user).is_ok())
         };
+
+        // The counts cover all members, so the loop continues after the page is full.
         let mut answer = v1::ListReceiptsResponse::default();
         let (mut last, mut more) = (None, false);
         for user in all_members(view, conversation) {
@@ -115,6 +121,7 @@ impl Answerable for query::Receipts {
             };
             answer.member_count += 1;
             answer.read_count += u32::from(read_seq >= seq);
+
             if after.as_ref().is_some_and(|after| user <= *after) {
                 continue;
             }
@@ -129,6 +136,7 @@ impl Answerable for query::Receipts {
             });
             last = Some(user);
         }
+
         answer.next_page_token = RECEIPTS.after(last.as_ref().filter(|_| more));
         Ok(answer)
     }

@@ -28,6 +28,8 @@ impl Answerable for ClientRead<v1::ListBansRequest> {
             banned_until_ms: end_ms(banned_until),
             muted_until_ms: end_ms(muted_until),
         };
+
+        // A room keeps its bans and mutes in its member records, and a group in its departures.
         let mut page = if keys.head().get(view).is_some_and(|head| head.is_room) {
             let members = keys.members().after(after.as_ref());
             members.page(view, limit, |entry| {
@@ -44,7 +46,8 @@ impl Answerable for ClientRead<v1::ListBansRequest> {
                 ban(user, record.was_removed, until, record.muted_until)
             })
         };
-        // Only now, so that the size of the page limits the reads.
+
+        // Filter after the page is read, so that its size limits the reads. It may become empty.
         page.items
             .retain(|ban| ban.removed || ban.muted_until_ms > 0);
         Ok(v1::ListBansResponse {

@@ -18,13 +18,14 @@ impl Answerable for query::Conversation {
         let mut invite_code = None;
         let reader = Reader::new(view, id, &self.user, now());
         if id.is_thread() {
-            // It needs no creation, and has no invitations.
+            // A thread needs no creation, and has no invitations.
             let summary = reader.timeline()?.summary();
             return Ok(v1::Conversation {
                 root: shown::root(&reader),
                 ..conversation(&summary.ok_or(CommandError::ConversationNotFound)?)
             });
         }
+
         let access = reader.access();
         if self.with_invitations
             && let Some(invited) = messages::for_invitee(view, id, &self.user)
@@ -36,15 +37,18 @@ impl Answerable for query::Conversation {
             inviter_id = invited.inviter_id;
         }
         access?;
+
         if self.with_invitations {
             let may_add = |_: &_| consent::check_may_add(view, id, &self.user).is_ok();
             invite_code = read::invite_code(view, id).filter(may_add);
         }
         let summary = read::conversation(view, id).ok_or(CommandError::ConversationNotFound)?;
-        // A code opens all customers' conversations of a team, and ends only with its creator's right.
+        // Only its creator sees the code of a support team. It opens the conversations of all
+        // customers, and stays valid as long as its creator has the right to add members.
         let invite_code = invite_code.filter(|known| {
             summary.kind != ConversationKind::SupportTeam || known.creator == self.user
         });
+
         Ok(v1::Conversation {
             support: read::support(view, id).map(|record| Box::new(support(&record))),
             inviter_id,

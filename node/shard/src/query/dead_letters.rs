@@ -22,6 +22,7 @@ impl Answerable for query::DeadLetters {
         let mut more = letters.len() > self.limit;
         let mut page = Page::EMPTY;
         let mut bytes = 0;
+
         let is_wanted = |letter: &DeadLetter| self.only.as_ref().is_none_or(|id| letter.id == *id);
         for letter in letters.into_iter().take(self.limit).filter(is_wanted) {
             let event = dead_letter(view, &letter);
@@ -33,6 +34,7 @@ impl Answerable for query::DeadLetters {
             page.items.push(event);
             page.next = Some((letter.at, letter.id));
         }
+
         page.next = page.next.filter(|_| more);
         Ok(page)
     }

@@ -36,7 +36,8 @@ impl Answerable for query::Devices {
     }
 }
 
-/// The same for all readers at once: the asking node applies the blocks and the setting.
+/// Lists the devices of users for all readers at once. The asking node applies the blocks and
+/// `hides_presence` for each reader.
 impl Answerable for query::Presences {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let of_user = |user: &UserId| {

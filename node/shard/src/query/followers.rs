@@ -10,7 +10,8 @@ use carillon_routing::query::{self, AuthorAnswer, ClientRead};
 
 use crate::query::{Answerable, QueryError};
 
-/// Maximum number of requests that their count checks for blocks. All further ones count.
+/// Maximum number of follow requests that are checked for blocks when they are counted. All further
+/// ones count as not blocked.
 const CHECKED_REQUESTS_MAX: usize = 1_000;
 
 impl Answerable for query::Author {
@@ -26,18 +27,22 @@ impl Answerable for query::Author {
             Requested, Following;
             NotFollowing => v1::FollowState::Unspecified,
         });
+
+        // Only the author sees the number of requests, without those of blocked users.
         let mut request_count = 0;
         if self.reader == self.user && head.join_requests > 0 {
             let mut blocked = read::join_requests(view, &posts, None, CHECKED_REQUESTS_MAX).items;
             blocked.retain(|(user, _)| !is_listed(view, &self.user, user));
             request_count = head.join_requests.saturating_sub(blocked.len() as u32);
         }
+
         let follow_of = |user| read::follow_of(view, &posts, user);
         Ok(AuthorAnswer {
             author: v1::Author {
                 user_id: self.user.to_string(),
                 conversation_id: posts.as_str().to_owned(),
                 join_rule: join_rule.into(),
+                // The author is a member, too.
                 follower_count: head.member_count.saturating_sub(1),
                 following_count: counts.following,
                 request_count,

@@ -70,6 +70,7 @@ impl Answerable for query::InspectConversation {
                 hidden_through_seq: positions.hidden_through.0,
             }
         });
+
         let mut conversation = convert::conversation(&summary);
         conversation.announcement.clear();
         conversation.attributes.clear();

@@ -29,7 +29,7 @@ impl Answerable for query::Messages {
         } = self;
         let mut reader = Reader::new(view, conversation, user, now());
         let mut timeline = match reader.timeline() {
-            // A direct conversation and the posts of a user need no creation.
+            // A direct conversation and the posts of a user need no creation, so they are only empty.
             Err(CommandError::ConversationNotFound)
                 if conversation.is_posts() || Side::of(conversation, user).is_some() =>
             {
@@ -43,6 +43,7 @@ impl Answerable for query::Messages {
             }
             timeline => timeline?,
         };
+
         let mut page = v1::ListMessagesResponse {
             first_seq: timeline.first_seq().0,
             last_seq: timeline.last_seq().0,
@@ -54,6 +55,7 @@ impl Answerable for query::Messages {
             bytes: PAGE_BYTES_MAX as usize,
         };
         let min_seq = Seq(request.min_seq);
+
         let mut listed = |start| {
             let found = timeline.page(&PageQuery {
                 start,
@@ -65,6 +67,8 @@ impl Answerable for query::Messages {
             (page.covered_from, page.covered_to) = (from.0, to.0);
             (found.messages, found.next.map(|next| next.seq().0))
         };
+
+        // `next` is where the next page starts: a seq, or for changes a revision.
         let (records, next) = match &request.start {
             None => listed(PageStart::Before(Seq(u64::MAX))),
             Some(Start::BeforeSeq(seq)) => listed(PageStart::Before(Seq(*seq))),
@@ -86,20 +90,13 @@ impl Answerable for query::Messages {
                 let seqs = requested.seqs.iter().map(|seq| Seq(*seq));
                 let mut seqs = Vec::from_iter(seqs.filter(|seq| *seq >= min_seq));
                 let (records, passed) = timeline.select(&mut seqs, limit);
-                // Trimmed entries are the oldest ones.
-                let first_stored = records.first().map_or(Seq(u64::MAX), |(seq, _)| *seq);
-                let trimmed = seqs[..passed].iter().take_while(|seq| **seq < first_stored);
-                let removed = |seq: &Seq| {
-                    convert::removed_message(
-                        conversation.as_str(),
-                        *seq,
-                        deletion::Reason::Retention,
-                    )
-                };
-                page.messages.extend(trimmed.map(removed));
+                let first_stored = records.first().map(|(seq, _)| *seq);
+                let trimmed = trimmed_messages(conversation, &seqs[..passed], first_stored);
+                page.messages.extend(trimmed);
                 (records, seqs.get(passed).map(|seq| seq.0))
             }
         };
+
         page.messages.extend(
             records
                 .into_iter()
@@ -107,6 +104,21 @@ impl Answerable for query::Messages {
         );
         Ok((page, next))
     }
+}
+
+/// Placeholders for those of `seqs` that the retention has removed. It removes the oldest
+/// entries, so they are the ones before the first that is still stored.
+fn trimmed_messages(
+    conversation: &ConversationId,
+    seqs: &[Seq],
+    first_stored: Option<Seq>,
+) -> impl Iterator<Item = v1::Message> {
+    let end = first_stored.unwrap_or(Seq(u64::MAX));
+    seqs.iter()
+        .take_while(move |seq| **seq < end)
+        .map(move |seq| {
+            convert::removed_message(conversation.as_str(), *seq, deletion::Reason::Retention)
+        })
 }
 
 /// Answers for rows of a user's conversation list: each conversation, and its newest message of a
@@ -131,6 +143,7 @@ pub(super) fn previews(
             ..convert::message(id, seq, record)
         });
         answer.messages.push(message.unwrap_or_default());
+
         let about =
             match timeline {
                 Some(timeline) => timeline
@@ -217,6 +230,7 @@ impl Answerable for query::Changes {
             }
             None => (answer.revision, answer.is_gap) = (read::revision(view, conversation).0, true),
         }
+
         // Memberships are read after the messages, so a removed user gets no later change.
         let views = self
             .watchers

@@ -27,6 +27,8 @@ impl Answerable for query::MessagesBySender {
             next: page.next,
             ..Default::default()
         };
+
+        // The last page also names the other records about these users.
         if answer.next.is_none() {
             answer.record_owners =
                 read::record_owners(view, self.slot, &self.users, RECORD_OWNERS_MAX);

@@ -61,8 +61,8 @@ trait Answerable: TypedQuery {
     }
 }
 
-// These queries need more than the state. `execute` answers the first with its cache, and the shard's
-// leader answers the others.
+// These queries need more than the state, so they keep the default. `execute` answers the first with
+// its cache, and the shard's leader answers the others.
 impl Answerable for query::ConversationList {}
 impl Answerable for query::Offload {}
 impl Answerable for query::Rehydrate {}

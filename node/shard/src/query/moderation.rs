@@ -41,13 +41,14 @@ impl Answerable for query::ReportIds {
         } else {
             self.limit
         };
+
         let ids = read::report_ids(view, self.slots, state, self.after, checked_max);
         let last = ids
             .last()
             .filter(|_| has_filter && ids.len() == checked_max);
         let found = ids
             .iter()
-            .filter(|id| !has_filter || passes(view, filters, **id));
+            .filter(|id| !has_filter || matches_filters(view, filters, **id));
         Ok(Page {
             items: found.take(self.limit).copied().collect(),
             next: last.map(|id| id.number.0),
@@ -56,7 +57,7 @@ impl Answerable for query::ReportIds {
 }
 
 /// Whether a report passes the filters of a query.
-fn passes(view: &impl ReadView, query: &v1::ListReportsRequest, id: ReportId) -> bool {
+fn matches_filters(view: &impl ReadView, query: &v1::ListReportsRequest, id: ReportId) -> bool {
     let is = |wanted: &str, id: Option<&str>| wanted.is_empty() || id == Some(wanted);
     read::report(view, id).is_some_and(|report| {
         let (conversation, user) = (report.subject.conversation(), report.subject.user());

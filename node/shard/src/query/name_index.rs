@@ -36,10 +36,11 @@ impl Answerable for query::Names {
                 .found
                 .retain(|(_, (id, _))| Some(id) != request.exact.as_ref());
             Ok(answer(matches, |(id, record)| NameHit {
-                user: Some(brief(&id, record, now)),
+                user: Some(user_without_attributes(&id, record, now)),
                 ..NameHit::default()
             }))
         };
+
         match &request.index {
             NameIndex::Accounts => {
                 let matches = read::search_users(view, &search, &[UserList::Accounts], None);
@@ -77,7 +78,7 @@ impl Answerable for query::NamedUsers {
                 }
                 _ => return Err(QueryError::Malformed),
             };
-            found.extend(record.map(|record| brief(id, record, searcher.now)));
+            found.extend(record.map(|record| user_without_attributes(id, record, searcher.now)));
         }
         Ok(found)
     }
@@ -112,6 +113,7 @@ fn searcher(search: &query::NameSearch) -> Result<Searcher<'_>, QueryError> {
     })
 }
 
+/// The lists of searchable users. With `by_default`, users who have not chosen are searchable, too.
 fn profile_lists(tenant: Tenant<'_>, by_default: bool) -> Vec<UserList<'_>> {
     if by_default {
         vec![UserList::Searchable(tenant), UserList::Undecided(tenant)]
@@ -120,7 +122,7 @@ fn profile_lists(tenant: Tenant<'_>, by_default: bool) -> Vec<UserList<'_>> {
     }
 }
 
-fn brief(id: &UserId, mut record: UserRecord, now: TimestampMs) -> v1::User {
+fn user_without_attributes(id: &UserId, mut record: UserRecord, now: TimestampMs) -> v1::User {
     record.attributes.clear();
     convert::user(id, &record, now)
 }

@@ -32,8 +32,11 @@ impl Answerable for query::NotifiableMembers {
         let view = &MemoizingView::new(view);
         let devices = |user: &UserId| UserKeys::new(user).push_devices();
         view.prefetch(self.users.iter().map(|user| devices(user).to_vec()));
+
         let mut notified = self.users.clone();
         notified.retain(|user| view.get(&devices(user)).is_some());
+
+        // This fills the caches for the command that follows for these users.
         view.prefetch(
             notified
                 .iter()
@@ -66,6 +69,7 @@ fn notification(
     let kind = twin!(candidate.kind, NotificationKind => Kind {
         Message, Mention, Request, Support, Custom, JoinRequest,
     });
+
     let shown = |record: MessageRecord| {
         let known = previews.entry((query.conversation.clone(), candidate.seq));
         let known = known.or_insert_with(|| {
@@ -78,6 +82,7 @@ fn notification(
         known.clone()
     };
     let (text, attachment_kind) = source.message.map(shown).unwrap_or_default();
+
     let sender_id = candidate.sender.map(|sender| sender.as_str().to_owned());
     v1::Notification {
         kind: kind.into(),

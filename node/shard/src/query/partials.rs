@@ -1,4 +1,5 @@
-//! Checks a piece of a partial message, and selects the watchers who get it.
+//! Checks a piece of a partial message, and selects the watchers who get it. A partial message is shown
+//! while it is written, such as a bot's answer. Its pieces are not stored.
 
 use carillon_clock::now;
 use carillon_core::partials::PartialAudience;

@@ -17,9 +17,11 @@ impl Answerable for query::MessagesByRef {
         if let Some(user) = self.user.as_ref().filter(|_| self.previews) {
             return Ok(messages::previews(view, user, &self.refs));
         }
+
         let (mut readers, mut added) = (HashMap::new(), HashSet::new());
         for &(ref id, seq) in &self.refs {
             let found = match &self.user {
+                // This reference asks only for the conversation.
                 _ if seq == Seq(0) => None,
                 Some(user) => {
                     let reader = readers
@@ -35,12 +37,15 @@ impl Answerable for query::MessagesByRef {
                     )
                 }),
             };
+
             if found.is_none() {
                 answer.ends.push(messages::end_of(view, id));
             }
             let (message_id, message) = found.unwrap_or_default();
             answer.message_ids.push(message_id.0);
             answer.messages.push(message);
+
+            // Each conversation is in the answer once.
             if added.insert(id)
                 && let Some(shown) = read::conversation(view, id).map(messages::listed)
             {

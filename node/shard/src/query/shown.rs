@@ -1,4 +1,5 @@
-//! Converts entries into the messages that a [`Reader`] sees.
+//! Converts stored timeline entries into the messages that one user, the [`Reader`], sees. An entry may
+//! be hidden from the user, or *concealed*: shown without the members whom it names.
 
 use carillon_api::concealment::ConcealedEntry;
 use carillon_api::convert;

@@ -45,9 +45,11 @@ fn inbox(view: &impl ReadView, user: &UserId) -> TopicState {
     }
 }
 
+/// The end of a timeline, and which of `users` may get its pushes, by their positions in that list.
 fn timeline(view: &impl ReadView, group: &ConversationId, users: &[UserId]) -> TopicState {
     let users = (0..).zip(users);
     let mut state = TopicState::default();
+
     if group.is_broadcast() {
         // This also works before the first entry of the broadcast.
         let summary = read::conversation(view, group);
@@ -60,8 +62,9 @@ fn timeline(view: &impl ReadView, group: &ConversationId, users: &[UserId]) -> T
         // A push would bypass the checks of blocks and bans.
         return state;
     }
+
     if group.is_thread() {
-        // It is read first, so each later loss of access changes it.
+        // Read the epoch before the members, so that each later loss of access changes it.
         state.access_epoch = read::access_epoch(view, group);
         state.last_entry = read::timeline_end(view, group).0;
         for (index, id) in users {
@@ -75,6 +78,7 @@ fn timeline(view: &impl ReadView, group: &ConversationId, users: &[UserId]) -> T
         }
         return state;
     }
+
     // A later removal is an entry after `last_entry`, so the subscriber gets it.
     let Some(summary) = read::conversation(view, group).filter(|summary| summary.is_large) else {
         return state;
@@ -90,7 +94,8 @@ fn timeline(view: &impl ReadView, group: &ConversationId, users: &[UserId]) -> T
 }
 
 fn large_groups(view: &impl ReadView, user: &UserId) -> TopicState {
-    // Other users share this query. This user gets the error from `Sync` and the conversation list.
+    // An error must not fail the other users in this query. This user gets it from `Sync` and from
+    // the conversation list.
     let rows = read::large_rows(view, user).unwrap_or_default().into_iter();
     let large = rows.filter(|(_, row)| row.is_large());
     TopicState {

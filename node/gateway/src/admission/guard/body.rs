@@ -1,4 +1,7 @@
-//! The bodies of guarded requests.
+//! Wrappers with which the guard limits the bodies of requests.
+//!
+//! [`LimitedBody`] limits the size and the time of a unary request. [`PacedBody`] limits how fast a
+//! stream is read.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -123,7 +126,8 @@ impl MessageCounter {
         while let Some((first, rest)) = bytes.split_first() {
             if usize::from(self.prefix_bytes) < GRPC_PREFIX_BYTES {
                 messages += usize::from(self.prefix_bytes == 0);
-                // The length shifts the flag out.
+                // The prefix is a flag and four bytes of length. The fifth shift pushes the flag
+                // out.
                 self.length = self.length << 8 | u32::from(*first);
                 self.prefix_bytes += 1;
                 bytes = rest;

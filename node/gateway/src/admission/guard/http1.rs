@@ -1,4 +1,5 @@
-//! The server of the ports with HTTP/1.1. The web port passes connections with HTTP/2 on.
+//! Serves the ports with HTTP/1.1, and limits the bytes that a request spends on framing. A
+//! connection to the web port that begins with HTTP/2 goes to [`http2`] instead.
 
 use std::convert::Infallible;
 use std::io;
@@ -144,6 +145,7 @@ async fn serve<F>(
 {
     let allowance = Allowance(Arc::new(FRAMING_BYTES_MAX.into()));
     let limit = allowance.clone();
+
     let answer = service_fn(move |request: Request<Incoming>| {
         allowance.set(FRAMING_BYTES_MAX);
         let allowance = allowance.clone();
@@ -168,6 +170,7 @@ async fn serve<F>(
             Ok::<_, Infallible>(response)
         }
     });
+
     let served = http1::Builder::new()
         // The listener has the time limits: hyper's limit for headers would include the idle time.
         .header_read_timeout(None)

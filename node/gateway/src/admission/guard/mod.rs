@@ -44,7 +44,8 @@ use crate::rejections;
 
 /// Maximum size of a message to the health service or to server reflection, in bytes.
 pub const SMALL_REQUEST_BYTES_MAX: usize = 4 << 10;
-/// JSON is longer than protobuf: bytes are base64, and each value has a name.
+/// Maximum size of a request at the web port and the console, in bytes. JSON is longer than
+/// protobuf: bytes are base64, and each value has a name.
 pub(crate) const JSON_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
 /// Maximum number of headers of a request, as hyper has for HTTP/1.1. A call holds about 200 bytes
 /// for each, however short it is.
@@ -126,28 +127,49 @@ fn has_grpc_type(headers: &HeaderMap) -> bool {
     kind.is_some_and(|kind| kind == "application/grpc" || kind == "application/grpc+proto")
 }
 
-/// Admits a request, and limits its body.
+/// The properties of a request that decide its limits.
+#[derive(Clone, Copy)]
+struct RequestKind {
+    port: PortKind,
+    is_http2: bool,
+    is_grpc: bool,
+    is_health: bool,
+    /// The body is a stream of messages, so neither its size nor its time is limited.
+    is_stream: bool,
+}
+
+impl RequestKind {
+    fn of(port: PortKind, method: Option<&Method>, request: &Request<Body>) -> Self {
+        let path = request.uri().path();
+        let is_grpc = matches!(port, PortKind::Grpc | PortKind::WebSocket);
+        let is_stream = match method {
+            Some(method) => method.descriptor().is_client_streaming(),
+            None => path.starts_with(REFLECTION),
+        };
+        Self {
+            port,
+            is_http2: request.version() == Version::HTTP_2,
+            is_grpc,
+            is_health: is_grpc && path.starts_with(HEALTH),
+            is_stream: is_grpc && is_stream,
+        }
+    }
+}
+
+/// Admits a request, and limits its body. A bad credential is no error here: the handler finds it in
+/// [`Admitted`], and reports it.
 fn admit(
     admission: &Admission,
     port: PortKind,
     method: Option<&Method>,
     request: &mut Request<Body>,
 ) -> Result<Arc<Permit>, Failure> {
-    let is_http2 = request.version() == Version::HTTP_2;
-    if is_http2 {
+    let kind = RequestKind::of(port, method, request);
+    if kind.is_http2 {
         check_headers(request.headers())?;
     }
-    let path = request.uri().path();
-    let is_grpc = matches!(port, PortKind::Grpc | PortKind::WebSocket);
-    let is_health = is_grpc && path.starts_with(HEALTH);
-    let is_stream = is_grpc
-        && match method {
-            Some(method) => method.descriptor().is_client_streaming(),
-            None => path.starts_with(REFLECTION),
-        };
-    let info = request.extensions().get::<ConnectionInfo>();
-    let begin = |client: Client<'_>| info.map(|info| info.connection().begin_call(client));
-    let needs_caller = !is_health && port != PortKind::Probes;
+
+    let needs_caller = !kind.is_health && port != PortKind::Probes;
     let mut caller = needs_caller.then(|| match port {
         PortKind::Console => admission.security.console_caller(request.headers()),
         _ => caller(&admission.security, &*request),
@@ -160,21 +182,48 @@ fn admit(
             rejections::record_credential(method, failure);
         }
     }
+
+    let permit = take_permit(admission, kind, request, &mut caller)?;
+    let known = caller.as_ref().and_then(|caller| caller.as_ref().ok());
+    let body = std::mem::take(request.body_mut());
+    *request.body_mut() = limit_body(admission, kind, known, body, &permit);
+
+    if let Some(caller) = caller {
+        let permit = permit.clone();
+        request.extensions_mut().insert(Admitted { caller, permit });
+    }
+    Ok(permit)
+}
+
+/// Counts a request in the budget of its caller. `caller` is `None` if the request needs none.
+///
+/// At the web port, a user with too many calls is admitted as anonymous, and the error replaces
+/// `caller`. The handler then reports it in a form that pages can read.
+fn take_permit(
+    admission: &Admission,
+    kind: RequestKind,
+    request: &Request<Body>,
+    caller: &mut Option<Result<Caller, Failure>>,
+) -> Result<Arc<Permit>, Failure> {
+    let info = request.extensions().get::<ConnectionInfo>();
+    let begin = |client: Client<'_>| info.map(|info| info.connection().begin_call(client));
     let budgets = &admission.budgets;
-    // Unlike an error of gRPC, one of the web port has a body, which flow control can hold back.
-    let may_last = is_health || (is_http2 && !is_grpc);
-    let permit = match &caller {
+    // Anonymous calls are limited only if they can stay open. An error of the web port can: unlike
+    // one of gRPC it has a body, which flow control can hold back.
+    let may_last = kind.is_health || (kind.is_http2 && !kind.is_grpc);
+
+    Ok(match &*caller {
         None | Some(Err(_)) => budgets.admit_anonymous(begin(Client::Anonymous), may_last)?,
         Some(Ok(Caller::User(token))) => {
             let holder = Holder::User(token.user_id.as_bytes().into());
-            let class = if is_stream {
+            let class = if kind.is_stream {
                 Class::Stream
             } else {
                 Class::Call
             };
             match budgets.admit(holder, class, begin(Client::User(&token.user_id))) {
-                Err(failure) if port == PortKind::Web => {
-                    caller = Some(Err(failure));
+                Err(failure) if kind.port == PortKind::Web => {
+                    *caller = Some(Err(failure));
                     budgets.admit_anonymous(begin(Client::Anonymous), may_last)?
                 }
                 admitted => admitted?,
@@ -188,12 +237,21 @@ fn admit(
             };
             budgets.admit(holder, Class::Trusted, begin(Client::Trusted))?
         }
-    };
-    let known = caller.as_ref().and_then(|caller| caller.as_ref().ok());
-    let body = std::mem::take(request.body_mut());
-    *request.body_mut() = match known {
-        Some(caller) if is_stream => match admission.pacer(caller) {
-            Some(pacer) if is_http2 => {
+    })
+}
+
+/// Limits the pace of a stream's body, or the size and the time of any other. `known` is the caller,
+/// if it is authenticated.
+fn limit_body(
+    admission: &Admission,
+    kind: RequestKind,
+    known: Option<&Caller>,
+    body: Body,
+    permit: &Arc<Permit>,
+) -> Body {
+    match known {
+        Some(caller) if kind.is_stream => match admission.pacer(caller) {
+            Some(pacer) if kind.is_http2 => {
                 let body = Body::new(BacklogBody::new(body, permit.clone()));
                 Body::new(PacedBody::new(body, pacer))
             }
@@ -201,7 +259,7 @@ fn admit(
             None => body,
         },
         _ => {
-            let (bytes_max, framing_bytes) = match (port, known) {
+            let (bytes_max, framing_bytes) = match (kind.port, known) {
                 (PortKind::Probes, _) => (usize::MAX, 0),
                 (_, None) => (SMALL_REQUEST_BYTES_MAX, GRPC_PREFIX_BYTES),
                 (PortKind::Grpc | PortKind::WebSocket, Some(_)) => {
@@ -216,12 +274,7 @@ fn admit(
             };
             Body::new(LimitedBody::new(body, limit, permit.clone()))
         }
-    };
-    if let Some(caller) = caller {
-        let permit = permit.clone();
-        request.extensions_mut().insert(Admitted { caller, permit });
     }
-    Ok(permit)
 }
 
 /// The response to a request that is not admitted. It has no body.
@@ -267,22 +320,25 @@ where
         let is_http2 = head.version == Version::HTTP_2;
         let is_at_wrong_port =
             is_http2 && self.port == PortKind::Web && has_grpc_type(&head.headers);
-        // The server of HTTP/1.1 has done this, because the client pays for its call there.
+        // For HTTP/1.1, `serve_http1` has already read the forwarded address.
         if is_http2 && let Some(info) = head.extensions.get_mut::<ConnectionInfo>() {
             info.read_forwarded_for(&head.headers);
         }
+
         let mut request = Request::from_parts(head, Body::new(body));
         let method = Method::at(request.uri().path());
         // Only HTTP/2 has many responses on a connection at a time.
         let info = request.extensions().get::<ConnectionInfo>();
         let info = info.filter(|_| is_http2);
         let connection = info.map(|info| info.connection().clone());
+
         let admitted = admit(&self.admission, self.port, method, &mut request);
         let known = request.extensions().get::<Admitted>();
         let known = known.and_then(|admitted| admitted.caller.as_ref().ok());
         // The request that has opened a WebSocket is already reported.
         let reported = method.filter(|_| self.port != PortKind::WebSocket);
         let logged = self.admission.call_log.begin(&request, reported, known);
+
         let permit = match admitted {
             Ok(permit) if !is_at_wrong_port => permit,
             admitted => {
@@ -296,6 +352,7 @@ where
                 return Box::pin(ready(Ok(response)));
             }
         };
+
         let (port, pacer) = (self.port, response_pacer(&self.admission, &request));
         let (call, admission) = (self.inner.call(request), self.admission.clone());
         Box::pin(async move {

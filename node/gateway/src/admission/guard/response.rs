@@ -1,4 +1,7 @@
-//! Counts a response until the transport has written it.
+//! Keeps a response in its caller's budget until the transport has written it.
+//!
+//! A client that reads nothing makes the node hold its responses. So each part of a response owns
+//! its charge, which ends when the transport drops the bytes. Errors are counted in the same way.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -53,6 +56,7 @@ pub(super) struct ResponseBody {
     may_reject: bool,
     /// The HTTP/2 connection, which counts errors.
     connection: Option<Arc<Connection>>,
+    /// Whether the response lets the node read more from its connection.
     earns_credit: bool,
     has_begun: bool,
 }

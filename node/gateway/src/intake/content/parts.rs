@@ -23,6 +23,7 @@ pub struct Part {
     pub fields: &'static [Field],
 }
 
+/// A field of a [`Part`], with its protobuf number.
 pub struct Field {
     pub number: u32,
     /// Human-readable name, for errors.
@@ -34,31 +35,32 @@ pub struct Field {
 /// How often a field may occur.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Times {
-    /// Optional.
-    Perhaps,
-    /// Required, and not empty.
-    Once,
+    /// At most once.
+    Optional,
+    /// Exactly once, and not empty.
+    Required,
     /// One of the alternatives of a part; exactly one of them must be set.
     OneOf,
     /// At most this many times.
-    Many(u32),
+    AtMost(u32),
     /// At least once, and at most this many times.
-    Several(u32),
+    OneOrMore(u32),
 }
 
 impl Times {
     pub fn max(self) -> u32 {
         match self {
-            Times::Perhaps | Times::Once | Times::OneOf => 1,
-            Times::Many(max) | Times::Several(max) => max,
+            Times::Optional | Times::Required | Times::OneOf => 1,
+            Times::AtMost(max) | Times::OneOrMore(max) => max,
         }
     }
 
     pub fn is_needed(self) -> bool {
-        matches!(self, Times::Once | Times::Several(_))
+        matches!(self, Times::Required | Times::OneOrMore(_))
     }
 }
 
+/// The type of a field's value, with its limit.
 #[derive(Clone, Copy)]
 pub enum Kind {
     Text {
@@ -125,7 +127,7 @@ const U32: Kind = Kind::Number {
 };
 const U64: Kind = Kind::Number { max: NUMBER_MAX };
 
-use Times::{Many, Once, OneOf, Perhaps, Several};
+use Times::{AtMost, OneOf, OneOrMore, Optional, Required};
 
 pub static CONTENT: Part = part(
     "content",
@@ -133,36 +135,36 @@ pub static CONTENT: Part = part(
         field(
             1,
             "text",
-            Perhaps,
+            Optional,
             Kind::Text {
                 bytes_max: CONTENT_BYTES_MAX,
             },
         ),
-        field(2, "styles", Many(STYLES_MAX), Kind::Part(&STYLE)),
+        field(2, "styles", AtMost(STYLES_MAX), Kind::Part(&STYLE)),
         field(
             3,
             "attachments",
-            Many(ATTACHMENTS_MAX),
+            AtMost(ATTACHMENTS_MAX),
             Kind::Part(&ATTACHMENT),
         ),
-        field(4, "reply to", Perhaps, U64),
-        field(5, "mentioned users", Many(MENTIONS_MAX), Kind::User),
-        field(6, "mention of all", Perhaps, Kind::Number { max: 1 }),
+        field(4, "reply to", Optional, U64),
+        field(5, "mentioned users", AtMost(MENTIONS_MAX), Kind::User),
+        field(6, "mention of all", Optional, Kind::Number { max: 1 }),
         field(
             7,
             "attributes",
-            Many(ATTRIBUTES_MAX),
+            AtMost(ATTRIBUTES_MAX),
             Kind::Part(&ATTRIBUTE),
         ),
-        field(8, "markdown", Perhaps, Kind::Number { max: 1 }),
+        field(8, "markdown", Optional, Kind::Number { max: 1 }),
     ],
 );
 
 static STYLE: Part = part(
     "style",
     &[
-        field(1, "start", Perhaps, U32),
-        field(2, "length", Perhaps, U32),
+        field(1, "start", Optional, U32),
+        field(2, "length", Optional, U32),
         field(
             3,
             "emphasis",
@@ -187,7 +189,7 @@ static STYLE: Part = part(
 static ATTACHMENT: Part = part(
     "attachment",
     &[
-        field(1, "fallback", Perhaps, DESCRIPTION),
+        field(1, "fallback", Optional, DESCRIPTION),
         field(2, "image", OneOf, Kind::Part(&IMAGE)),
         field(3, "file", OneOf, Kind::Part(&FILE)),
         field(4, "link preview", OneOf, Kind::Part(&LINK)),
@@ -206,13 +208,13 @@ static ATTACHMENT: Part = part(
 static REPOST: Part = part(
     "repost",
     &[
-        field(1, "conversation id", Once, DESCRIPTION),
-        field(2, "seq", Once, U64),
+        field(1, "conversation id", Required, DESCRIPTION),
+        field(2, "seq", Required, U64),
         // An edit may send it back. The intake removes it.
         field(
             3,
             "original",
-            Perhaps,
+            Optional,
             Kind::Bytes {
                 bytes_max: CONTENT_BYTES_MAX,
             },
@@ -223,11 +225,11 @@ static REPOST: Part = part(
 static LINK: Part = part(
     "link preview",
     &[
-        field(1, "url", Once, URL),
-        field(2, "title", Perhaps, LABEL),
-        field(3, "description", Perhaps, DESCRIPTION),
-        field(4, "site name", Perhaps, LABEL),
-        field(5, "image", Perhaps, Kind::Part(&IMAGE)),
+        field(1, "url", Required, URL),
+        field(2, "title", Optional, LABEL),
+        field(3, "description", Optional, DESCRIPTION),
+        field(4, "site name", Optional, LABEL),
+        field(5, "image", Optional, Kind::Part(&IMAGE)),
     ],
 );
 
@@ -237,7 +239,7 @@ static CUSTOM: Part = part(
         field(
             1,
             "type",
-            Once,
+            Required,
             Kind::Text {
                 bytes_max: CUSTOM_TYPE_BYTES_MAX,
             },
@@ -245,7 +247,7 @@ static CUSTOM: Part = part(
         field(
             2,
             "data",
-            Perhaps,
+            Optional,
             Kind::Bytes {
                 bytes_max: CONTENT_BYTES_MAX,
             },
@@ -256,15 +258,15 @@ static CUSTOM: Part = part(
 static MEDIA: Part = part(
     "media",
     &[
-        field(1, "url", Once, URL),
-        field(2, "name", Perhaps, LABEL),
-        field(3, "mime type", Perhaps, LABEL),
-        field(4, "size", Perhaps, U64),
-        field(5, "hash", Perhaps, Kind::Hash),
+        field(1, "url", Required, URL),
+        field(2, "name", Optional, LABEL),
+        field(3, "mime type", Optional, LABEL),
+        field(4, "size", Optional, U64),
+        field(5, "hash", Optional, Kind::Hash),
         field(
             6,
             "thumbnail",
-            Perhaps,
+            Optional,
             Kind::Bytes {
                 bytes_max: THUMBNAIL_BYTES_MAX,
             },
@@ -275,68 +277,68 @@ static MEDIA: Part = part(
 static IMAGE: Part = part(
     "image",
     &[
-        field(1, "media", Once, Kind::Part(&MEDIA)),
-        field(2, "width", Perhaps, U32),
-        field(3, "height", Perhaps, U32),
-        field(4, "preview url", Perhaps, URL),
+        field(1, "media", Required, Kind::Part(&MEDIA)),
+        field(2, "width", Optional, U32),
+        field(3, "height", Optional, U32),
+        field(4, "preview url", Optional, URL),
     ],
 );
 
 static AUDIO: Part = part(
     "audio",
     &[
-        field(1, "media", Once, Kind::Part(&MEDIA)),
-        field(2, "duration", Perhaps, U32),
+        field(1, "media", Required, Kind::Part(&MEDIA)),
+        field(2, "duration", Optional, U32),
     ],
 );
 
 static VIDEO: Part = part(
     "video",
     &[
-        field(1, "media", Once, Kind::Part(&MEDIA)),
-        field(2, "width", Perhaps, U32),
-        field(3, "height", Perhaps, U32),
-        field(4, "duration", Perhaps, U32),
+        field(1, "media", Required, Kind::Part(&MEDIA)),
+        field(2, "width", Optional, U32),
+        field(3, "height", Optional, U32),
+        field(4, "duration", Optional, U32),
     ],
 );
 
-static FILE: Part = part("file", &[field(1, "media", Once, Kind::Part(&MEDIA))]);
+static FILE: Part = part("file", &[field(1, "media", Required, Kind::Part(&MEDIA))]);
 
 static STICKER: Part = part(
     "sticker",
     &[
-        field(1, "pack", Perhaps, LABEL),
-        field(2, "id", Once, LABEL),
-        field(3, "url", Perhaps, URL),
+        field(1, "pack", Optional, LABEL),
+        field(2, "id", Required, LABEL),
+        field(3, "url", Optional, URL),
     ],
 );
 
 static LOCATION: Part = part(
     "location",
     &[
-        field(1, "latitude", Perhaps, Kind::Degrees { max: 90.0 }),
-        field(2, "longitude", Perhaps, Kind::Degrees { max: 180.0 }),
-        field(3, "name", Perhaps, LABEL),
-        field(4, "address", Perhaps, DESCRIPTION),
+        field(1, "latitude", Optional, Kind::Degrees { max: 90.0 }),
+        field(2, "longitude", Optional, Kind::Degrees { max: 180.0 }),
+        field(3, "name", Optional, LABEL),
+        field(4, "address", Optional, DESCRIPTION),
     ],
 );
 
 static CONTACT: Part = part(
     "contact",
     &[
-        field(1, "user id", Once, Kind::User),
-        field(2, "name", Perhaps, LABEL),
+        field(1, "user id", Required, Kind::User),
+        field(2, "name", Optional, LABEL),
     ],
 );
 
 static FORWARDED: Part = part(
     "forwarded part",
     &[
-        field(1, "title", Perhaps, LABEL),
+        field(1, "title", Optional, LABEL),
         field(
             2,
             "messages",
-            Several(FORWARDS_MAX),
+            OneOrMore(FORWARDS_MAX),
             Kind::Part(&FORWARDED_MESSAGE),
         ),
     ],
@@ -345,26 +347,26 @@ static FORWARDED: Part = part(
 static FORWARDED_MESSAGE: Part = part(
     "forwarded message",
     &[
-        field(1, "sender id", Once, Kind::User),
+        field(1, "sender id", Required, Kind::User),
         field(
             2,
             "time",
-            Perhaps,
+            Optional,
             Kind::Number {
                 max: TIME_MS_MAX as u64,
             },
         ),
-        field(3, "content", Once, Kind::Content),
-        field(4, "source", Perhaps, Kind::Part(&FORWARD_SOURCE)),
-        field(5, "verified mark", Perhaps, Kind::Number { max: 1 }),
+        field(3, "content", Required, Kind::Content),
+        field(4, "source", Optional, Kind::Part(&FORWARD_SOURCE)),
+        field(5, "verified mark", Optional, Kind::Number { max: 1 }),
     ],
 );
 
 static FORWARD_SOURCE: Part = part(
     "source of a forwarded message",
     &[
-        field(1, "conversation id", Once, DESCRIPTION),
-        field(2, "seq", Once, U64),
+        field(1, "conversation id", Required, DESCRIPTION),
+        field(2, "seq", Required, U64),
     ],
 );
 
@@ -374,7 +376,7 @@ static ENCRYPTED: Part = part(
         field(
             1,
             "scheme",
-            Once,
+            Required,
             Kind::Text {
                 bytes_max: CUSTOM_TYPE_BYTES_MAX,
             },
@@ -382,7 +384,7 @@ static ENCRYPTED: Part = part(
         field(
             2,
             "data",
-            Once,
+            Required,
             Kind::Bytes {
                 bytes_max: CONTENT_BYTES_MAX,
             },
@@ -393,7 +395,7 @@ static ENCRYPTED: Part = part(
 static ATTRIBUTE: Part = part(
     "attribute",
     &[
-        field(1, "name", Once, LABEL),
-        field(2, "value", Perhaps, DESCRIPTION),
+        field(1, "name", Required, LABEL),
+        field(2, "value", Optional, DESCRIPTION),
     ],
 );

@@ -41,11 +41,13 @@ impl<'a> Folded<'a> {
             let (text, pieces) = (Cow::Borrowed(source), Vec::new());
             return Self { text, pieces };
         }
+
         let (mut text, mut pieces) = (String::with_capacity(source.len()), Vec::new());
         let mut piece = String::new();
         let visible =
             decoded(source).filter(|(_, one)| !is_invisible(*one) && !is_decoration(*one));
         let mut visible = visible.peekable();
+
         while let Some((mut range, first)) = visible.next() {
             let at = text.len();
             if !is_blank(first) {

@@ -82,6 +82,7 @@ impl FilterList {
             }
             self.0.insert(key, filter.clone());
         }
+
         let (count, filters) = (self.0.len(), self.0.into_values().collect());
         let list = v1::GetFiltersResponse { filters }.encode_to_vec();
         for (limit, max, actual) in [

@@ -65,7 +65,8 @@ impl Matcher {
         self.matches(&Folded::new(text)).next().is_some()
     }
 
-    /// Decides what a text gets.
+    /// Decides whether the filters reject, mask or report a text. A mask would break a label or a
+    /// link, so it rejects those.
     pub fn judge(&self, text: &str, class: TextClass) -> Verdict<'_> {
         const SKIPPED_IN_URLS: [char; 3] = ['\t', '\n', '\r'];
         let text = if class == TextClass::Link && text.contains(SKIPPED_IN_URLS) {
@@ -73,6 +74,7 @@ impl Matcher {
         } else {
             Cow::Borrowed(text)
         };
+
         let (mut verdict, mut is_masked) = (Verdict::default(), Vec::new());
         let folded = Folded::new(&text);
         for (index, range) in self.matches(&folded) {
@@ -92,6 +94,7 @@ impl Matcher {
                 }
             }
         }
+
         verdict.masked = (!is_masked.is_empty()).then(|| masked(&text, &is_masked));
         verdict
     }
@@ -160,7 +163,8 @@ fn is_in_other_domain(text: &Folded<'_>, range: &Range<usize>) -> bool {
         || (after.starts_with(['.', '-']) && text.has_letter_at(range.end + 1))
 }
 
-/// Keeps the length in UTF-16, so that the styles of a text stay in their places.
+/// Replaces the masked characters with `*`. Keeps the length in UTF-16, so that the styles of a
+/// text stay in their places.
 fn masked(text: &str, is_masked: &[bool]) -> String {
     let mut masked = String::with_capacity(text.len());
     for (at, character) in text.char_indices() {

@@ -35,6 +35,8 @@ use self::list::FilterList;
 pub(crate) use self::matcher::Matcher;
 use crate::shards::Shards;
 
+/// For [`Filters::matcher`]: the version that each known list has at least.
+pub(crate) const ANY_VERSION: u64 = 0;
 /// Maximum number of attempts of a change that other changes overtake.
 const UPDATE_ATTEMPTS_MAX: u64 = 16;
 /// Time limit of an attempt to publish stored filters, and the pause after a failed one.
@@ -65,7 +67,8 @@ impl Filters {
         matcher.is_some_and(|matcher| matcher.is_empty() || passes(matcher))
     }
 
-    /// Waits until this node applies at least this version. Each known list has at least version 0.
+    /// Waits until this node applies at least this version of the filters, and returns their
+    /// matcher.
     ///
     /// # Errors
     /// FILTERS_UNAVAILABLE at the deadline.
@@ -156,18 +159,23 @@ impl Filters {
             let (known, change) = (filters.list.clone(), change.clone());
             let (list, count) =
                 blocking(move || FilterList::decode(known)?.changed(&change)).await?;
+
             let mut version = filters.version;
             if list != filters.list || replaces != version {
                 // With the time, no version repeats after a recovery has lost changes.
                 version = (version + 1).max(now().0.unsigned_abs());
             }
-            // Also if nothing changes: the shard then stops a late attempt of this call.
+
+            // The shard saves the list only if it still has the version `replaces`. The command
+            // runs even if nothing changes: the shard then stops a late attempt of this call.
             let filters = FiltersRecord { version, list };
             let command = SaveFilters { replaces, filters };
             if self.shards.execute(&command, deadline).await?.accepted != [true] {
                 continue;
             }
-            // If the call is repeated, the shard has not stored this list.
+
+            // The filters are read again, because a repeated call may not have stored this list.
+            // The call returns when this node applies them.
             let stored = self.current(deadline).await?;
             self.matcher(stored.version, deadline).await?;
             return Ok(count);
@@ -187,7 +195,7 @@ impl Filters {
             return Err(Failure::argument_limit("content_bytes_max", max, actual));
         }
         let matcher = if filters.is_empty() {
-            self.matcher(0, deadline).await?
+            self.matcher(ANY_VERSION, deadline).await?
         } else {
             let change = v1::UpdateFiltersRequest {
                 filters,

@@ -74,7 +74,7 @@ pub(super) struct KnownPresence {
     pub expires_at: Option<Instant>,
 }
 
-/// Stands for a presence that a stream has got.
+/// The hash of a presence. It tells whether a stream has got that presence already.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Digest(u64);
 
@@ -344,6 +344,7 @@ impl<S: Clone> PresenceTable<S> {
             .get_mut(&stream)
             .expect("a due stream is listed");
         (watching.due_at, watching.quiet_until) = (None, now + REPORT_INTERVAL);
+
         let (mut news, mut unshared) = (Vec::new(), Vec::new());
         for watch in &mut watching.watches {
             if !std::mem::take(&mut watch.is_marked) {
@@ -362,6 +363,7 @@ impl<S: Clone> PresenceTable<S> {
                 None => unshared.push(watch.user.clone()),
             }
         }
+
         watching.is_reading |= !unshared.is_empty();
         Report {
             watcher: watching.watcher.clone(),

@@ -8,8 +8,9 @@
 //! it. Inboxes come first, and presence last.
 //!
 //! Owner of the state: the mutex around the [`Resumption`]s. A shard has at most one task.
-//! Invariant: each topic in the slots of a shard's position has got all changes through it, or is
-//! marked.
+//!
+//! Invariant: if this node has a position for a shard, each of the shard's topics has got all
+//! changes through that position, or is marked.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,7 +52,8 @@ pub(super) struct Resumption {
 struct Answers {
     /// The position at the first answer. `None` before cluster version 2.
     position: Option<PushPosition>,
-    /// The leader knew in all answers which users are offline.
+    /// The leader knew in all answers which users are offline. A new leader knows that once all
+    /// nodes have resumed their inboxes, or its wait for them has timed out.
     is_settled: bool,
 }
 
@@ -63,6 +65,7 @@ impl Subscriptions {
                 pending.leader_changed.notify_one();
             }
         }
+
         let Some(myself) = self.myself.upgrade() else {
             return;
         };
@@ -258,6 +261,7 @@ impl Subscriptions {
             .filter_map(|topic| self.resume_request(topic))
             .collect();
         let asked: Vec<Topic> = topics.iter().map(|(one, _)| one.topic.clone()).collect();
+
         let query = query::Resume {
             slots,
             node: self.cluster.me(),
@@ -270,6 +274,7 @@ impl Subscriptions {
             Ok(answer) => answer,
             other => return Err(OperationError::unexpected_answer("a resumption", other)),
         };
+
         let indexes = answer.changed.iter();
         changed.extend(indexes.filter_map(|index| asked.get(*index as usize).cloned()));
         // The leader may have got the end of a topic before this query, and must get it again.

@@ -103,7 +103,7 @@ fn timeline_messages_follow_a_timeline_head() {
             ..Default::default()
         };
         put_frame(&mut frame, Frame::TimelineMessage(message));
-        queue.post(&team, Seq(seq), &frame.freeze(), true)
+        queue.push_timeline(&team, Seq(seq), &frame.freeze(), true)
     };
     let mut queue = SessionQueue::new(300);
     queue.timeline_head(&team, Seq(4), true);
@@ -246,22 +246,22 @@ fn stream_end_is_final() {
     let mut queue = live(0, 1 << 20);
     queue.begin_send();
     push(&mut queue, 1);
-    assert!(queue.close(disconnected(), false));
-    assert!(!queue.close(disconnected(), false), "only once");
+    assert!(queue.close(disconnected(), Unsent::Send));
+    assert!(!queue.close(disconnected(), Unsent::Send), "only once");
     queue.finish_send(Frame::SendAck(SendAck::default()));
     assert_eq!(drain(&mut queue), ["d1", "disconnect", "end"]);
 
     // Discarding keeps the disconnect.
     let mut queue = live(0, 1 << 20);
     push(&mut queue, 1);
-    queue.close(disconnected(), true);
+    queue.close(disconnected(), Unsent::Discard);
     assert_eq!(drain(&mut queue), ["disconnect", "end"]);
 
     // A finishing stream can still be closed, and a client can disconnect at any time.
     let mut queue = live(0, 1 << 20);
     queue.begin_send();
     queue.finish(End::orderly());
-    assert!(queue.close(disconnected(), false));
+    assert!(queue.close(disconnected(), Unsent::Send));
     queue.abandon();
     assert!(drain(&mut queue).is_empty());
     assert!(queue.is_closed());

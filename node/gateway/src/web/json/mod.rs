@@ -145,6 +145,7 @@ impl Field {
                 field.full_name()
             ),
         };
+
         let shape = match field {
             _ if field.is_map() => Shape::Map,
             _ if field.is_list() && field.is_packed() => Shape::PackedList,
@@ -152,6 +153,7 @@ impl Field {
             _ if field.supports_presence() => Shape::Explicit,
             _ => Shape::Implicit,
         };
+
         let oneof = field.containing_oneof();
         let mut oneofs = field.parent_message().oneofs();
         let index = oneofs.position(|other| Some(&other) == oneof.as_ref());

@@ -107,7 +107,8 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Removes each item of a `oneof` that an item of another of its fields follows.
+    /// Keeps only the last choice of each `oneof` among the items from `start` on, as a protobuf
+    /// decoder would.
     fn drop_replaced_choices(&mut self, start: usize) {
         let (mut seen, mut repeated) = (0, 0);
         for item in &self.items[start..] {

@@ -1,6 +1,7 @@
 //! The batches of this node for one inbox shard, from their first item until all are applied.
 //!
-//! The shard may answer while deliveries are still in its buffer. This node keeps such batches, and
+//! The shard may answer while deliveries are still in its delivery buffer, which is only in its
+//! leader's memory. There they are in numbered *runs*. This node keeps such batches, and
 //! each later batch names the buffer. A leader without that buffer rejects the batch, and gets all
 //! kept ones again before it. So no entry passes a lost one.
 
@@ -41,11 +42,12 @@ struct KeptBatch {
     last_run: RunNumber,
 }
 
+/// The batch that is being collected for a shard, the one in flight, and the kept ones.
 #[derive(Default)]
 pub(super) struct Destination {
     pub writer: BatchWriter,
     pub collected: Batch,
-    pub under_way: Option<Batch>,
+    pub in_flight: Option<Batch>,
     pub sent_at_tick: u64,
     /// The collected batch waits for no round: it has missed one, or follows a full batch.
     pub is_overdue: bool,
@@ -60,27 +62,30 @@ pub(super) struct Destination {
 }
 
 impl Destination {
+    /// Whether the shard is expected to answer the batch in flight, if there is one.
     pub fn is_available(&self) -> bool {
-        self.under_way.as_ref().is_none_or(|batch| !batch.is_stuck)
+        self.in_flight.as_ref().is_none_or(|batch| !batch.is_stuck)
     }
 
     /// The next batch, if it waits neither for a round nor for an answer.
     pub fn send_overdue(&mut self, overload: &Overload) -> Option<Bytes> {
-        if self.under_way.is_some() {
+        if self.in_flight.is_some() {
             return None;
         }
         let is_overdue = std::mem::take(&mut self.is_overdue) && self.writer.items() > 0;
         if !is_overdue && self.idle_checks < IDLE_CHECKS_MAX {
             return None;
         }
+
         // Otherwise a backlog would drain by only one batch in each round.
         self.is_overdue = self.writer.is_full();
         (self.sent_at_tick, self.idle_checks) = (overload.now, 0);
         let mut batch = std::mem::take(&mut self.collected);
         batch.encoded = self.writer.finish(self.header(&self.writer, overload));
-        Some(self.under_way.insert(batch).encoded.clone())
+        Some(self.in_flight.insert(batch).encoded.clone())
     }
 
+    /// The shard may buffer the next batch only while all kept ones would still fit into one batch.
     fn header(&self, next: &BatchWriter, overload: &Overload) -> BatchHeader {
         let (mut bytes, mut items) = (next.bytes(), next.items() as usize);
         for kept in &self.kept {
@@ -101,7 +106,7 @@ impl Destination {
 
     /// Makes a batch overdue if the kept ones are probably applied or lost.
     pub fn check_kept(&mut self, leader: Option<Route>) {
-        if self.has_kept() && self.under_way.is_none() {
+        if self.has_kept() && self.in_flight.is_none() {
             let is_same = std::mem::replace(&mut self.leader, leader) == leader;
             self.idle_checks += if is_same { 1 } else { IDLE_CHECKS_MAX };
         }
@@ -121,6 +126,7 @@ impl Destination {
             .take_while(|kept| kept.last_run < first_pending);
         let applied = self.kept.drain(..applied.count());
         let mut applied = Vec::from_iter(applied.map(|kept| kept.batch));
+
         match last_run {
             None => applied.push(batch),
             // It must not be repeated without the batches before it.
@@ -136,7 +142,7 @@ impl Destination {
 
     /// Puts the kept batches before the one in flight, whose buffer is lost. Returns what to send now.
     pub fn repeat(&mut self, overload: &Overload) -> Option<Bytes> {
-        let mut batch = self.under_way.take().filter(|batch| !batch.is_outdated)?;
+        let mut batch = self.in_flight.take().filter(|batch| !batch.is_outdated)?;
         let (mut writer, mut items) = (BatchWriter::default(), Vec::new());
         for kept in self.kept.drain(..) {
             writer.add_batch(&kept.batch.encoded);
@@ -146,19 +152,19 @@ impl Destination {
         batch.repeated += items.len();
         batch.items.splice(..0, items);
         batch.encoded = writer.finish(self.header(&writer, overload));
-        Some(self.under_way.insert(batch).encoded.clone())
+        Some(self.in_flight.insert(batch).encoded.clone())
     }
 
     /// Handles a batch that was rejected because some of its users are in another shard.
     pub fn moved(&mut self) {
-        self.moved = self.under_way.take_if(|batch| batch.is_outdated).is_none();
+        self.moved = self.in_flight.take_if(|batch| batch.is_outdated).is_none();
     }
 
     /// Drops all that was grouped by an older routing.
     pub fn reroute(&mut self) {
-        let under_way = self.under_way.take().filter(|_| !self.moved);
+        let in_flight = self.in_flight.take().filter(|_| !self.moved);
         *self = Self {
-            under_way: under_way.map(|batch| Batch {
+            in_flight: in_flight.map(|batch| Batch {
                 is_outdated: true,
                 ..batch
             }),

@@ -3,6 +3,9 @@
 //!
 //! An overload is a backlog that grows although its destinations apply batches. Rejecting sends would
 //! not help a destination without a leader, and a backlog that shrinks needs no help.
+//!
+//! Time passes in ticks. A tick is *busy* if a destination has applied a batch while more deliveries
+//! waited than the next one can take. The backlog after 10 busy ticks is compared with that after 5.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -56,7 +59,7 @@ impl FanoutState {
         self.overload.now += 1;
         let mut has_full_batch = false;
         for (shard, to) in &mut self.destinations {
-            if let Some(batch) = &mut to.under_way {
+            if let Some(batch) = &mut to.in_flight {
                 batch.is_stuck |= self.overload.now >= to.sent_at_tick + UNANSWERED_TICKS_MAX
                     || !has_leader(*shard);
             }
@@ -87,7 +90,7 @@ impl FanoutState {
 
     fn awaits_batch_before(&self, tick: u64) -> bool {
         let mut destinations = self.destinations.values();
-        destinations.any(|to| to.under_way.is_some() && to.is_available() && to.sent_at_tick < tick)
+        destinations.any(|to| to.in_flight.is_some() && to.is_available() && to.sent_at_tick < tick)
     }
 
     /// In an overload, the conversations that have lagged for longer than `lag_max`. With zero, none.

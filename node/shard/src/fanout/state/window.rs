@@ -14,8 +14,9 @@ use carillon_core::ids::ConversationId;
 
 /// A conversation with more recipients is heavy. Light conversations bypass the window.
 pub(super) const LIGHT_RECIPIENTS_MAX: usize = 32;
-/// So is one with more pending deliveries. An overload of sends slows all commits, so that small groups
-/// have several pending entries. The limit of sends handles that, and the window would starve them.
+/// A conversation with more pending deliveries is heavy, too. The number is high, because an overload of
+/// sends gives small groups several pending entries. The router's limit of sends handles that case, and
+/// the window would starve them.
 pub(super) const LIGHT_DELIVERIES_MAX: u64 = 256;
 /// Sizes of the window, in deliveries. Below the minimum, log entries would cost more than their
 /// commands.

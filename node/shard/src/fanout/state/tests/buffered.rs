@@ -90,7 +90,7 @@ impl World {
             *has = last.max(*has);
         }
         if let Some(run) = run {
-            self.buffer.ended(run, true);
+            self.buffer.on_run_outcome(run, true);
         }
     }
 
