@@ -23,12 +23,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("cargo:rerun-if-changed=proto/{file}");
     }
 
-    let set = protox::compile(FILES, ["proto"])?;
+    let mut compiler = protox::Compiler::new(["proto"])?;
+    compiler.include_imports(true).include_source_info(true);
+    compiler.open_files(FILES)?;
+    let contract = compiler.descriptor_pool();
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     // The file that gRPC reflection serves.
-    std::fs::write(out.join("carillon.bin"), set.encode_to_vec())?;
-
-    let contract = DescriptorPool::from_file_descriptor_set(set.clone())?;
+    std::fs::write(out.join("carillon.bin"), encoded_files(&contract))?;
     let policies = build_policies::generate(&contract)?;
     std::fs::write(out.join("policies.rs"), policies)?;
     std::fs::write(out.join("requests.rs"), request_impls(&contract)?)?;
@@ -70,8 +71,26 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // A node passes calls to its handlers with the macros of src/methods.rs.
         .build_server(false)
         .codec_path("crate::codec::ProtoCodec")
-        .compile_fds_with_config(set, config)?;
+        .compile_fds_with_config(compiler.file_descriptor_set(), config)?;
     Ok(())
+}
+
+/// Encodes a `FileDescriptorSet` with the `policy` options, which the type of prost would drop.
+fn encoded_files(contract: &DescriptorPool) -> Vec<u8> {
+    const FILE_FIELD: u32 = 1;
+    let mut set = Vec::new();
+    for file in contract.files() {
+        let encoded = if file.package_name() == "google.protobuf" {
+            // Its comments would only make each program larger.
+            let mut file = file.file_descriptor_proto().clone();
+            file.source_code_info = None;
+            file.encode_to_vec()
+        } else {
+            file.encode_to_vec()
+        };
+        prost::encoding::bytes::encode(FILE_FIELD, &encoded, &mut set);
+    }
+    set
 }
 
 /// Implements the traits of src/client.rs for the request of each public method.

@@ -1,9 +1,10 @@
-//! Turns the `// policy:` lines of the `.proto` files into Rust. src/policy.rs describes them.
+//! Turns the `policy` options of the methods into Rust. src/policy.rs describes them.
 
 use std::error::Error;
 use std::fmt::Write as _;
 
-use protox::prost_reflect::{DescriptorPool, MethodDescriptor};
+use heck::{ToSnakeCase as _, ToUpperCamelCase as _};
+use protox::prost_reflect::{DescriptorPool, Kind, MethodDescriptor, ReflectMessage as _, Value};
 
 /// Returns an array with the path and the `Policy` of each public method.
 pub fn generate(contract: &DescriptorPool) -> Result<String, Box<dyn Error>> {
@@ -12,39 +13,55 @@ pub fn generate(contract: &DescriptorPool) -> Result<String, Box<dyn Error>> {
         if service.package_name() == "carillon.internal.v1" {
             continue;
         }
-        let source = std::fs::read_to_string(format!("proto/{}", service.parent_file().name()))?;
         for method in service.methods() {
             let path = format!("/{}/{}", service.full_name(), method.name());
-            let fields = fields(&method, &source).ok_or_else(|| {
-                format!("{path} needs one valid `// policy:` line; see node/proto/src/policy.rs")
+            let fields = fields(&method).ok_or_else(|| {
+                format!("{path} needs `option (policy)` with `audit`; see node/proto/src/policy.rs")
             })?;
-            writeln!(rows, "({path:?}, Policy {{ {fields} ..DEFAULTS }}),")?;
+            writeln!(rows, "({path:?}, Policy {{ {fields} }}),")?;
         }
     }
     Ok(format!("[{rows}]"))
 }
 
-/// The fields of a method's `Policy`. The compiler rejects repeated keys and unknown variants.
-fn fields(method: &MethodDescriptor, source: &str) -> Option<String> {
-    let (_, rest) = source.split_once(&format!("  rpc {}(", method.name()))?;
-    let declaration = rest.split("  rpc ").next()?;
-    let (_, rest) = declaration.split_once("// policy:")?;
-    let line = rest.lines().next()?;
-    if rest.contains("// policy:") || !line.contains(" audit=") || !line.contains(" console=") {
+/// The fields of a method's `Policy`.
+fn fields(method: &MethodDescriptor) -> Option<String> {
+    let contract = method.parent_pool();
+    let name = format!("{}.policy", method.parent_file().package_name());
+    let options = method.options();
+    let option = options.get_extension(&contract.get_extension_by_name(&name)?);
+    let policy = option.as_message()?;
+    if !policy.has_field_by_name("audit") {
         return None;
     }
-    let fields = line.split_whitespace().map(|word| {
-        let (key, value) = word.split_once('=')?;
-        let list: Vec<_> = value.split(',').filter(|item| *item != "none").collect();
-        Some(match key {
-            "audit" => format!("audit: AuditClass::{value},"),
-            "content" => format!("content: Content::{value},"),
-            "quota" => format!("quota: Quota::{value},"),
-            "exempt" => format!("exempt: Exempt::{value},"),
-            "rights" => format!("rights: Rights::{value},"),
-            "console" | "subjects" => format!("{key}: &{list:?},"),
-            _ => return None,
-        })
-    });
-    fields.collect()
+    // The option of the admin API has only some of these fields. The others get their defaults.
+    let all = contract.get_message_by_name("carillon.v1.MethodPolicy")?;
+    let mut code = String::new();
+    for field in all.fields() {
+        let own = policy.descriptor().get_field_by_name(field.name());
+        let (kind, value) = match own {
+            Some(own) => (own.kind(), policy.get_field(&own).into_owned()),
+            None => (field.kind(), Value::default_value_for_field(&field)),
+        };
+        let value = if let Some(items) = value.as_list() {
+            let items: Option<Vec<_>> = items.iter().map(|item| text(item, &kind)).collect();
+            format!("&{:?}", items?)
+        } else {
+            let variant = text(&value, &kind)?.to_upper_camel_case();
+            format!("{}::{variant}", kind.as_enum()?.name())
+        };
+        write!(code, "{}: {value},", field.name()).ok()?;
+    }
+    Some(code)
+}
+
+/// A string as it is, or the short name of an enum value: `agent` for `CONSOLE_ROLE_AGENT`.
+fn text(value: &Value, kind: &Kind) -> Option<String> {
+    let Kind::Enum(kind) = kind else {
+        return value.as_str().map(str::to_owned);
+    };
+    let value = kind.get_value(value.as_enum_number()?)?;
+    let name = value.name().to_lowercase();
+    let prefix = format!("{}_", kind.name().to_snake_case());
+    name.strip_prefix(&prefix).map(str::to_owned)
 }

@@ -70,6 +70,8 @@ def test_reflection_lists_services_and_methods(address):
         ("carillon.v1.Message", "string conversation_id = 1;"),
         ("carillon.v1.Hello", "optional uint64 inbox_cursor = 4;"),
         ("carillon.admin.v1.Admin", "rpc ListShards"),
+        ("carillon.v1.Backend.BanUser", "CONSOLE_ROLE_MODERATOR"),
+        ("carillon.admin.v1.Admin.GetCluster", "AUDIT_CLASS_STATUS"),
         ("grpc.health.v1.Health", "rpc Check"),
         ("google.rpc.ErrorInfo", "string reason = 1;"),
     ],

@@ -1,6 +1,7 @@
 //! The standard gRPC services: `grpc.health.v1` and reflection.
 
 use anyhow::{Context as _, Result};
+use carillon_proto::json::CONTRACT;
 use carillon_tests::rpc;
 use tokio_stream::once;
 use tonic::Code;
@@ -94,6 +95,18 @@ async fn reflection_lists_all_services() -> Result<()> {
             anyhow::bail!("{symbol}: {answer:?}");
         };
         assert!(!files.file_descriptor_proto.is_empty());
+    }
+    // Equal bytes include the `policy` options, which a pass through the types of prost would drop.
+    for name in ["carillon/v1/chat.proto", "carillon/admin/v1/admin.proto"] {
+        let answer = reflect(&cast, MessageRequest::FileByFilename(name.to_owned())).await?;
+        let MessageResponse::FileDescriptorResponse(files) = answer else {
+            anyhow::bail!("{name}: {answer:?}");
+        };
+        let expected = CONTRACT.get_file_by_name(name).context(name)?;
+        let is_served = files
+            .file_descriptor_proto
+            .contains(&expected.encode_to_vec());
+        assert!(is_served, "reflection changes {name}");
     }
     Ok(())
 }

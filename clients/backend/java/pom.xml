@@ -111,6 +111,14 @@
                 <sourceDirectory>${generated}/contract</sourceDirectory>
               </sourceDirectories>
               <ignoreProjectDependencies>true</ignoreProjectDependencies>
+              <!-- For google/protobuf/descriptor.proto. -->
+              <importDependencies>
+                <importDependency>
+                  <groupId>com.google.protobuf</groupId>
+                  <artifactId>protobuf-java</artifactId>
+                  <version>${protobuf.version}</version>
+                </importDependency>
+              </importDependencies>
             </configuration>
           </execution>
         </executions>

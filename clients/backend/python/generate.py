@@ -12,6 +12,8 @@ from grpc_tools import protoc
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 FILES = ["carillon/v1/chat.proto", "carillon/v1/backend.proto", "carillon/v1/moderation.proto"]
+# The directory with google/protobuf/descriptor.proto.
+STANDARD_PROTOS = pathlib.Path(protoc.__file__).with_name("_proto")
 # The field numbers in the path of a method's comment, from descriptor.proto.
 SERVICE_FIELD, METHOD_FIELD = 6, 2
 
@@ -70,7 +72,8 @@ class GenerateHook(BuildHookInterface):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         contract = pathlib.Path(self.root, "../../../node/proto/proto").resolve()
         self.output = output = pathlib.Path(tempfile.mkdtemp(prefix="carillon-backend-"))
-        options = [f"-I{contract}", f"--python_out={output}", f"--pyi_out={output}"]
+        options = [f"-I{contract}", f"-I{STANDARD_PROTOS}"]
+        options += [f"--python_out={output}", f"--pyi_out={output}"]
         options += [f"--descriptor_set_out={output}/contract", "--include_source_info"]
         if protoc.main(["protoc", *options, *FILES]) != 0:
             raise RuntimeError(f"cannot compile the contract in {contract}; build in a whole clone")

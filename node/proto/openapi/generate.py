@@ -60,6 +60,8 @@ SCALARS = {
     FieldDescriptor.TYPE_UINT32: {"type": "integer", "format": "int64", "minimum": 0, "maximum": 2**32 - 1},
     FieldDescriptor.TYPE_UINT64: {"type": "integer", "format": "int64", "minimum": 0},
 }
+# The directory with google/protobuf/descriptor.proto.
+STANDARD_PROTOS = Path(protoc.__file__).with_name("_proto")
 # The lists of declarations in a descriptor.
 DECLARATIONS = {"message_type", "nested_type", "enum_type", "field", "value", "service", "method"}
 
@@ -71,10 +73,12 @@ class Contract:
         proto = HERE.parent / "proto"
         names = sorted(str(path.relative_to(proto)) for path in proto.glob(package.replace(".", "/") + "/*.proto"))
         with tempfile.NamedTemporaryFile() as output:
-            if protoc.main(["protoc", f"-I{proto}", "--include_source_info", f"-o{output.name}", *names]):
+            flags = [f"-I{proto}", f"-I{STANDARD_PROTOS}", "--include_source_info", f"-o{output.name}"]
+            if protoc.main(["protoc", *flags, *names]):
                 sys.exit("error: the .proto files do not compile")
             compiled = descriptor_pb2.FileDescriptorSet.FromString(Path(output.name).read_bytes())
         pool, self.comments = descriptor_pool.DescriptorPool(), {}
+        pool.AddSerializedFile(descriptor_pb2.DESCRIPTOR.serialized_pb)
         for file in compiled.file:
             pool.Add(file)
             texts = {tuple(at.path): at.leading_comments for at in file.source_code_info.location}
@@ -83,7 +87,10 @@ class Contract:
         self.services = [one for file in files for one in file.services_by_name.values()]
         methods = [method for service in self.services for method in service.methods]
         self.calls = [one for one in methods if not one.client_streaming and not one.server_streaming]
-        self.messages = list(nested(one for file in files for one in file.message_types_by_name.values()))
+        # The type of an option is in no request or response.
+        options = {one.message_type for file in files for one in file.extensions_by_name.values()}
+        declarations = (one for file in files for one in file.message_types_by_name.values())
+        self.messages = list(nested(one for one in declarations if one not in options))
         self.enums = [one for parent in files + self.messages for one in parent.enum_types_by_name.values()]
         requests = {call.input_type for call in self.calls}
         self.inputs = reachable(requests)

@@ -4609,33 +4609,34 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\x1fDELIVERY_CAUSE_NOT_ACKNOWLEDGED\x10\x0e\x12\x18\n" +
 	"\x14DELIVERY_CAUSE_MUTED\x10\x0f\x12!\n" +
 	"\x1dDELIVERY_CAUSE_NO_PUSH_TARGET\x10\x10\x12\x1e\n" +
-	"\x1aDELIVERY_CAUSE_PUSH_FAILED\x10\x112\x9c\x10\n" +
-	"\aBackend\x12P\n" +
-	"\vUpdateUsers\x12\x1f.carillon.v1.UpdateUsersRequest\x1a .carillon.v1.UpdateUsersResponse\x12L\n" +
-	"\bGetUsers\x12\x1c.carillon.v1.GetUsersRequest\x1a\x1d.carillon.v1.GetUsersResponse\"\x03\x90\x02\x01\x12U\n" +
-	"\vInspectUser\x12\x1f.carillon.v1.InspectUserRequest\x1a .carillon.v1.InspectUserResponse\"\x03\x90\x02\x01\x12m\n" +
-	"\x13InspectConversation\x12'.carillon.v1.InspectConversationRequest\x1a(.carillon.v1.InspectConversationResponse\"\x03\x90\x02\x01\x12a\n" +
-	"\x0fExplainDelivery\x12#.carillon.v1.ExplainDeliveryRequest\x1a$.carillon.v1.ExplainDeliveryResponse\"\x03\x90\x02\x01\x12U\n" +
-	"\vSearchUsers\x12\x1f.carillon.v1.SearchUsersRequest\x1a .carillon.v1.SearchUsersResponse\"\x03\x90\x02\x01\x12X\n" +
-	"\fSearchGroups\x12 .carillon.v1.SearchGroupsRequest\x1a!.carillon.v1.SearchGroupsResponse\"\x03\x90\x02\x01\x12N\n" +
-	"\x0eSearchMessages\x12\x1a.carillon.v1.SearchRequest\x1a\x1b.carillon.v1.SearchResponse\"\x03\x90\x02\x01\x12D\n" +
-	"\aBanUser\x12\x1b.carillon.v1.BanUserRequest\x1a\x1c.carillon.v1.BanUserResponse\x12Y\n" +
-	"\x0eReactivateUser\x12\".carillon.v1.ReactivateUserRequest\x1a#.carillon.v1.ReactivateUserResponse\x12M\n" +
+	"\x1aDELIVERY_CAUSE_PUSH_FAILED\x10\x112\xda\x13\n" +
+	"\aBackend\x12g\n" +
+	"\vUpdateUsers\x12\x1f.carillon.v1.UpdateUsersRequest\x1a .carillon.v1.UpdateUsersResponse\"\x15\xca\xe5%\x11\b\x01:\rusers.user_id\x12`\n" +
+	"\bGetUsers\x12\x1c.carillon.v1.GetUsersRequest\x1a\x1d.carillon.v1.GetUsersResponse\"\x17\xca\xe5%\x10\b\x01\x12\x02\x01\x02:\buser_ids\x90\x02\x01\x12h\n" +
+	"\vInspectUser\x12\x1f.carillon.v1.InspectUserRequest\x1a .carillon.v1.InspectUserResponse\"\x16\xca\xe5%\x0f\b\x02\x12\x02\x01\x02:\auser_id\x90\x02\x01\x12\x8a\x01\n" +
+	"\x13InspectConversation\x12'.carillon.v1.InspectConversationRequest\x1a(.carillon.v1.InspectConversationResponse\" \xca\xe5%\x19\b\x00\x12\x02\x01\x02\x18\x02:\x0fconversation_id\x90\x02\x01\x12\x93\x01\n" +
+	"\x0fExplainDelivery\x12#.carillon.v1.ExplainDeliveryRequest\x1a$.carillon.v1.ExplainDeliveryResponse\"5\xca\xe5%.\b\x02\x12\x02\x01\x02\x18\x02:\x0fconversation_id:\auser_id:\n" +
+	"sender_id?\x90\x02\x01\x12_\n" +
+	"\vSearchUsers\x12\x1f.carillon.v1.SearchUsersRequest\x1a .carillon.v1.SearchUsersResponse\"\r\xca\xe5%\x06\b\x00\x12\x02\x01\x02\x90\x02\x01\x12d\n" +
+	"\fSearchGroups\x12 .carillon.v1.SearchGroupsRequest\x1a!.carillon.v1.SearchGroupsResponse\"\x0f\xca\xe5%\b\b\x00\x12\x02\x01\x02\x18\x02\x90\x02\x01\x12l\n" +
+	"\x0eSearchMessages\x12\x1a.carillon.v1.SearchRequest\x1a\x1b.carillon.v1.SearchResponse\"!\xca\xe5%\x1a\b\x00\x12\x01\x02\x18\x02 \x03:\x0fconversation_id\x90\x02\x01\x12X\n" +
+	"\aBanUser\x12\x1b.carillon.v1.BanUserRequest\x1a\x1c.carillon.v1.BanUserResponse\"\x12\xca\xe5%\x0e\b\x00\x12\x01\x02:\auser_id\x12m\n" +
+	"\x0eReactivateUser\x12\".carillon.v1.ReactivateUserRequest\x1a#.carillon.v1.ReactivateUserResponse\"\x12\xca\xe5%\x0e\b\x00\x12\x01\x02:\auser_id\x12^\n" +
 	"\n" +
-	"DeleteUser\x12\x1e.carillon.v1.DeleteUserRequest\x1a\x1f.carillon.v1.DeleteUserResponse\x12P\n" +
-	"\vSignOutUser\x12\x1f.carillon.v1.SignOutUserRequest\x1a .carillon.v1.SignOutUserResponse\x12S\n" +
-	"\fRevokeTokens\x12 .carillon.v1.RevokeTokensRequest\x1a!.carillon.v1.RevokeTokensResponse\x12Y\n" +
-	"\x0eImportMessages\x12\".carillon.v1.ImportMessagesRequest\x1a#.carillon.v1.ImportMessagesResponse\x12b\n" +
-	"\x11ImportAnnotations\x12%.carillon.v1.ImportAnnotationsRequest\x1a&.carillon.v1.ImportAnnotationsResponse\x12a\n" +
-	"\x0fListDeadLetters\x12#.carillon.v1.ListDeadLettersRequest\x1a$.carillon.v1.ListDeadLettersResponse\"\x03\x90\x02\x01\x12b\n" +
-	"\x11DeleteDeadLetters\x12%.carillon.v1.DeleteDeadLettersRequest\x1a&.carillon.v1.DeleteDeadLettersResponse\x12_\n" +
-	"\x10RetryDeadLetters\x12$.carillon.v1.RetryDeadLettersRequest\x1a%.carillon.v1.RetryDeadLettersResponse\x12P\n" +
-	"\vTestWebhook\x12\x1f.carillon.v1.TestWebhookRequest\x1a .carillon.v1.TestWebhookResponse\x12d\n" +
-	"\x10ListRecentErrors\x12$.carillon.v1.ListRecentErrorsRequest\x1a%.carillon.v1.ListRecentErrorsResponse\"\x03\x90\x02\x01\x12R\n" +
+	"DeleteUser\x12\x1e.carillon.v1.DeleteUserRequest\x1a\x1f.carillon.v1.DeleteUserResponse\"\x0f\xca\xe5%\v\b\x00:\auser_id\x12d\n" +
+	"\vSignOutUser\x12\x1f.carillon.v1.SignOutUserRequest\x1a .carillon.v1.SignOutUserResponse\"\x12\xca\xe5%\x0e\b\x00\x12\x01\x02:\auser_id\x12g\n" +
+	"\fRevokeTokens\x12 .carillon.v1.RevokeTokensRequest\x1a!.carillon.v1.RevokeTokensResponse\"\x12\xca\xe5%\x0e\b\x00\x12\x01\x02:\auser_id\x12t\n" +
+	"\x0eImportMessages\x12\".carillon.v1.ImportMessagesRequest\x1a#.carillon.v1.ImportMessagesResponse\"\x19\xca\xe5%\x15\b\x00\x18\x03:\x0fconversation_id\x12}\n" +
+	"\x11ImportAnnotations\x12%.carillon.v1.ImportAnnotationsRequest\x1a&.carillon.v1.ImportAnnotationsResponse\"\x19\xca\xe5%\x15\b\x00\x18\x03:\x0fconversation_id\x12l\n" +
+	"\x0fListDeadLetters\x12#.carillon.v1.ListDeadLettersRequest\x1a$.carillon.v1.ListDeadLettersResponse\"\x0e\xca\xe5%\a\b\x00\x12\x01\x01\x18\x02\x90\x02\x01\x12m\n" +
+	"\x11DeleteDeadLetters\x12%.carillon.v1.DeleteDeadLettersRequest\x1a&.carillon.v1.DeleteDeadLettersResponse\"\t\xca\xe5%\x05\b\x00\x12\x01\x01\x12j\n" +
+	"\x10RetryDeadLetters\x12$.carillon.v1.RetryDeadLettersRequest\x1a%.carillon.v1.RetryDeadLettersResponse\"\t\xca\xe5%\x05\b\x00\x12\x01\x01\x12[\n" +
+	"\vTestWebhook\x12\x1f.carillon.v1.TestWebhookRequest\x1a .carillon.v1.TestWebhookResponse\"\t\xca\xe5%\x05\b\x00\x12\x01\x01\x12m\n" +
+	"\x10ListRecentErrors\x12$.carillon.v1.ListRecentErrorsRequest\x1a%.carillon.v1.ListRecentErrorsResponse\"\f\xca\xe5%\x05\b\x03\x12\x01\x01\x90\x02\x01\x12[\n" +
 	"\n" +
-	"CheckToken\x12\x1e.carillon.v1.CheckTokenRequest\x1a\x1f.carillon.v1.CheckTokenResponse\"\x03\x90\x02\x01\x12_\n" +
-	"\x10SendNotification\x12$.carillon.v1.SendNotificationRequest\x1a%.carillon.v1.SendNotificationResponse\x12\\\n" +
-	"\x0fTestPushTargets\x12#.carillon.v1.TestPushTargetsRequest\x1a$.carillon.v1.TestPushTargetsResponseb\x06proto3"
+	"CheckToken\x12\x1e.carillon.v1.CheckTokenRequest\x1a\x1f.carillon.v1.CheckTokenResponse\"\f\xca\xe5%\x05\b\x03\x12\x01\x01\x90\x02\x01\x12q\n" +
+	"\x10SendNotification\x12$.carillon.v1.SendNotificationRequest\x1a%.carillon.v1.SendNotificationResponse\"\x10\xca\xe5%\f\b\x01:\buser_ids\x12p\n" +
+	"\x0fTestPushTargets\x12#.carillon.v1.TestPushTargetsRequest\x1a$.carillon.v1.TestPushTargetsResponse\"\x12\xca\xe5%\x0e\b\x00\x12\x01\x01:\auser_idb\x06proto3"
 
 var (
 	file_carillon_v1_backend_proto_rawDescOnce sync.Once

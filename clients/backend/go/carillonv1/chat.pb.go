@@ -37,6 +37,7 @@ package carillonv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	descriptorpb "google.golang.org/protobuf/types/descriptorpb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -1545,6 +1546,339 @@ func (x Notification_Kind) Number() protoreflect.EnumNumber {
 // Deprecated: Use Notification_Kind.Descriptor instead.
 func (Notification_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190, 0}
+}
+
+// How the audit log records a call.
+type MethodPolicy_AuditClass int32
+
+const (
+	// A call runs only after its record is stored.
+	MethodPolicy_AUDIT_CLASS_STRICT MethodPolicy_AuditClass = 0
+	// The same, for methods that an application calls for each of its users. The number of
+	// records is limited, and only the first call of a record waits.
+	MethodPolicy_AUDIT_CLASS_FREQUENT MethodPolicy_AuditClass = 1
+	// A call waits for its record only for a short time, because it must work without a quorum
+	// and on full disks. This includes calls that explain the shard that would store their record.
+	MethodPolicy_AUDIT_CLASS_REPAIR MethodPolicy_AuditClass = 2
+	// A call changes no data and returns no content, and monitors repeat it all day. Its record
+	// is stored at the end of the window.
+	MethodPolicy_AUDIT_CLASS_STATUS MethodPolicy_AuditClass = 3
+)
+
+// Enum value maps for MethodPolicy_AuditClass.
+var (
+	MethodPolicy_AuditClass_name = map[int32]string{
+		0: "AUDIT_CLASS_STRICT",
+		1: "AUDIT_CLASS_FREQUENT",
+		2: "AUDIT_CLASS_REPAIR",
+		3: "AUDIT_CLASS_STATUS",
+	}
+	MethodPolicy_AuditClass_value = map[string]int32{
+		"AUDIT_CLASS_STRICT":   0,
+		"AUDIT_CLASS_FREQUENT": 1,
+		"AUDIT_CLASS_REPAIR":   2,
+		"AUDIT_CLASS_STATUS":   3,
+	}
+)
+
+func (x MethodPolicy_AuditClass) Enum() *MethodPolicy_AuditClass {
+	p := new(MethodPolicy_AuditClass)
+	*p = x
+	return p
+}
+
+func (x MethodPolicy_AuditClass) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MethodPolicy_AuditClass) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_chat_proto_enumTypes[24].Descriptor()
+}
+
+func (MethodPolicy_AuditClass) Type() protoreflect.EnumType {
+	return &file_carillon_v1_chat_proto_enumTypes[24]
+}
+
+func (x MethodPolicy_AuditClass) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MethodPolicy_AuditClass.Descriptor instead.
+func (MethodPolicy_AuditClass) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{267, 0}
+}
+
+// A role in the console. docs/operate/console.md describes the roles.
+type MethodPolicy_ConsoleRole int32
+
+const (
+	MethodPolicy_CONSOLE_ROLE_UNSPECIFIED MethodPolicy_ConsoleRole = 0
+	MethodPolicy_CONSOLE_ROLE_DEVELOPER   MethodPolicy_ConsoleRole = 1
+	MethodPolicy_CONSOLE_ROLE_MODERATOR   MethodPolicy_ConsoleRole = 2
+	MethodPolicy_CONSOLE_ROLE_AGENT       MethodPolicy_ConsoleRole = 3
+)
+
+// Enum value maps for MethodPolicy_ConsoleRole.
+var (
+	MethodPolicy_ConsoleRole_name = map[int32]string{
+		0: "CONSOLE_ROLE_UNSPECIFIED",
+		1: "CONSOLE_ROLE_DEVELOPER",
+		2: "CONSOLE_ROLE_MODERATOR",
+		3: "CONSOLE_ROLE_AGENT",
+	}
+	MethodPolicy_ConsoleRole_value = map[string]int32{
+		"CONSOLE_ROLE_UNSPECIFIED": 0,
+		"CONSOLE_ROLE_DEVELOPER":   1,
+		"CONSOLE_ROLE_MODERATOR":   2,
+		"CONSOLE_ROLE_AGENT":       3,
+	}
+)
+
+func (x MethodPolicy_ConsoleRole) Enum() *MethodPolicy_ConsoleRole {
+	p := new(MethodPolicy_ConsoleRole)
+	*p = x
+	return p
+}
+
+func (x MethodPolicy_ConsoleRole) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MethodPolicy_ConsoleRole) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_chat_proto_enumTypes[25].Descriptor()
+}
+
+func (MethodPolicy_ConsoleRole) Type() protoreflect.EnumType {
+	return &file_carillon_v1_chat_proto_enumTypes[25]
+}
+
+func (x MethodPolicy_ConsoleRole) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MethodPolicy_ConsoleRole.Descriptor instead.
+func (MethodPolicy_ConsoleRole) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{267, 1}
+}
+
+// The content that the console leaves in a response.
+type MethodPolicy_Content int32
+
+const (
+	// None.
+	MethodPolicy_CONTENT_HIDDEN MethodPolicy_Content = 0
+	// That of support conversations.
+	MethodPolicy_CONTENT_OF_SUPPORT MethodPolicy_Content = 1
+	// All.
+	MethodPolicy_CONTENT_SHOWN MethodPolicy_Content = 2
+	// All, but the caller must give a reason for the call.
+	MethodPolicy_CONTENT_WITH_REASON MethodPolicy_Content = 3
+)
+
+// Enum value maps for MethodPolicy_Content.
+var (
+	MethodPolicy_Content_name = map[int32]string{
+		0: "CONTENT_HIDDEN",
+		1: "CONTENT_OF_SUPPORT",
+		2: "CONTENT_SHOWN",
+		3: "CONTENT_WITH_REASON",
+	}
+	MethodPolicy_Content_value = map[string]int32{
+		"CONTENT_HIDDEN":      0,
+		"CONTENT_OF_SUPPORT":  1,
+		"CONTENT_SHOWN":       2,
+		"CONTENT_WITH_REASON": 3,
+	}
+)
+
+func (x MethodPolicy_Content) Enum() *MethodPolicy_Content {
+	p := new(MethodPolicy_Content)
+	*p = x
+	return p
+}
+
+func (x MethodPolicy_Content) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MethodPolicy_Content) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_chat_proto_enumTypes[26].Descriptor()
+}
+
+func (MethodPolicy_Content) Type() protoreflect.EnumType {
+	return &file_carillon_v1_chat_proto_enumTypes[26]
+}
+
+func (x MethodPolicy_Content) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MethodPolicy_Content.Descriptor instead.
+func (MethodPolicy_Content) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{267, 2}
+}
+
+// The rate limits of a user that a call counts against.
+type MethodPolicy_Quota int32
+
+const (
+	// The limits of calls other than messages.
+	MethodPolicy_QUOTA_CALLS MethodPolicy_Quota = 0
+	// The limits of messages.
+	MethodPolicy_QUOTA_SENDS MethodPolicy_Quota = 1
+	// No class. Each message on the stream counts separately.
+	MethodPolicy_QUOTA_NONE MethodPolicy_Quota = 2
+)
+
+// Enum value maps for MethodPolicy_Quota.
+var (
+	MethodPolicy_Quota_name = map[int32]string{
+		0: "QUOTA_CALLS",
+		1: "QUOTA_SENDS",
+		2: "QUOTA_NONE",
+	}
+	MethodPolicy_Quota_value = map[string]int32{
+		"QUOTA_CALLS": 0,
+		"QUOTA_SENDS": 1,
+		"QUOTA_NONE":  2,
+	}
+)
+
+func (x MethodPolicy_Quota) Enum() *MethodPolicy_Quota {
+	p := new(MethodPolicy_Quota)
+	*p = x
+	return p
+}
+
+func (x MethodPolicy_Quota) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MethodPolicy_Quota) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_chat_proto_enumTypes[27].Descriptor()
+}
+
+func (MethodPolicy_Quota) Type() protoreflect.EnumType {
+	return &file_carillon_v1_chat_proto_enumTypes[27]
+}
+
+func (x MethodPolicy_Quota) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MethodPolicy_Quota.Descriptor instead.
+func (MethodPolicy_Quota) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{267, 3}
+}
+
+// The callers for whom the conversation of a call of `Chat` is not checked.
+type MethodPolicy_Exempt int32
+
+const (
+	// It is checked for all callers.
+	MethodPolicy_EXEMPT_NOBODY MethodPolicy_Exempt = 0
+	// API keys with a list of conversations. The call names none, and a bot needs it.
+	MethodPolicy_EXEMPT_BOUND_KEYS MethodPolicy_Exempt = 1
+	// Agents in the console. They look at their team with the call, which returns no messages.
+	MethodPolicy_EXEMPT_AGENTS MethodPolicy_Exempt = 2
+)
+
+// Enum value maps for MethodPolicy_Exempt.
+var (
+	MethodPolicy_Exempt_name = map[int32]string{
+		0: "EXEMPT_NOBODY",
+		1: "EXEMPT_BOUND_KEYS",
+		2: "EXEMPT_AGENTS",
+	}
+	MethodPolicy_Exempt_value = map[string]int32{
+		"EXEMPT_NOBODY":     0,
+		"EXEMPT_BOUND_KEYS": 1,
+		"EXEMPT_AGENTS":     2,
+	}
+)
+
+func (x MethodPolicy_Exempt) Enum() *MethodPolicy_Exempt {
+	p := new(MethodPolicy_Exempt)
+	*p = x
+	return p
+}
+
+func (x MethodPolicy_Exempt) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MethodPolicy_Exempt) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_chat_proto_enumTypes[28].Descriptor()
+}
+
+func (MethodPolicy_Exempt) Type() protoreflect.EnumType {
+	return &file_carillon_v1_chat_proto_enumTypes[28]
+}
+
+func (x MethodPolicy_Exempt) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MethodPolicy_Exempt.Descriptor instead.
+func (MethodPolicy_Exempt) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{267, 4}
+}
+
+// The rights that a caller needs.
+type MethodPolicy_Rights int32
+
+const (
+	// Those of the method's service.
+	MethodPolicy_RIGHTS_OF_SERVICE MethodPolicy_Rights = 0
+	// For `Admin`: those of a viewer, although the method is not a read.
+	MethodPolicy_RIGHTS_VIEWER MethodPolicy_Rights = 1
+	// For `Backend`: also the right to read chats.
+	MethodPolicy_RIGHTS_READ_CHATS MethodPolicy_Rights = 2
+	// For `Backend`: also the right to write as the users of the request.
+	MethodPolicy_RIGHTS_WRITE_CHATS MethodPolicy_Rights = 3
+)
+
+// Enum value maps for MethodPolicy_Rights.
+var (
+	MethodPolicy_Rights_name = map[int32]string{
+		0: "RIGHTS_OF_SERVICE",
+		1: "RIGHTS_VIEWER",
+		2: "RIGHTS_READ_CHATS",
+		3: "RIGHTS_WRITE_CHATS",
+	}
+	MethodPolicy_Rights_value = map[string]int32{
+		"RIGHTS_OF_SERVICE":  0,
+		"RIGHTS_VIEWER":      1,
+		"RIGHTS_READ_CHATS":  2,
+		"RIGHTS_WRITE_CHATS": 3,
+	}
+)
+
+func (x MethodPolicy_Rights) Enum() *MethodPolicy_Rights {
+	p := new(MethodPolicy_Rights)
+	*p = x
+	return p
+}
+
+func (x MethodPolicy_Rights) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MethodPolicy_Rights) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_chat_proto_enumTypes[29].Descriptor()
+}
+
+func (MethodPolicy_Rights) Type() protoreflect.EnumType {
+	return &file_carillon_v1_chat_proto_enumTypes[29]
+}
+
+func (x MethodPolicy_Rights) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MethodPolicy_Rights.Descriptor instead.
+func (MethodPolicy_Rights) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{267, 5}
 }
 
 // The content of a message: a text, attachments, or both. At most 65,536 bytes encoded
@@ -20733,11 +21067,131 @@ func (x *GetServerInfoResponse) GetServerTimeMs() int64 {
 	return 0
 }
 
+// Who may make a call, and how a node limits and records it. Nodes enforce the policy, so clients
+// can ignore it. No request or response contains this message.
+type MethodPolicy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Each call must set this field.
+	Audit *MethodPolicy_AuditClass `protobuf:"varint,1,opt,name=audit,proto3,enum=carillon.v1.MethodPolicy_AuditClass,oneof" json:"audit,omitempty"`
+	// The roles that may make the call in the console. Without any, the console rejects the call.
+	Console []MethodPolicy_ConsoleRole `protobuf:"varint,2,rep,packed,name=console,proto3,enum=carillon.v1.MethodPolicy_ConsoleRole" json:"console,omitempty"`
+	Rights  MethodPolicy_Rights        `protobuf:"varint,3,opt,name=rights,proto3,enum=carillon.v1.MethodPolicy_Rights" json:"rights,omitempty"`
+	Content MethodPolicy_Content       `protobuf:"varint,4,opt,name=content,proto3,enum=carillon.v1.MethodPolicy_Content" json:"content,omitempty"`
+	Quota   MethodPolicy_Quota         `protobuf:"varint,5,opt,name=quota,proto3,enum=carillon.v1.MethodPolicy_Quota" json:"quota,omitempty"`
+	Exempt  MethodPolicy_Exempt        `protobuf:"varint,6,opt,name=exempt,proto3,enum=carillon.v1.MethodPolicy_Exempt" json:"exempt,omitempty"`
+	// For `Backend` and `Moderation`: the fields of the request whose ids must all be in the lists
+	// of a bound API key. Without any, such a key may not make the call.
+	//
+	// `conversation_id` names a conversation, and all other fields name users. A dot leads into a
+	// nested message. A field that ends with `?` may be empty.
+	Subjects      []string `protobuf:"bytes,7,rep,name=subjects,proto3" json:"subjects,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MethodPolicy) Reset() {
+	*x = MethodPolicy{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[267]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MethodPolicy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MethodPolicy) ProtoMessage() {}
+
+func (x *MethodPolicy) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[267]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MethodPolicy.ProtoReflect.Descriptor instead.
+func (*MethodPolicy) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{267}
+}
+
+func (x *MethodPolicy) GetAudit() MethodPolicy_AuditClass {
+	if x != nil && x.Audit != nil {
+		return *x.Audit
+	}
+	return MethodPolicy_AUDIT_CLASS_STRICT
+}
+
+func (x *MethodPolicy) GetConsole() []MethodPolicy_ConsoleRole {
+	if x != nil {
+		return x.Console
+	}
+	return nil
+}
+
+func (x *MethodPolicy) GetRights() MethodPolicy_Rights {
+	if x != nil {
+		return x.Rights
+	}
+	return MethodPolicy_RIGHTS_OF_SERVICE
+}
+
+func (x *MethodPolicy) GetContent() MethodPolicy_Content {
+	if x != nil {
+		return x.Content
+	}
+	return MethodPolicy_CONTENT_HIDDEN
+}
+
+func (x *MethodPolicy) GetQuota() MethodPolicy_Quota {
+	if x != nil {
+		return x.Quota
+	}
+	return MethodPolicy_QUOTA_CALLS
+}
+
+func (x *MethodPolicy) GetExempt() MethodPolicy_Exempt {
+	if x != nil {
+		return x.Exempt
+	}
+	return MethodPolicy_EXEMPT_NOBODY
+}
+
+func (x *MethodPolicy) GetSubjects() []string {
+	if x != nil {
+		return x.Subjects
+	}
+	return nil
+}
+
+var file_carillon_v1_chat_proto_extTypes = []protoimpl.ExtensionInfo{
+	{
+		ExtendedType:  (*descriptorpb.MethodOptions)(nil),
+		ExtensionType: (*MethodPolicy)(nil),
+		Field:         77401,
+		Name:          "carillon.v1.policy",
+		Tag:           "bytes,77401,opt,name=policy",
+		Filename:      "carillon/v1/chat.proto",
+	},
+}
+
+// Extension fields to descriptorpb.MethodOptions.
+var (
+	// Each call has this option.
+	//
+	// optional carillon.v1.MethodPolicy policy = 77401;
+	E_Policy = &file_carillon_v1_chat_proto_extTypes[0]
+)
+
 var File_carillon_v1_chat_proto protoreflect.FileDescriptor
 
 const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\n" +
-	"\x16carillon/v1/chat.proto\x12\vcarillon.v1\"\x9c\x03\n" +
+	"\x16carillon/v1/chat.proto\x12\vcarillon.v1\x1a google/protobuf/descriptor.proto\"\x9c\x03\n" +
 	"\aContent\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12.\n" +
 	"\x06styles\x18\x02 \x03(\v2\x16.carillon.v1.TextStyleR\x06styles\x129\n" +
@@ -22153,7 +22607,46 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x0ereserved_calls\x18\x05 \x03(\tR\rreservedCalls\x12D\n" +
 	"\x0ereserved_kinds\x18\x06 \x03(\x0e2\x1d.carillon.v1.ConversationKindR\rreservedKinds\x12/\n" +
 	"\x13reserved_attributes\x18\a \x03(\tR\x12reservedAttributes\x12$\n" +
-	"\x0eserver_time_ms\x18\b \x01(\x03R\fserverTimeMs*\xca\x02\n" +
+	"\x0eserver_time_ms\x18\b \x01(\x03R\fserverTimeMs\"\xd3\a\n" +
+	"\fMethodPolicy\x12?\n" +
+	"\x05audit\x18\x01 \x01(\x0e2$.carillon.v1.MethodPolicy.AuditClassH\x00R\x05audit\x88\x01\x01\x12?\n" +
+	"\aconsole\x18\x02 \x03(\x0e2%.carillon.v1.MethodPolicy.ConsoleRoleR\aconsole\x128\n" +
+	"\x06rights\x18\x03 \x01(\x0e2 .carillon.v1.MethodPolicy.RightsR\x06rights\x12;\n" +
+	"\acontent\x18\x04 \x01(\x0e2!.carillon.v1.MethodPolicy.ContentR\acontent\x125\n" +
+	"\x05quota\x18\x05 \x01(\x0e2\x1f.carillon.v1.MethodPolicy.QuotaR\x05quota\x128\n" +
+	"\x06exempt\x18\x06 \x01(\x0e2 .carillon.v1.MethodPolicy.ExemptR\x06exempt\x12\x1a\n" +
+	"\bsubjects\x18\a \x03(\tR\bsubjects\"n\n" +
+	"\n" +
+	"AuditClass\x12\x16\n" +
+	"\x12AUDIT_CLASS_STRICT\x10\x00\x12\x18\n" +
+	"\x14AUDIT_CLASS_FREQUENT\x10\x01\x12\x16\n" +
+	"\x12AUDIT_CLASS_REPAIR\x10\x02\x12\x16\n" +
+	"\x12AUDIT_CLASS_STATUS\x10\x03\"{\n" +
+	"\vConsoleRole\x12\x1c\n" +
+	"\x18CONSOLE_ROLE_UNSPECIFIED\x10\x00\x12\x1a\n" +
+	"\x16CONSOLE_ROLE_DEVELOPER\x10\x01\x12\x1a\n" +
+	"\x16CONSOLE_ROLE_MODERATOR\x10\x02\x12\x16\n" +
+	"\x12CONSOLE_ROLE_AGENT\x10\x03\"a\n" +
+	"\aContent\x12\x12\n" +
+	"\x0eCONTENT_HIDDEN\x10\x00\x12\x16\n" +
+	"\x12CONTENT_OF_SUPPORT\x10\x01\x12\x11\n" +
+	"\rCONTENT_SHOWN\x10\x02\x12\x17\n" +
+	"\x13CONTENT_WITH_REASON\x10\x03\"9\n" +
+	"\x05Quota\x12\x0f\n" +
+	"\vQUOTA_CALLS\x10\x00\x12\x0f\n" +
+	"\vQUOTA_SENDS\x10\x01\x12\x0e\n" +
+	"\n" +
+	"QUOTA_NONE\x10\x02\"E\n" +
+	"\x06Exempt\x12\x11\n" +
+	"\rEXEMPT_NOBODY\x10\x00\x12\x15\n" +
+	"\x11EXEMPT_BOUND_KEYS\x10\x01\x12\x11\n" +
+	"\rEXEMPT_AGENTS\x10\x02\"a\n" +
+	"\x06Rights\x12\x15\n" +
+	"\x11RIGHTS_OF_SERVICE\x10\x00\x12\x11\n" +
+	"\rRIGHTS_VIEWER\x10\x01\x12\x15\n" +
+	"\x11RIGHTS_READ_CHATS\x10\x02\x12\x16\n" +
+	"\x12RIGHTS_WRITE_CHATS\x10\x03B\b\n" +
+	"\x06_audit*\xca\x02\n" +
 	"\x10ConversationKind\x12!\n" +
 	"\x1dCONVERSATION_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CONVERSATION_KIND_DIRECT\x10\x01\x12\x1b\n" +
@@ -22268,83 +22761,84 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\vFollowState\x12\x1c\n" +
 	"\x18FOLLOW_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16FOLLOW_STATE_REQUESTED\x10\x01\x12\x1a\n" +
-	"\x16FOLLOW_STATE_FOLLOWING\x10\x022\xb73\n" +
-	"\x04Chat\x12A\n" +
-	"\aConnect\x12\x18.carillon.v1.ClientFrame\x1a\x18.carillon.v1.ServerFrame(\x010\x01\x12P\n" +
-	"\vSendMessage\x12\x1f.carillon.v1.SendMessageRequest\x1a .carillon.v1.SendMessageResponse\x12e\n" +
-	"\x12SendPartialMessage\x12&.carillon.v1.SendPartialMessageRequest\x1a'.carillon.v1.SendPartialMessageResponse\x12P\n" +
-	"\vEditMessage\x12\x1f.carillon.v1.EditMessageRequest\x1a .carillon.v1.EditMessageResponse\x12V\n" +
-	"\rDeleteMessage\x12!.carillon.v1.DeleteMessageRequest\x1a\".carillon.v1.DeleteMessageResponse\x12O\n" +
-	"\tListEdits\x12\x1d.carillon.v1.ListEditsRequest\x1a\x1e.carillon.v1.ListEditsResponse\"\x03\x90\x02\x01\x12P\n" +
-	"\vAddReaction\x12\x1f.carillon.v1.AddReactionRequest\x1a .carillon.v1.AddReactionResponse\x12Y\n" +
-	"\x0eDeleteReaction\x12\".carillon.v1.DeleteReactionRequest\x1a#.carillon.v1.DeleteReactionResponse\x12[\n" +
-	"\rListReactions\x12!.carillon.v1.ListReactionsRequest\x1a\".carillon.v1.ListReactionsResponse\"\x03\x90\x02\x01\x12M\n" +
+	"\x16FOLLOW_STATE_FOLLOWING\x10\x022\xdd8\n" +
+	"\x04Chat\x12P\n" +
+	"\aConnect\x12\x18.carillon.v1.ClientFrame\x1a\x18.carillon.v1.ServerFrame\"\r\xca\xe5%\t\b\x01\x12\x01\x03 \x01(\x02(\x010\x01\x12_\n" +
+	"\vSendMessage\x12\x1f.carillon.v1.SendMessageRequest\x1a .carillon.v1.SendMessageResponse\"\r\xca\xe5%\t\b\x01\x12\x01\x03 \x01(\x01\x12m\n" +
+	"\x12SendPartialMessage\x12&.carillon.v1.SendPartialMessageRequest\x1a'.carillon.v1.SendPartialMessageResponse\"\x06\xca\xe5%\x02\b\x01\x12]\n" +
+	"\vEditMessage\x12\x1f.carillon.v1.EditMessageRequest\x1a .carillon.v1.EditMessageResponse\"\v\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x12c\n" +
+	"\rDeleteMessage\x12!.carillon.v1.DeleteMessageRequest\x1a\".carillon.v1.DeleteMessageResponse\"\v\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x12Z\n" +
+	"\tListEdits\x12\x1d.carillon.v1.ListEditsRequest\x1a\x1e.carillon.v1.ListEditsResponse\"\x0e\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x90\x02\x01\x12]\n" +
+	"\vAddReaction\x12\x1f.carillon.v1.AddReactionRequest\x1a .carillon.v1.AddReactionResponse\"\v\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x12f\n" +
+	"\x0eDeleteReaction\x12\".carillon.v1.DeleteReactionRequest\x1a#.carillon.v1.DeleteReactionResponse\"\v\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x12f\n" +
+	"\rListReactions\x12!.carillon.v1.ListReactionsRequest\x1a\".carillon.v1.ListReactionsResponse\"\x0e\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x90\x02\x01\x12Z\n" +
 	"\n" +
-	"PinMessage\x12\x1e.carillon.v1.PinMessageRequest\x1a\x1f.carillon.v1.PinMessageResponse\x12S\n" +
-	"\fUnpinMessage\x12 .carillon.v1.UnpinMessageRequest\x1a!.carillon.v1.UnpinMessageResponse\x12L\n" +
-	"\bListPins\x12\x1c.carillon.v1.ListPinsRequest\x1a\x1d.carillon.v1.ListPinsResponse\"\x03\x90\x02\x01\x12S\n" +
-	"\fHideMessages\x12 .carillon.v1.HideMessagesRequest\x1a!.carillon.v1.HideMessagesResponse\x12_\n" +
-	"\x10HideConversation\x12$.carillon.v1.HideConversationRequest\x1a%.carillon.v1.HideConversationResponse\x12X\n" +
-	"\fListReceipts\x12 .carillon.v1.ListReceiptsRequest\x1a!.carillon.v1.ListReceiptsResponse\"\x03\x90\x02\x01\x12X\n" +
-	"\fListMessages\x12 .carillon.v1.ListMessagesRequest\x1a!.carillon.v1.ListMessagesResponse\"\x03\x90\x02\x01\x12F\n" +
-	"\x06Search\x12\x1a.carillon.v1.SearchRequest\x1a\x1b.carillon.v1.SearchResponse\"\x03\x90\x02\x01\x12m\n" +
-	"\x13SearchConversations\x12'.carillon.v1.SearchConversationsRequest\x1a(.carillon.v1.SearchConversationsResponse\"\x03\x90\x02\x01\x12j\n" +
-	"\x12SearchPublicGroups\x12&.carillon.v1.SearchPublicGroupsRequest\x1a'.carillon.v1.SearchPublicGroupsResponse\"\x03\x90\x02\x01\x12@\n" +
-	"\x04Sync\x12\x18.carillon.v1.SyncRequest\x1a\x19.carillon.v1.SyncResponse\"\x03\x90\x02\x01\x12g\n" +
-	"\x11ListConversations\x12%.carillon.v1.ListConversationsRequest\x1a&.carillon.v1.ListConversationsResponse\"\x03\x90\x02\x01\x12G\n" +
-	"\bMarkRead\x12\x1c.carillon.v1.MarkReadRequest\x1a\x1d.carillon.v1.MarkReadResponse\x12t\n" +
-	"\x17UpdateConversationState\x12+.carillon.v1.UpdateConversationStateRequest\x1a,.carillon.v1.UpdateConversationStateResponse\x12e\n" +
-	"\x12CreateConversation\x12&.carillon.v1.CreateConversationRequest\x1a'.carillon.v1.CreateConversationResponse\x12a\n" +
-	"\x0fGetConversation\x12#.carillon.v1.GetConversationRequest\x1a$.carillon.v1.GetConversationResponse\"\x03\x90\x02\x01\x12e\n" +
-	"\x12UpdateConversation\x12&.carillon.v1.UpdateConversationRequest\x1a'.carillon.v1.UpdateConversationResponse\x12e\n" +
-	"\x12DeleteConversation\x12&.carillon.v1.DeleteConversationRequest\x1a'.carillon.v1.DeleteConversationResponse\x12M\n" +
+	"PinMessage\x12\x1e.carillon.v1.PinMessageRequest\x1a\x1f.carillon.v1.PinMessageResponse\"\v\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x12`\n" +
+	"\fUnpinMessage\x12 .carillon.v1.UnpinMessageRequest\x1a!.carillon.v1.UnpinMessageResponse\"\v\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x12W\n" +
+	"\bListPins\x12\x1c.carillon.v1.ListPinsRequest\x1a\x1d.carillon.v1.ListPinsResponse\"\x0e\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x90\x02\x01\x12[\n" +
+	"\fHideMessages\x12 .carillon.v1.HideMessagesRequest\x1a!.carillon.v1.HideMessagesResponse\"\x06\xca\xe5%\x02\b\x01\x12g\n" +
+	"\x10HideConversation\x12$.carillon.v1.HideConversationRequest\x1a%.carillon.v1.HideConversationResponse\"\x06\xca\xe5%\x02\b\x01\x12c\n" +
+	"\fListReceipts\x12 .carillon.v1.ListReceiptsRequest\x1a!.carillon.v1.ListReceiptsResponse\"\x0e\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x90\x02\x01\x12c\n" +
+	"\fListMessages\x12 .carillon.v1.ListMessagesRequest\x1a!.carillon.v1.ListMessagesResponse\"\x0e\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x90\x02\x01\x12L\n" +
+	"\x06Search\x12\x1a.carillon.v1.SearchRequest\x1a\x1b.carillon.v1.SearchResponse\"\t\xca\xe5%\x02\b\x01\x90\x02\x01\x12s\n" +
+	"\x13SearchConversations\x12'.carillon.v1.SearchConversationsRequest\x1a(.carillon.v1.SearchConversationsResponse\"\t\xca\xe5%\x02\b\x01\x90\x02\x01\x12p\n" +
+	"\x12SearchPublicGroups\x12&.carillon.v1.SearchPublicGroupsRequest\x1a'.carillon.v1.SearchPublicGroupsResponse\"\t\xca\xe5%\x02\b\x01\x90\x02\x01\x12K\n" +
+	"\x04Sync\x12\x18.carillon.v1.SyncRequest\x1a\x19.carillon.v1.SyncResponse\"\x0e\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x90\x02\x01\x12r\n" +
+	"\x11ListConversations\x12%.carillon.v1.ListConversationsRequest\x1a&.carillon.v1.ListConversationsResponse\"\x0e\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x90\x02\x01\x12T\n" +
+	"\bMarkRead\x12\x1c.carillon.v1.MarkReadRequest\x1a\x1d.carillon.v1.MarkReadResponse\"\v\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x12\x81\x01\n" +
+	"\x17UpdateConversationState\x12+.carillon.v1.UpdateConversationStateRequest\x1a,.carillon.v1.UpdateConversationStateResponse\"\v\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x12m\n" +
+	"\x12CreateConversation\x12&.carillon.v1.CreateConversationRequest\x1a'.carillon.v1.CreateConversationResponse\"\x06\xca\xe5%\x02\b\x01\x12n\n" +
+	"\x0fGetConversation\x12#.carillon.v1.GetConversationRequest\x1a$.carillon.v1.GetConversationResponse\"\x10\xca\xe5%\t\b\x01\x12\x01\x03 \x010\x02\x90\x02\x01\x12m\n" +
+	"\x12UpdateConversation\x12&.carillon.v1.UpdateConversationRequest\x1a'.carillon.v1.UpdateConversationResponse\"\x06\xca\xe5%\x02\b\x01\x12m\n" +
+	"\x12DeleteConversation\x12&.carillon.v1.DeleteConversationRequest\x1a'.carillon.v1.DeleteConversationResponse\"\x06\xca\xe5%\x02\b\x01\x12U\n" +
 	"\n" +
-	"AddMembers\x12\x1e.carillon.v1.AddMembersRequest\x1a\x1f.carillon.v1.AddMembersResponse\x12V\n" +
-	"\rRemoveMembers\x12!.carillon.v1.RemoveMembersRequest\x1a\".carillon.v1.RemoveMembersResponse\x12S\n" +
-	"\fUpdateMember\x12 .carillon.v1.UpdateMemberRequest\x1a!.carillon.v1.UpdateMemberResponse\x12U\n" +
-	"\vListMembers\x12\x1f.carillon.v1.ListMembersRequest\x1a .carillon.v1.ListMembersResponse\"\x03\x90\x02\x01\x12_\n" +
-	"\x10JoinConversation\x12$.carillon.v1.JoinConversationRequest\x1a%.carillon.v1.JoinConversationResponse\x12d\n" +
-	"\x10ListJoinRequests\x12$.carillon.v1.ListJoinRequestsRequest\x1a%.carillon.v1.ListJoinRequestsResponse\"\x03\x90\x02\x01\x12L\n" +
-	"\bListBans\x12\x1c.carillon.v1.ListBansRequest\x1a\x1d.carillon.v1.ListBansResponse\"\x03\x90\x02\x01\x12e\n" +
-	"\x12RejectJoinRequests\x12&.carillon.v1.RejectJoinRequestsRequest\x1a'.carillon.v1.RejectJoinRequestsResponse\x12a\n" +
-	"\x0fListInvitations\x12#.carillon.v1.ListInvitationsRequest\x1a$.carillon.v1.ListInvitationsResponse\"\x03\x90\x02\x01\x12_\n" +
-	"\x10CreateInviteCode\x12$.carillon.v1.CreateInviteCodeRequest\x1a%.carillon.v1.CreateInviteCodeResponse\x12_\n" +
-	"\x10DeleteInviteCode\x12$.carillon.v1.DeleteInviteCodeRequest\x1a%.carillon.v1.DeleteInviteCodeResponse\x12z\n" +
-	"\x19AssignSupportConversation\x12-.carillon.v1.AssignSupportConversationRequest\x1a..carillon.v1.AssignSupportConversationResponse\x12w\n" +
-	"\x18CloseSupportConversation\x12,.carillon.v1.CloseSupportConversationRequest\x1a-.carillon.v1.CloseSupportConversationResponse\x12t\n" +
-	"\x17RateSupportConversation\x12+.carillon.v1.RateSupportConversationRequest\x1a,.carillon.v1.RateSupportConversationResponse\x12|\n" +
-	"\x18ListSupportConversations\x12,.carillon.v1.ListSupportConversationsRequest\x1a-.carillon.v1.ListSupportConversationsResponse\"\x03\x90\x02\x01\x12L\n" +
-	"\bListFeed\x12\x1c.carillon.v1.ListFeedRequest\x1a\x1d.carillon.v1.ListFeedResponse\"\x03\x90\x02\x01\x12A\n" +
-	"\x06Follow\x12\x1a.carillon.v1.FollowRequest\x1a\x1b.carillon.v1.FollowResponse\x12G\n" +
-	"\bUnfollow\x12\x1c.carillon.v1.UnfollowRequest\x1a\x1d.carillon.v1.UnfollowResponse\x12S\n" +
-	"\fAddFollowers\x12 .carillon.v1.AddFollowersRequest\x1a!.carillon.v1.AddFollowersResponse\x12\\\n" +
-	"\x0fRemoveFollowers\x12#.carillon.v1.RemoveFollowersRequest\x1a$.carillon.v1.RemoveFollowersResponse\x12[\n" +
-	"\rListFollowers\x12!.carillon.v1.ListFollowersRequest\x1a\".carillon.v1.ListFollowersResponse\"\x03\x90\x02\x01\x12[\n" +
-	"\rListFollowing\x12!.carillon.v1.ListFollowingRequest\x1a\".carillon.v1.ListFollowingResponse\"\x03\x90\x02\x01\x12O\n" +
-	"\tGetAuthor\x12\x1d.carillon.v1.GetAuthorRequest\x1a\x1e.carillon.v1.GetAuthorResponse\"\x03\x90\x02\x01\x12\\\n" +
-	"\x0fScheduleMessage\x12#.carillon.v1.ScheduleMessageRequest\x1a$.carillon.v1.ScheduleMessageResponse\x12s\n" +
-	"\x15ListScheduledMessages\x12).carillon.v1.ListScheduledMessagesRequest\x1a*.carillon.v1.ListScheduledMessagesResponse\"\x03\x90\x02\x01\x12q\n" +
-	"\x16CancelScheduledMessage\x12*.carillon.v1.CancelScheduledMessageRequest\x1a+.carillon.v1.CancelScheduledMessageResponse\x12M\n" +
+	"AddMembers\x12\x1e.carillon.v1.AddMembersRequest\x1a\x1f.carillon.v1.AddMembersResponse\"\x06\xca\xe5%\x02\b\x01\x12^\n" +
+	"\rRemoveMembers\x12!.carillon.v1.RemoveMembersRequest\x1a\".carillon.v1.RemoveMembersResponse\"\x06\xca\xe5%\x02\b\x01\x12[\n" +
+	"\fUpdateMember\x12 .carillon.v1.UpdateMemberRequest\x1a!.carillon.v1.UpdateMemberResponse\"\x06\xca\xe5%\x02\b\x01\x12b\n" +
+	"\vListMembers\x12\x1f.carillon.v1.ListMembersRequest\x1a .carillon.v1.ListMembersResponse\"\x10\xca\xe5%\t\b\x01\x12\x01\x03 \x010\x02\x90\x02\x01\x12g\n" +
+	"\x10JoinConversation\x12$.carillon.v1.JoinConversationRequest\x1a%.carillon.v1.JoinConversationResponse\"\x06\xca\xe5%\x02\b\x01\x12j\n" +
+	"\x10ListJoinRequests\x12$.carillon.v1.ListJoinRequestsRequest\x1a%.carillon.v1.ListJoinRequestsResponse\"\t\xca\xe5%\x02\b\x01\x90\x02\x01\x12R\n" +
+	"\bListBans\x12\x1c.carillon.v1.ListBansRequest\x1a\x1d.carillon.v1.ListBansResponse\"\t\xca\xe5%\x02\b\x01\x90\x02\x01\x12m\n" +
+	"\x12RejectJoinRequests\x12&.carillon.v1.RejectJoinRequestsRequest\x1a'.carillon.v1.RejectJoinRequestsResponse\"\x06\xca\xe5%\x02\b\x01\x12g\n" +
+	"\x0fListInvitations\x12#.carillon.v1.ListInvitationsRequest\x1a$.carillon.v1.ListInvitationsResponse\"\t\xca\xe5%\x02\b\x01\x90\x02\x01\x12g\n" +
+	"\x10CreateInviteCode\x12$.carillon.v1.CreateInviteCodeRequest\x1a%.carillon.v1.CreateInviteCodeResponse\"\x06\xca\xe5%\x02\b\x01\x12g\n" +
+	"\x10DeleteInviteCode\x12$.carillon.v1.DeleteInviteCodeRequest\x1a%.carillon.v1.DeleteInviteCodeResponse\"\x06\xca\xe5%\x02\b\x01\x12\x87\x01\n" +
+	"\x19AssignSupportConversation\x12-.carillon.v1.AssignSupportConversationRequest\x1a..carillon.v1.AssignSupportConversationResponse\"\v\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x12\x84\x01\n" +
+	"\x18CloseSupportConversation\x12,.carillon.v1.CloseSupportConversationRequest\x1a-.carillon.v1.CloseSupportConversationResponse\"\v\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x12|\n" +
+	"\x17RateSupportConversation\x12+.carillon.v1.RateSupportConversationRequest\x1a,.carillon.v1.RateSupportConversationResponse\"\x06\xca\xe5%\x02\b\x01\x12\x87\x01\n" +
+	"\x18ListSupportConversations\x12,.carillon.v1.ListSupportConversationsRequest\x1a-.carillon.v1.ListSupportConversationsResponse\"\x0e\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x90\x02\x01\x12R\n" +
+	"\bListFeed\x12\x1c.carillon.v1.ListFeedRequest\x1a\x1d.carillon.v1.ListFeedResponse\"\t\xca\xe5%\x02\b\x01\x90\x02\x01\x12I\n" +
+	"\x06Follow\x12\x1a.carillon.v1.FollowRequest\x1a\x1b.carillon.v1.FollowResponse\"\x06\xca\xe5%\x02\b\x01\x12O\n" +
+	"\bUnfollow\x12\x1c.carillon.v1.UnfollowRequest\x1a\x1d.carillon.v1.UnfollowResponse\"\x06\xca\xe5%\x02\b\x01\x12[\n" +
+	"\fAddFollowers\x12 .carillon.v1.AddFollowersRequest\x1a!.carillon.v1.AddFollowersResponse\"\x06\xca\xe5%\x02\b\x01\x12d\n" +
+	"\x0fRemoveFollowers\x12#.carillon.v1.RemoveFollowersRequest\x1a$.carillon.v1.RemoveFollowersResponse\"\x06\xca\xe5%\x02\b\x01\x12a\n" +
+	"\rListFollowers\x12!.carillon.v1.ListFollowersRequest\x1a\".carillon.v1.ListFollowersResponse\"\t\xca\xe5%\x02\b\x01\x90\x02\x01\x12a\n" +
+	"\rListFollowing\x12!.carillon.v1.ListFollowingRequest\x1a\".carillon.v1.ListFollowingResponse\"\t\xca\xe5%\x02\b\x01\x90\x02\x01\x12U\n" +
+	"\tGetAuthor\x12\x1d.carillon.v1.GetAuthorRequest\x1a\x1e.carillon.v1.GetAuthorResponse\"\t\xca\xe5%\x02\b\x01\x90\x02\x01\x12f\n" +
+	"\x0fScheduleMessage\x12#.carillon.v1.ScheduleMessageRequest\x1a$.carillon.v1.ScheduleMessageResponse\"\b\xca\xe5%\x04\b\x01(\x01\x12y\n" +
+	"\x15ListScheduledMessages\x12).carillon.v1.ListScheduledMessagesRequest\x1a*.carillon.v1.ListScheduledMessagesResponse\"\t\xca\xe5%\x02\b\x01\x90\x02\x01\x12y\n" +
+	"\x16CancelScheduledMessage\x12*.carillon.v1.CancelScheduledMessageRequest\x1a+.carillon.v1.CancelScheduledMessageResponse\"\x06\xca\xe5%\x02\b\x01\x12U\n" +
 	"\n" +
-	"AddContact\x12\x1e.carillon.v1.AddContactRequest\x1a\x1f.carillon.v1.AddContactResponse\x12V\n" +
-	"\rDeleteContact\x12!.carillon.v1.DeleteContactRequest\x1a\".carillon.v1.DeleteContactResponse\x12V\n" +
-	"\rUpdateContact\x12!.carillon.v1.UpdateContactRequest\x1a\".carillon.v1.UpdateContactResponse\x12J\n" +
-	"\tBlockUser\x12\x1d.carillon.v1.BlockUserRequest\x1a\x1e.carillon.v1.BlockUserResponse\x12P\n" +
-	"\vUnblockUser\x12\x1f.carillon.v1.UnblockUserRequest\x1a .carillon.v1.UnblockUserResponse\x12S\n" +
-	"\fCreateReport\x12 .carillon.v1.CreateReportRequest\x1a!.carillon.v1.CreateReportResponse\x12X\n" +
-	"\fListContacts\x12 .carillon.v1.ListContactsRequest\x1a!.carillon.v1.ListContactsResponse\"\x03\x90\x02\x01\x12U\n" +
-	"\vListDevices\x12\x1f.carillon.v1.ListDevicesRequest\x1a .carillon.v1.ListDevicesResponse\"\x03\x90\x02\x01\x12S\n" +
-	"\fDeleteDevice\x12 .carillon.v1.DeleteDeviceRequest\x1a!.carillon.v1.DeleteDeviceResponse\x12V\n" +
-	"\rSetPushTarget\x12!.carillon.v1.SetPushTargetRequest\x1a\".carillon.v1.SetPushTargetResponse\x12U\n" +
-	"\vGetPresence\x12\x1f.carillon.v1.GetPresenceRequest\x1a .carillon.v1.GetPresenceResponse\"\x03\x90\x02\x01\x12V\n" +
-	"\rUpdateProfile\x12!.carillon.v1.UpdateProfileRequest\x1a\".carillon.v1.UpdateProfileResponse\x12U\n" +
-	"\vGetSettings\x12\x1f.carillon.v1.GetSettingsRequest\x1a .carillon.v1.GetSettingsResponse\"\x03\x90\x02\x01\x12Y\n" +
-	"\x0eUpdateSettings\x12\".carillon.v1.UpdateSettingsRequest\x1a#.carillon.v1.UpdateSettingsResponse\x12U\n" +
-	"\vGetProfiles\x12\x1f.carillon.v1.GetProfilesRequest\x1a .carillon.v1.GetProfilesResponse\"\x03\x90\x02\x01\x12^\n" +
-	"\x0eSearchProfiles\x12\".carillon.v1.SearchProfilesRequest\x1a#.carillon.v1.SearchProfilesResponse\"\x03\x90\x02\x01\x12S\n" +
-	"\fCreateUpload\x12 .carillon.v1.CreateUploadRequest\x1a!.carillon.v1.CreateUploadResponse\x12X\n" +
-	"\fGetMediaUrls\x12 .carillon.v1.GetMediaUrlsRequest\x1a!.carillon.v1.GetMediaUrlsResponse\"\x03\x90\x02\x01\x12[\n" +
-	"\rGetServerInfo\x12!.carillon.v1.GetServerInfoRequest\x1a\".carillon.v1.GetServerInfoResponse\"\x03\x90\x02\x01b\x06proto3"
+	"AddContact\x12\x1e.carillon.v1.AddContactRequest\x1a\x1f.carillon.v1.AddContactResponse\"\x06\xca\xe5%\x02\b\x01\x12^\n" +
+	"\rDeleteContact\x12!.carillon.v1.DeleteContactRequest\x1a\".carillon.v1.DeleteContactResponse\"\x06\xca\xe5%\x02\b\x01\x12^\n" +
+	"\rUpdateContact\x12!.carillon.v1.UpdateContactRequest\x1a\".carillon.v1.UpdateContactResponse\"\x06\xca\xe5%\x02\b\x01\x12R\n" +
+	"\tBlockUser\x12\x1d.carillon.v1.BlockUserRequest\x1a\x1e.carillon.v1.BlockUserResponse\"\x06\xca\xe5%\x02\b\x01\x12X\n" +
+	"\vUnblockUser\x12\x1f.carillon.v1.UnblockUserRequest\x1a .carillon.v1.UnblockUserResponse\"\x06\xca\xe5%\x02\b\x01\x12[\n" +
+	"\fCreateReport\x12 .carillon.v1.CreateReportRequest\x1a!.carillon.v1.CreateReportResponse\"\x06\xca\xe5%\x02\b\x01\x12c\n" +
+	"\fListContacts\x12 .carillon.v1.ListContactsRequest\x1a!.carillon.v1.ListContactsResponse\"\x0e\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x90\x02\x01\x12[\n" +
+	"\vListDevices\x12\x1f.carillon.v1.ListDevicesRequest\x1a .carillon.v1.ListDevicesResponse\"\t\xca\xe5%\x02\b\x01\x90\x02\x01\x12[\n" +
+	"\fDeleteDevice\x12 .carillon.v1.DeleteDeviceRequest\x1a!.carillon.v1.DeleteDeviceResponse\"\x06\xca\xe5%\x02\b\x01\x12^\n" +
+	"\rSetPushTarget\x12!.carillon.v1.SetPushTargetRequest\x1a\".carillon.v1.SetPushTargetResponse\"\x06\xca\xe5%\x02\b\x01\x12`\n" +
+	"\vGetPresence\x12\x1f.carillon.v1.GetPresenceRequest\x1a .carillon.v1.GetPresenceResponse\"\x0e\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x90\x02\x01\x12^\n" +
+	"\rUpdateProfile\x12!.carillon.v1.UpdateProfileRequest\x1a\".carillon.v1.UpdateProfileResponse\"\x06\xca\xe5%\x02\b\x01\x12`\n" +
+	"\vGetSettings\x12\x1f.carillon.v1.GetSettingsRequest\x1a .carillon.v1.GetSettingsResponse\"\x0e\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x90\x02\x01\x12a\n" +
+	"\x0eUpdateSettings\x12\".carillon.v1.UpdateSettingsRequest\x1a#.carillon.v1.UpdateSettingsResponse\"\x06\xca\xe5%\x02\b\x01\x12b\n" +
+	"\vGetProfiles\x12\x1f.carillon.v1.GetProfilesRequest\x1a .carillon.v1.GetProfilesResponse\"\x10\xca\xe5%\t\b\x01\x12\x01\x03 \x010\x01\x90\x02\x01\x12d\n" +
+	"\x0eSearchProfiles\x12\".carillon.v1.SearchProfilesRequest\x1a#.carillon.v1.SearchProfilesResponse\"\t\xca\xe5%\x02\b\x01\x90\x02\x01\x12]\n" +
+	"\fCreateUpload\x12 .carillon.v1.CreateUploadRequest\x1a!.carillon.v1.CreateUploadResponse\"\b\xca\xe5%\x04\b\x010\x01\x12e\n" +
+	"\fGetMediaUrls\x12 .carillon.v1.GetMediaUrlsRequest\x1a!.carillon.v1.GetMediaUrlsResponse\"\x10\xca\xe5%\t\b\x01\x12\x01\x03 \x010\x01\x90\x02\x01\x12f\n" +
+	"\rGetServerInfo\x12!.carillon.v1.GetServerInfoRequest\x1a\".carillon.v1.GetServerInfoResponse\"\x0e\xca\xe5%\a\b\x01\x12\x01\x03 \x01\x90\x02\x01:S\n" +
+	"\x06policy\x12\x1e.google.protobuf.MethodOptions\x18\xd9\xdc\x04 \x01(\v2\x19.carillon.v1.MethodPolicyR\x06policyb\x06proto3"
 
 var (
 	file_carillon_v1_chat_proto_rawDescOnce sync.Once
@@ -22358,8 +22852,8 @@ func file_carillon_v1_chat_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_chat_proto_rawDescData
 }
 
-var file_carillon_v1_chat_proto_enumTypes = make([]protoimpl.EnumInfo, 24)
-var file_carillon_v1_chat_proto_msgTypes = make([]protoimpl.MessageInfo, 275)
+var file_carillon_v1_chat_proto_enumTypes = make([]protoimpl.EnumInfo, 30)
+var file_carillon_v1_chat_proto_msgTypes = make([]protoimpl.MessageInfo, 276)
 var file_carillon_v1_chat_proto_goTypes = []any{
 	(ConversationKind)(0),                     // 0: carillon.v1.ConversationKind
 	(SupportState)(0),                         // 1: carillon.v1.SupportState
@@ -22385,331 +22879,339 @@ var file_carillon_v1_chat_proto_goTypes = []any{
 	(Disconnect_Reason)(0),                    // 21: carillon.v1.Disconnect.Reason
 	(PushResult_Outcome)(0),                   // 22: carillon.v1.PushResult.Outcome
 	(Notification_Kind)(0),                    // 23: carillon.v1.Notification.Kind
-	(*Content)(nil),                           // 24: carillon.v1.Content
-	(*TextStyle)(nil),                         // 25: carillon.v1.TextStyle
-	(*Attachment)(nil),                        // 26: carillon.v1.Attachment
-	(*Repost)(nil),                            // 27: carillon.v1.Repost
-	(*LinkPreview)(nil),                       // 28: carillon.v1.LinkPreview
-	(*Media)(nil),                             // 29: carillon.v1.Media
-	(*Image)(nil),                             // 30: carillon.v1.Image
-	(*Audio)(nil),                             // 31: carillon.v1.Audio
-	(*Video)(nil),                             // 32: carillon.v1.Video
-	(*File)(nil),                              // 33: carillon.v1.File
-	(*Sticker)(nil),                           // 34: carillon.v1.Sticker
-	(*Location)(nil),                          // 35: carillon.v1.Location
-	(*ContactCard)(nil),                       // 36: carillon.v1.ContactCard
-	(*Forwarded)(nil),                         // 37: carillon.v1.Forwarded
-	(*ForwardedMessage)(nil),                  // 38: carillon.v1.ForwardedMessage
-	(*ForwardSource)(nil),                     // 39: carillon.v1.ForwardSource
-	(*Encrypted)(nil),                         // 40: carillon.v1.Encrypted
-	(*Custom)(nil),                            // 41: carillon.v1.Custom
-	(*SystemMessage)(nil),                     // 42: carillon.v1.SystemMessage
-	(*ConversationCreated)(nil),               // 43: carillon.v1.ConversationCreated
-	(*MembersAdded)(nil),                      // 44: carillon.v1.MembersAdded
-	(*MembersRemoved)(nil),                    // 45: carillon.v1.MembersRemoved
-	(*ConversationUpdated)(nil),               // 46: carillon.v1.ConversationUpdated
-	(*MemberRoleChanged)(nil),                 // 47: carillon.v1.MemberRoleChanged
-	(*MemberMuted)(nil),                       // 48: carillon.v1.MemberMuted
-	(*ConversationDeleted)(nil),               // 49: carillon.v1.ConversationDeleted
-	(*MessageDeleted)(nil),                    // 50: carillon.v1.MessageDeleted
-	(*MessageEdited)(nil),                     // 51: carillon.v1.MessageEdited
-	(*ContactRequested)(nil),                  // 52: carillon.v1.ContactRequested
-	(*ContactAccepted)(nil),                   // 53: carillon.v1.ContactAccepted
-	(*JoinRequested)(nil),                     // 54: carillon.v1.JoinRequested
-	(*MembersInvited)(nil),                    // 55: carillon.v1.MembersInvited
-	(*InvitationsEnded)(nil),                  // 56: carillon.v1.InvitationsEnded
-	(*SupportChanged)(nil),                    // 57: carillon.v1.SupportChanged
-	(*MessagesTrimmed)(nil),                   // 58: carillon.v1.MessagesTrimmed
-	(*ConversationUpdate)(nil),                // 59: carillon.v1.ConversationUpdate
-	(*Message)(nil),                           // 60: carillon.v1.Message
-	(*Deletion)(nil),                          // 61: carillon.v1.Deletion
-	(*Annotations)(nil),                       // 62: carillon.v1.Annotations
-	(*ThreadSummary)(nil),                     // 63: carillon.v1.ThreadSummary
-	(*Reaction)(nil),                          // 64: carillon.v1.Reaction
-	(*InboxEntry)(nil),                        // 65: carillon.v1.InboxEntry
-	(*Contact)(nil),                           // 66: carillon.v1.Contact
-	(*ConversationState)(nil),                 // 67: carillon.v1.ConversationState
-	(*NotificationSetting)(nil),               // 68: carillon.v1.NotificationSetting
-	(*Draft)(nil),                             // 69: carillon.v1.Draft
-	(*Conversation)(nil),                      // 70: carillon.v1.Conversation
-	(*SupportStatus)(nil),                     // 71: carillon.v1.SupportStatus
-	(*Member)(nil),                            // 72: carillon.v1.Member
-	(*WebhookBatch)(nil),                      // 73: carillon.v1.WebhookBatch
-	(*WebhookEvent)(nil),                      // 74: carillon.v1.WebhookEvent
-	(*WebhookTest)(nil),                       // 75: carillon.v1.WebhookTest
-	(*AnnotationChange)(nil),                  // 76: carillon.v1.AnnotationChange
-	(*ReadPosition)(nil),                      // 77: carillon.v1.ReadPosition
-	(*DevicePresence)(nil),                    // 78: carillon.v1.DevicePresence
-	(*MissedMessage)(nil),                     // 79: carillon.v1.MissedMessage
-	(*ReviewRequest)(nil),                     // 80: carillon.v1.ReviewRequest
-	(*ReviewText)(nil),                        // 81: carillon.v1.ReviewText
-	(*ReviewResponse)(nil),                    // 82: carillon.v1.ReviewResponse
-	(*ClientFrame)(nil),                       // 83: carillon.v1.ClientFrame
-	(*Watch)(nil),                             // 84: carillon.v1.Watch
-	(*Hello)(nil),                             // 85: carillon.v1.Hello
-	(*Expiry)(nil),                            // 86: carillon.v1.Expiry
-	(*CursorAck)(nil),                         // 87: carillon.v1.CursorAck
-	(*MarkReadAck)(nil),                       // 88: carillon.v1.MarkReadAck
-	(*Heartbeat)(nil),                         // 89: carillon.v1.Heartbeat
-	(*ServerFrame)(nil),                       // 90: carillon.v1.ServerFrame
-	(*FeedChanged)(nil),                       // 91: carillon.v1.FeedChanged
-	(*SupportQueueChanged)(nil),               // 92: carillon.v1.SupportQueueChanged
-	(*WatchAck)(nil),                          // 93: carillon.v1.WatchAck
-	(*MessagesUpdated)(nil),                   // 94: carillon.v1.MessagesUpdated
-	(*RoomMessagesSkipped)(nil),               // 95: carillon.v1.RoomMessagesSkipped
-	(*TimelineHead)(nil),                      // 96: carillon.v1.TimelineHead
-	(*EphemeralEvent)(nil),                    // 97: carillon.v1.EphemeralEvent
-	(*Typing)(nil),                            // 98: carillon.v1.Typing
-	(*Welcome)(nil),                           // 99: carillon.v1.Welcome
-	(*NodeAddress)(nil),                       // 100: carillon.v1.NodeAddress
-	(*RoundTrips)(nil),                        // 101: carillon.v1.RoundTrips
-	(*RoundTrip)(nil),                         // 102: carillon.v1.RoundTrip
-	(*Limits)(nil),                            // 103: carillon.v1.Limits
-	(*SendAck)(nil),                           // 104: carillon.v1.SendAck
-	(*HeartbeatAck)(nil),                      // 105: carillon.v1.HeartbeatAck
-	(*Resync)(nil),                            // 106: carillon.v1.Resync
-	(*Disconnect)(nil),                        // 107: carillon.v1.Disconnect
-	(*RequestError)(nil),                      // 108: carillon.v1.RequestError
-	(*SendMessageRequest)(nil),                // 109: carillon.v1.SendMessageRequest
-	(*SendMessageResponse)(nil),               // 110: carillon.v1.SendMessageResponse
-	(*PartialMessage)(nil),                    // 111: carillon.v1.PartialMessage
-	(*SendPartialMessageRequest)(nil),         // 112: carillon.v1.SendPartialMessageRequest
-	(*SendPartialMessageResponse)(nil),        // 113: carillon.v1.SendPartialMessageResponse
-	(*EditMessageRequest)(nil),                // 114: carillon.v1.EditMessageRequest
-	(*EditMessageResponse)(nil),               // 115: carillon.v1.EditMessageResponse
-	(*DeleteMessageRequest)(nil),              // 116: carillon.v1.DeleteMessageRequest
-	(*DeleteMessageResponse)(nil),             // 117: carillon.v1.DeleteMessageResponse
-	(*ListEditsRequest)(nil),                  // 118: carillon.v1.ListEditsRequest
-	(*ListEditsResponse)(nil),                 // 119: carillon.v1.ListEditsResponse
-	(*Edit)(nil),                              // 120: carillon.v1.Edit
-	(*AddReactionRequest)(nil),                // 121: carillon.v1.AddReactionRequest
-	(*AddReactionResponse)(nil),               // 122: carillon.v1.AddReactionResponse
-	(*DeleteReactionRequest)(nil),             // 123: carillon.v1.DeleteReactionRequest
-	(*DeleteReactionResponse)(nil),            // 124: carillon.v1.DeleteReactionResponse
-	(*ListReactionsRequest)(nil),              // 125: carillon.v1.ListReactionsRequest
-	(*ListReactionsResponse)(nil),             // 126: carillon.v1.ListReactionsResponse
-	(*ReactionUser)(nil),                      // 127: carillon.v1.ReactionUser
-	(*PinMessageRequest)(nil),                 // 128: carillon.v1.PinMessageRequest
-	(*PinMessageResponse)(nil),                // 129: carillon.v1.PinMessageResponse
-	(*UnpinMessageRequest)(nil),               // 130: carillon.v1.UnpinMessageRequest
-	(*UnpinMessageResponse)(nil),              // 131: carillon.v1.UnpinMessageResponse
-	(*ListPinsRequest)(nil),                   // 132: carillon.v1.ListPinsRequest
-	(*ListPinsResponse)(nil),                  // 133: carillon.v1.ListPinsResponse
-	(*Pin)(nil),                               // 134: carillon.v1.Pin
-	(*HideMessagesRequest)(nil),               // 135: carillon.v1.HideMessagesRequest
-	(*HideMessagesResponse)(nil),              // 136: carillon.v1.HideMessagesResponse
-	(*HideConversationRequest)(nil),           // 137: carillon.v1.HideConversationRequest
-	(*HideConversationResponse)(nil),          // 138: carillon.v1.HideConversationResponse
-	(*ListReceiptsRequest)(nil),               // 139: carillon.v1.ListReceiptsRequest
-	(*ListReceiptsResponse)(nil),              // 140: carillon.v1.ListReceiptsResponse
-	(*Receipt)(nil),                           // 141: carillon.v1.Receipt
-	(*ListMessagesRequest)(nil),               // 142: carillon.v1.ListMessagesRequest
-	(*Seqs)(nil),                              // 143: carillon.v1.Seqs
-	(*ListMessagesResponse)(nil),              // 144: carillon.v1.ListMessagesResponse
-	(*SyncRequest)(nil),                       // 145: carillon.v1.SyncRequest
-	(*SyncResponse)(nil),                      // 146: carillon.v1.SyncResponse
-	(*ListConversationsRequest)(nil),          // 147: carillon.v1.ListConversationsRequest
-	(*ConversationSummary)(nil),               // 148: carillon.v1.ConversationSummary
-	(*ListConversationsResponse)(nil),         // 149: carillon.v1.ListConversationsResponse
-	(*SearchConversationsRequest)(nil),        // 150: carillon.v1.SearchConversationsRequest
-	(*SearchConversationsResponse)(nil),       // 151: carillon.v1.SearchConversationsResponse
-	(*SearchPublicGroupsRequest)(nil),         // 152: carillon.v1.SearchPublicGroupsRequest
-	(*SearchPublicGroupsResponse)(nil),        // 153: carillon.v1.SearchPublicGroupsResponse
-	(*ConversationMatch)(nil),                 // 154: carillon.v1.ConversationMatch
-	(*SearchRequest)(nil),                     // 155: carillon.v1.SearchRequest
-	(*SearchFilter)(nil),                      // 156: carillon.v1.SearchFilter
-	(*SearchFilters)(nil),                     // 157: carillon.v1.SearchFilters
-	(*AttributeFilter)(nil),                   // 158: carillon.v1.AttributeFilter
-	(*AttributeRange)(nil),                    // 159: carillon.v1.AttributeRange
-	(*SentFilter)(nil),                        // 160: carillon.v1.SentFilter
-	(*SearchResponse)(nil),                    // 161: carillon.v1.SearchResponse
-	(*SearchHit)(nil),                         // 162: carillon.v1.SearchHit
-	(*TextRange)(nil),                         // 163: carillon.v1.TextRange
-	(*ConversationHits)(nil),                  // 164: carillon.v1.ConversationHits
-	(*MarkReadRequest)(nil),                   // 165: carillon.v1.MarkReadRequest
-	(*MarkReadResponse)(nil),                  // 166: carillon.v1.MarkReadResponse
-	(*UpdateConversationStateRequest)(nil),    // 167: carillon.v1.UpdateConversationStateRequest
-	(*UpdateConversationStateResponse)(nil),   // 168: carillon.v1.UpdateConversationStateResponse
-	(*CreateConversationRequest)(nil),         // 169: carillon.v1.CreateConversationRequest
-	(*CreateConversationResponse)(nil),        // 170: carillon.v1.CreateConversationResponse
-	(*GetConversationRequest)(nil),            // 171: carillon.v1.GetConversationRequest
-	(*GetConversationResponse)(nil),           // 172: carillon.v1.GetConversationResponse
-	(*UpdateConversationRequest)(nil),         // 173: carillon.v1.UpdateConversationRequest
-	(*UpdateConversationResponse)(nil),        // 174: carillon.v1.UpdateConversationResponse
-	(*DeleteConversationRequest)(nil),         // 175: carillon.v1.DeleteConversationRequest
-	(*DeleteConversationResponse)(nil),        // 176: carillon.v1.DeleteConversationResponse
-	(*UpdateMemberRequest)(nil),               // 177: carillon.v1.UpdateMemberRequest
-	(*UpdateMemberResponse)(nil),              // 178: carillon.v1.UpdateMemberResponse
-	(*AddMembersRequest)(nil),                 // 179: carillon.v1.AddMembersRequest
-	(*AddMembersResponse)(nil),                // 180: carillon.v1.AddMembersResponse
-	(*RemoveMembersRequest)(nil),              // 181: carillon.v1.RemoveMembersRequest
-	(*RemoveMembersResponse)(nil),             // 182: carillon.v1.RemoveMembersResponse
-	(*ListMembersRequest)(nil),                // 183: carillon.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),               // 184: carillon.v1.ListMembersResponse
-	(*AddContactRequest)(nil),                 // 185: carillon.v1.AddContactRequest
-	(*AddContactResponse)(nil),                // 186: carillon.v1.AddContactResponse
-	(*DeleteContactRequest)(nil),              // 187: carillon.v1.DeleteContactRequest
-	(*DeleteContactResponse)(nil),             // 188: carillon.v1.DeleteContactResponse
-	(*UpdateContactRequest)(nil),              // 189: carillon.v1.UpdateContactRequest
-	(*Tags)(nil),                              // 190: carillon.v1.Tags
-	(*UpdateContactResponse)(nil),             // 191: carillon.v1.UpdateContactResponse
-	(*BlockUserRequest)(nil),                  // 192: carillon.v1.BlockUserRequest
-	(*BlockUserResponse)(nil),                 // 193: carillon.v1.BlockUserResponse
-	(*UnblockUserRequest)(nil),                // 194: carillon.v1.UnblockUserRequest
-	(*UnblockUserResponse)(nil),               // 195: carillon.v1.UnblockUserResponse
-	(*UnverifiedText)(nil),                    // 196: carillon.v1.UnverifiedText
-	(*CreateReportRequest)(nil),               // 197: carillon.v1.CreateReportRequest
-	(*CreateReportResponse)(nil),              // 198: carillon.v1.CreateReportResponse
-	(*ReportCreated)(nil),                     // 199: carillon.v1.ReportCreated
-	(*ListContactsRequest)(nil),               // 200: carillon.v1.ListContactsRequest
-	(*ListContactsResponse)(nil),              // 201: carillon.v1.ListContactsResponse
-	(*ListDevicesRequest)(nil),                // 202: carillon.v1.ListDevicesRequest
-	(*ListDevicesResponse)(nil),               // 203: carillon.v1.ListDevicesResponse
-	(*Device)(nil),                            // 204: carillon.v1.Device
-	(*DeleteDeviceRequest)(nil),               // 205: carillon.v1.DeleteDeviceRequest
-	(*DeleteDeviceResponse)(nil),              // 206: carillon.v1.DeleteDeviceResponse
-	(*SetPushTargetRequest)(nil),              // 207: carillon.v1.SetPushTargetRequest
-	(*Apns)(nil),                              // 208: carillon.v1.Apns
-	(*Fcm)(nil),                               // 209: carillon.v1.Fcm
-	(*SetPushTargetResponse)(nil),             // 210: carillon.v1.SetPushTargetResponse
-	(*PushTarget)(nil),                        // 211: carillon.v1.PushTarget
-	(*PushResult)(nil),                        // 212: carillon.v1.PushResult
-	(*Activity)(nil),                          // 213: carillon.v1.Activity
-	(*Notification)(nil),                      // 214: carillon.v1.Notification
-	(*NotificationCreated)(nil),               // 215: carillon.v1.NotificationCreated
-	(*GetPresenceRequest)(nil),                // 216: carillon.v1.GetPresenceRequest
-	(*GetPresenceResponse)(nil),               // 217: carillon.v1.GetPresenceResponse
-	(*Presence)(nil),                          // 218: carillon.v1.Presence
-	(*UpdateProfileRequest)(nil),              // 219: carillon.v1.UpdateProfileRequest
-	(*UpdateProfileResponse)(nil),             // 220: carillon.v1.UpdateProfileResponse
-	(*GetProfilesRequest)(nil),                // 221: carillon.v1.GetProfilesRequest
-	(*GetProfilesResponse)(nil),               // 222: carillon.v1.GetProfilesResponse
-	(*SearchProfilesRequest)(nil),             // 223: carillon.v1.SearchProfilesRequest
-	(*SearchProfilesResponse)(nil),            // 224: carillon.v1.SearchProfilesResponse
-	(*Profile)(nil),                           // 225: carillon.v1.Profile
-	(*ProfileUpdate)(nil),                     // 226: carillon.v1.ProfileUpdate
-	(*UserStatus)(nil),                        // 227: carillon.v1.UserStatus
-	(*QuietHours)(nil),                        // 228: carillon.v1.QuietHours
-	(*UserSettings)(nil),                      // 229: carillon.v1.UserSettings
-	(*GetSettingsRequest)(nil),                // 230: carillon.v1.GetSettingsRequest
-	(*GetSettingsResponse)(nil),               // 231: carillon.v1.GetSettingsResponse
-	(*UpdateSettingsRequest)(nil),             // 232: carillon.v1.UpdateSettingsRequest
-	(*UpdateSettingsResponse)(nil),            // 233: carillon.v1.UpdateSettingsResponse
-	(*JoinConversationRequest)(nil),           // 234: carillon.v1.JoinConversationRequest
-	(*JoinConversationResponse)(nil),          // 235: carillon.v1.JoinConversationResponse
-	(*ListBansRequest)(nil),                   // 236: carillon.v1.ListBansRequest
-	(*ListBansResponse)(nil),                  // 237: carillon.v1.ListBansResponse
-	(*GroupBan)(nil),                          // 238: carillon.v1.GroupBan
-	(*ListJoinRequestsRequest)(nil),           // 239: carillon.v1.ListJoinRequestsRequest
-	(*ListJoinRequestsResponse)(nil),          // 240: carillon.v1.ListJoinRequestsResponse
-	(*JoinRequest)(nil),                       // 241: carillon.v1.JoinRequest
-	(*RejectJoinRequestsRequest)(nil),         // 242: carillon.v1.RejectJoinRequestsRequest
-	(*RejectJoinRequestsResponse)(nil),        // 243: carillon.v1.RejectJoinRequestsResponse
-	(*ListInvitationsRequest)(nil),            // 244: carillon.v1.ListInvitationsRequest
-	(*ListInvitationsResponse)(nil),           // 245: carillon.v1.ListInvitationsResponse
-	(*Invitation)(nil),                        // 246: carillon.v1.Invitation
-	(*CreateInviteCodeRequest)(nil),           // 247: carillon.v1.CreateInviteCodeRequest
-	(*CreateInviteCodeResponse)(nil),          // 248: carillon.v1.CreateInviteCodeResponse
-	(*DeleteInviteCodeRequest)(nil),           // 249: carillon.v1.DeleteInviteCodeRequest
-	(*DeleteInviteCodeResponse)(nil),          // 250: carillon.v1.DeleteInviteCodeResponse
-	(*AssignSupportConversationRequest)(nil),  // 251: carillon.v1.AssignSupportConversationRequest
-	(*AssignSupportConversationResponse)(nil), // 252: carillon.v1.AssignSupportConversationResponse
-	(*CloseSupportConversationRequest)(nil),   // 253: carillon.v1.CloseSupportConversationRequest
-	(*CloseSupportConversationResponse)(nil),  // 254: carillon.v1.CloseSupportConversationResponse
-	(*RateSupportConversationRequest)(nil),    // 255: carillon.v1.RateSupportConversationRequest
-	(*RateSupportConversationResponse)(nil),   // 256: carillon.v1.RateSupportConversationResponse
-	(*ListSupportConversationsRequest)(nil),   // 257: carillon.v1.ListSupportConversationsRequest
-	(*ListSupportConversationsResponse)(nil),  // 258: carillon.v1.ListSupportConversationsResponse
-	(*SupportConversation)(nil),               // 259: carillon.v1.SupportConversation
-	(*ListFeedRequest)(nil),                   // 260: carillon.v1.ListFeedRequest
-	(*ListFeedResponse)(nil),                  // 261: carillon.v1.ListFeedResponse
-	(*KnownRun)(nil),                          // 262: carillon.v1.KnownRun
-	(*Author)(nil),                            // 263: carillon.v1.Author
-	(*FollowRequest)(nil),                     // 264: carillon.v1.FollowRequest
-	(*FollowResponse)(nil),                    // 265: carillon.v1.FollowResponse
-	(*UnfollowRequest)(nil),                   // 266: carillon.v1.UnfollowRequest
-	(*UnfollowResponse)(nil),                  // 267: carillon.v1.UnfollowResponse
-	(*AddFollowersRequest)(nil),               // 268: carillon.v1.AddFollowersRequest
-	(*AddFollowersResponse)(nil),              // 269: carillon.v1.AddFollowersResponse
-	(*RemoveFollowersRequest)(nil),            // 270: carillon.v1.RemoveFollowersRequest
-	(*RemoveFollowersResponse)(nil),           // 271: carillon.v1.RemoveFollowersResponse
-	(*ListFollowersRequest)(nil),              // 272: carillon.v1.ListFollowersRequest
-	(*ListFollowersResponse)(nil),             // 273: carillon.v1.ListFollowersResponse
-	(*ListFollowingRequest)(nil),              // 274: carillon.v1.ListFollowingRequest
-	(*ListFollowingResponse)(nil),             // 275: carillon.v1.ListFollowingResponse
-	(*GetAuthorRequest)(nil),                  // 276: carillon.v1.GetAuthorRequest
-	(*GetAuthorResponse)(nil),                 // 277: carillon.v1.GetAuthorResponse
-	(*ScheduleMessageRequest)(nil),            // 278: carillon.v1.ScheduleMessageRequest
-	(*ScheduleMessageResponse)(nil),           // 279: carillon.v1.ScheduleMessageResponse
-	(*ListScheduledMessagesRequest)(nil),      // 280: carillon.v1.ListScheduledMessagesRequest
-	(*ListScheduledMessagesResponse)(nil),     // 281: carillon.v1.ListScheduledMessagesResponse
-	(*ScheduledMessage)(nil),                  // 282: carillon.v1.ScheduledMessage
-	(*CancelScheduledMessageRequest)(nil),     // 283: carillon.v1.CancelScheduledMessageRequest
-	(*CancelScheduledMessageResponse)(nil),    // 284: carillon.v1.CancelScheduledMessageResponse
-	(*CreateUploadRequest)(nil),               // 285: carillon.v1.CreateUploadRequest
-	(*CreateUploadResponse)(nil),              // 286: carillon.v1.CreateUploadResponse
-	(*GetMediaUrlsRequest)(nil),               // 287: carillon.v1.GetMediaUrlsRequest
-	(*GetMediaUrlsResponse)(nil),              // 288: carillon.v1.GetMediaUrlsResponse
-	(*GetServerInfoRequest)(nil),              // 289: carillon.v1.GetServerInfoRequest
-	(*GetServerInfoResponse)(nil),             // 290: carillon.v1.GetServerInfoResponse
-	nil,                                       // 291: carillon.v1.Content.AttributesEntry
-	nil,                                       // 292: carillon.v1.ConversationUpdate.AttributesEntry
-	nil,                                       // 293: carillon.v1.Conversation.AttributesEntry
-	nil,                                       // 294: carillon.v1.RequestError.MetadataEntry
-	nil,                                       // 295: carillon.v1.ConversationSummary.AttributesEntry
-	nil,                                       // 296: carillon.v1.Profile.AttributesEntry
-	nil,                                       // 297: carillon.v1.ProfileUpdate.AttributesEntry
-	nil,                                       // 298: carillon.v1.CreateUploadResponse.HeadersEntry
+	(MethodPolicy_AuditClass)(0),              // 24: carillon.v1.MethodPolicy.AuditClass
+	(MethodPolicy_ConsoleRole)(0),             // 25: carillon.v1.MethodPolicy.ConsoleRole
+	(MethodPolicy_Content)(0),                 // 26: carillon.v1.MethodPolicy.Content
+	(MethodPolicy_Quota)(0),                   // 27: carillon.v1.MethodPolicy.Quota
+	(MethodPolicy_Exempt)(0),                  // 28: carillon.v1.MethodPolicy.Exempt
+	(MethodPolicy_Rights)(0),                  // 29: carillon.v1.MethodPolicy.Rights
+	(*Content)(nil),                           // 30: carillon.v1.Content
+	(*TextStyle)(nil),                         // 31: carillon.v1.TextStyle
+	(*Attachment)(nil),                        // 32: carillon.v1.Attachment
+	(*Repost)(nil),                            // 33: carillon.v1.Repost
+	(*LinkPreview)(nil),                       // 34: carillon.v1.LinkPreview
+	(*Media)(nil),                             // 35: carillon.v1.Media
+	(*Image)(nil),                             // 36: carillon.v1.Image
+	(*Audio)(nil),                             // 37: carillon.v1.Audio
+	(*Video)(nil),                             // 38: carillon.v1.Video
+	(*File)(nil),                              // 39: carillon.v1.File
+	(*Sticker)(nil),                           // 40: carillon.v1.Sticker
+	(*Location)(nil),                          // 41: carillon.v1.Location
+	(*ContactCard)(nil),                       // 42: carillon.v1.ContactCard
+	(*Forwarded)(nil),                         // 43: carillon.v1.Forwarded
+	(*ForwardedMessage)(nil),                  // 44: carillon.v1.ForwardedMessage
+	(*ForwardSource)(nil),                     // 45: carillon.v1.ForwardSource
+	(*Encrypted)(nil),                         // 46: carillon.v1.Encrypted
+	(*Custom)(nil),                            // 47: carillon.v1.Custom
+	(*SystemMessage)(nil),                     // 48: carillon.v1.SystemMessage
+	(*ConversationCreated)(nil),               // 49: carillon.v1.ConversationCreated
+	(*MembersAdded)(nil),                      // 50: carillon.v1.MembersAdded
+	(*MembersRemoved)(nil),                    // 51: carillon.v1.MembersRemoved
+	(*ConversationUpdated)(nil),               // 52: carillon.v1.ConversationUpdated
+	(*MemberRoleChanged)(nil),                 // 53: carillon.v1.MemberRoleChanged
+	(*MemberMuted)(nil),                       // 54: carillon.v1.MemberMuted
+	(*ConversationDeleted)(nil),               // 55: carillon.v1.ConversationDeleted
+	(*MessageDeleted)(nil),                    // 56: carillon.v1.MessageDeleted
+	(*MessageEdited)(nil),                     // 57: carillon.v1.MessageEdited
+	(*ContactRequested)(nil),                  // 58: carillon.v1.ContactRequested
+	(*ContactAccepted)(nil),                   // 59: carillon.v1.ContactAccepted
+	(*JoinRequested)(nil),                     // 60: carillon.v1.JoinRequested
+	(*MembersInvited)(nil),                    // 61: carillon.v1.MembersInvited
+	(*InvitationsEnded)(nil),                  // 62: carillon.v1.InvitationsEnded
+	(*SupportChanged)(nil),                    // 63: carillon.v1.SupportChanged
+	(*MessagesTrimmed)(nil),                   // 64: carillon.v1.MessagesTrimmed
+	(*ConversationUpdate)(nil),                // 65: carillon.v1.ConversationUpdate
+	(*Message)(nil),                           // 66: carillon.v1.Message
+	(*Deletion)(nil),                          // 67: carillon.v1.Deletion
+	(*Annotations)(nil),                       // 68: carillon.v1.Annotations
+	(*ThreadSummary)(nil),                     // 69: carillon.v1.ThreadSummary
+	(*Reaction)(nil),                          // 70: carillon.v1.Reaction
+	(*InboxEntry)(nil),                        // 71: carillon.v1.InboxEntry
+	(*Contact)(nil),                           // 72: carillon.v1.Contact
+	(*ConversationState)(nil),                 // 73: carillon.v1.ConversationState
+	(*NotificationSetting)(nil),               // 74: carillon.v1.NotificationSetting
+	(*Draft)(nil),                             // 75: carillon.v1.Draft
+	(*Conversation)(nil),                      // 76: carillon.v1.Conversation
+	(*SupportStatus)(nil),                     // 77: carillon.v1.SupportStatus
+	(*Member)(nil),                            // 78: carillon.v1.Member
+	(*WebhookBatch)(nil),                      // 79: carillon.v1.WebhookBatch
+	(*WebhookEvent)(nil),                      // 80: carillon.v1.WebhookEvent
+	(*WebhookTest)(nil),                       // 81: carillon.v1.WebhookTest
+	(*AnnotationChange)(nil),                  // 82: carillon.v1.AnnotationChange
+	(*ReadPosition)(nil),                      // 83: carillon.v1.ReadPosition
+	(*DevicePresence)(nil),                    // 84: carillon.v1.DevicePresence
+	(*MissedMessage)(nil),                     // 85: carillon.v1.MissedMessage
+	(*ReviewRequest)(nil),                     // 86: carillon.v1.ReviewRequest
+	(*ReviewText)(nil),                        // 87: carillon.v1.ReviewText
+	(*ReviewResponse)(nil),                    // 88: carillon.v1.ReviewResponse
+	(*ClientFrame)(nil),                       // 89: carillon.v1.ClientFrame
+	(*Watch)(nil),                             // 90: carillon.v1.Watch
+	(*Hello)(nil),                             // 91: carillon.v1.Hello
+	(*Expiry)(nil),                            // 92: carillon.v1.Expiry
+	(*CursorAck)(nil),                         // 93: carillon.v1.CursorAck
+	(*MarkReadAck)(nil),                       // 94: carillon.v1.MarkReadAck
+	(*Heartbeat)(nil),                         // 95: carillon.v1.Heartbeat
+	(*ServerFrame)(nil),                       // 96: carillon.v1.ServerFrame
+	(*FeedChanged)(nil),                       // 97: carillon.v1.FeedChanged
+	(*SupportQueueChanged)(nil),               // 98: carillon.v1.SupportQueueChanged
+	(*WatchAck)(nil),                          // 99: carillon.v1.WatchAck
+	(*MessagesUpdated)(nil),                   // 100: carillon.v1.MessagesUpdated
+	(*RoomMessagesSkipped)(nil),               // 101: carillon.v1.RoomMessagesSkipped
+	(*TimelineHead)(nil),                      // 102: carillon.v1.TimelineHead
+	(*EphemeralEvent)(nil),                    // 103: carillon.v1.EphemeralEvent
+	(*Typing)(nil),                            // 104: carillon.v1.Typing
+	(*Welcome)(nil),                           // 105: carillon.v1.Welcome
+	(*NodeAddress)(nil),                       // 106: carillon.v1.NodeAddress
+	(*RoundTrips)(nil),                        // 107: carillon.v1.RoundTrips
+	(*RoundTrip)(nil),                         // 108: carillon.v1.RoundTrip
+	(*Limits)(nil),                            // 109: carillon.v1.Limits
+	(*SendAck)(nil),                           // 110: carillon.v1.SendAck
+	(*HeartbeatAck)(nil),                      // 111: carillon.v1.HeartbeatAck
+	(*Resync)(nil),                            // 112: carillon.v1.Resync
+	(*Disconnect)(nil),                        // 113: carillon.v1.Disconnect
+	(*RequestError)(nil),                      // 114: carillon.v1.RequestError
+	(*SendMessageRequest)(nil),                // 115: carillon.v1.SendMessageRequest
+	(*SendMessageResponse)(nil),               // 116: carillon.v1.SendMessageResponse
+	(*PartialMessage)(nil),                    // 117: carillon.v1.PartialMessage
+	(*SendPartialMessageRequest)(nil),         // 118: carillon.v1.SendPartialMessageRequest
+	(*SendPartialMessageResponse)(nil),        // 119: carillon.v1.SendPartialMessageResponse
+	(*EditMessageRequest)(nil),                // 120: carillon.v1.EditMessageRequest
+	(*EditMessageResponse)(nil),               // 121: carillon.v1.EditMessageResponse
+	(*DeleteMessageRequest)(nil),              // 122: carillon.v1.DeleteMessageRequest
+	(*DeleteMessageResponse)(nil),             // 123: carillon.v1.DeleteMessageResponse
+	(*ListEditsRequest)(nil),                  // 124: carillon.v1.ListEditsRequest
+	(*ListEditsResponse)(nil),                 // 125: carillon.v1.ListEditsResponse
+	(*Edit)(nil),                              // 126: carillon.v1.Edit
+	(*AddReactionRequest)(nil),                // 127: carillon.v1.AddReactionRequest
+	(*AddReactionResponse)(nil),               // 128: carillon.v1.AddReactionResponse
+	(*DeleteReactionRequest)(nil),             // 129: carillon.v1.DeleteReactionRequest
+	(*DeleteReactionResponse)(nil),            // 130: carillon.v1.DeleteReactionResponse
+	(*ListReactionsRequest)(nil),              // 131: carillon.v1.ListReactionsRequest
+	(*ListReactionsResponse)(nil),             // 132: carillon.v1.ListReactionsResponse
+	(*ReactionUser)(nil),                      // 133: carillon.v1.ReactionUser
+	(*PinMessageRequest)(nil),                 // 134: carillon.v1.PinMessageRequest
+	(*PinMessageResponse)(nil),                // 135: carillon.v1.PinMessageResponse
+	(*UnpinMessageRequest)(nil),               // 136: carillon.v1.UnpinMessageRequest
+	(*UnpinMessageResponse)(nil),              // 137: carillon.v1.UnpinMessageResponse
+	(*ListPinsRequest)(nil),                   // 138: carillon.v1.ListPinsRequest
+	(*ListPinsResponse)(nil),                  // 139: carillon.v1.ListPinsResponse
+	(*Pin)(nil),                               // 140: carillon.v1.Pin
+	(*HideMessagesRequest)(nil),               // 141: carillon.v1.HideMessagesRequest
+	(*HideMessagesResponse)(nil),              // 142: carillon.v1.HideMessagesResponse
+	(*HideConversationRequest)(nil),           // 143: carillon.v1.HideConversationRequest
+	(*HideConversationResponse)(nil),          // 144: carillon.v1.HideConversationResponse
+	(*ListReceiptsRequest)(nil),               // 145: carillon.v1.ListReceiptsRequest
+	(*ListReceiptsResponse)(nil),              // 146: carillon.v1.ListReceiptsResponse
+	(*Receipt)(nil),                           // 147: carillon.v1.Receipt
+	(*ListMessagesRequest)(nil),               // 148: carillon.v1.ListMessagesRequest
+	(*Seqs)(nil),                              // 149: carillon.v1.Seqs
+	(*ListMessagesResponse)(nil),              // 150: carillon.v1.ListMessagesResponse
+	(*SyncRequest)(nil),                       // 151: carillon.v1.SyncRequest
+	(*SyncResponse)(nil),                      // 152: carillon.v1.SyncResponse
+	(*ListConversationsRequest)(nil),          // 153: carillon.v1.ListConversationsRequest
+	(*ConversationSummary)(nil),               // 154: carillon.v1.ConversationSummary
+	(*ListConversationsResponse)(nil),         // 155: carillon.v1.ListConversationsResponse
+	(*SearchConversationsRequest)(nil),        // 156: carillon.v1.SearchConversationsRequest
+	(*SearchConversationsResponse)(nil),       // 157: carillon.v1.SearchConversationsResponse
+	(*SearchPublicGroupsRequest)(nil),         // 158: carillon.v1.SearchPublicGroupsRequest
+	(*SearchPublicGroupsResponse)(nil),        // 159: carillon.v1.SearchPublicGroupsResponse
+	(*ConversationMatch)(nil),                 // 160: carillon.v1.ConversationMatch
+	(*SearchRequest)(nil),                     // 161: carillon.v1.SearchRequest
+	(*SearchFilter)(nil),                      // 162: carillon.v1.SearchFilter
+	(*SearchFilters)(nil),                     // 163: carillon.v1.SearchFilters
+	(*AttributeFilter)(nil),                   // 164: carillon.v1.AttributeFilter
+	(*AttributeRange)(nil),                    // 165: carillon.v1.AttributeRange
+	(*SentFilter)(nil),                        // 166: carillon.v1.SentFilter
+	(*SearchResponse)(nil),                    // 167: carillon.v1.SearchResponse
+	(*SearchHit)(nil),                         // 168: carillon.v1.SearchHit
+	(*TextRange)(nil),                         // 169: carillon.v1.TextRange
+	(*ConversationHits)(nil),                  // 170: carillon.v1.ConversationHits
+	(*MarkReadRequest)(nil),                   // 171: carillon.v1.MarkReadRequest
+	(*MarkReadResponse)(nil),                  // 172: carillon.v1.MarkReadResponse
+	(*UpdateConversationStateRequest)(nil),    // 173: carillon.v1.UpdateConversationStateRequest
+	(*UpdateConversationStateResponse)(nil),   // 174: carillon.v1.UpdateConversationStateResponse
+	(*CreateConversationRequest)(nil),         // 175: carillon.v1.CreateConversationRequest
+	(*CreateConversationResponse)(nil),        // 176: carillon.v1.CreateConversationResponse
+	(*GetConversationRequest)(nil),            // 177: carillon.v1.GetConversationRequest
+	(*GetConversationResponse)(nil),           // 178: carillon.v1.GetConversationResponse
+	(*UpdateConversationRequest)(nil),         // 179: carillon.v1.UpdateConversationRequest
+	(*UpdateConversationResponse)(nil),        // 180: carillon.v1.UpdateConversationResponse
+	(*DeleteConversationRequest)(nil),         // 181: carillon.v1.DeleteConversationRequest
+	(*DeleteConversationResponse)(nil),        // 182: carillon.v1.DeleteConversationResponse
+	(*UpdateMemberRequest)(nil),               // 183: carillon.v1.UpdateMemberRequest
+	(*UpdateMemberResponse)(nil),              // 184: carillon.v1.UpdateMemberResponse
+	(*AddMembersRequest)(nil),                 // 185: carillon.v1.AddMembersRequest
+	(*AddMembersResponse)(nil),                // 186: carillon.v1.AddMembersResponse
+	(*RemoveMembersRequest)(nil),              // 187: carillon.v1.RemoveMembersRequest
+	(*RemoveMembersResponse)(nil),             // 188: carillon.v1.RemoveMembersResponse
+	(*ListMembersRequest)(nil),                // 189: carillon.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),               // 190: carillon.v1.ListMembersResponse
+	(*AddContactRequest)(nil),                 // 191: carillon.v1.AddContactRequest
+	(*AddContactResponse)(nil),                // 192: carillon.v1.AddContactResponse
+	(*DeleteContactRequest)(nil),              // 193: carillon.v1.DeleteContactRequest
+	(*DeleteContactResponse)(nil),             // 194: carillon.v1.DeleteContactResponse
+	(*UpdateContactRequest)(nil),              // 195: carillon.v1.UpdateContactRequest
+	(*Tags)(nil),                              // 196: carillon.v1.Tags
+	(*UpdateContactResponse)(nil),             // 197: carillon.v1.UpdateContactResponse
+	(*BlockUserRequest)(nil),                  // 198: carillon.v1.BlockUserRequest
+	(*BlockUserResponse)(nil),                 // 199: carillon.v1.BlockUserResponse
+	(*UnblockUserRequest)(nil),                // 200: carillon.v1.UnblockUserRequest
+	(*UnblockUserResponse)(nil),               // 201: carillon.v1.UnblockUserResponse
+	(*UnverifiedText)(nil),                    // 202: carillon.v1.UnverifiedText
+	(*CreateReportRequest)(nil),               // 203: carillon.v1.CreateReportRequest
+	(*CreateReportResponse)(nil),              // 204: carillon.v1.CreateReportResponse
+	(*ReportCreated)(nil),                     // 205: carillon.v1.ReportCreated
+	(*ListContactsRequest)(nil),               // 206: carillon.v1.ListContactsRequest
+	(*ListContactsResponse)(nil),              // 207: carillon.v1.ListContactsResponse
+	(*ListDevicesRequest)(nil),                // 208: carillon.v1.ListDevicesRequest
+	(*ListDevicesResponse)(nil),               // 209: carillon.v1.ListDevicesResponse
+	(*Device)(nil),                            // 210: carillon.v1.Device
+	(*DeleteDeviceRequest)(nil),               // 211: carillon.v1.DeleteDeviceRequest
+	(*DeleteDeviceResponse)(nil),              // 212: carillon.v1.DeleteDeviceResponse
+	(*SetPushTargetRequest)(nil),              // 213: carillon.v1.SetPushTargetRequest
+	(*Apns)(nil),                              // 214: carillon.v1.Apns
+	(*Fcm)(nil),                               // 215: carillon.v1.Fcm
+	(*SetPushTargetResponse)(nil),             // 216: carillon.v1.SetPushTargetResponse
+	(*PushTarget)(nil),                        // 217: carillon.v1.PushTarget
+	(*PushResult)(nil),                        // 218: carillon.v1.PushResult
+	(*Activity)(nil),                          // 219: carillon.v1.Activity
+	(*Notification)(nil),                      // 220: carillon.v1.Notification
+	(*NotificationCreated)(nil),               // 221: carillon.v1.NotificationCreated
+	(*GetPresenceRequest)(nil),                // 222: carillon.v1.GetPresenceRequest
+	(*GetPresenceResponse)(nil),               // 223: carillon.v1.GetPresenceResponse
+	(*Presence)(nil),                          // 224: carillon.v1.Presence
+	(*UpdateProfileRequest)(nil),              // 225: carillon.v1.UpdateProfileRequest
+	(*UpdateProfileResponse)(nil),             // 226: carillon.v1.UpdateProfileResponse
+	(*GetProfilesRequest)(nil),                // 227: carillon.v1.GetProfilesRequest
+	(*GetProfilesResponse)(nil),               // 228: carillon.v1.GetProfilesResponse
+	(*SearchProfilesRequest)(nil),             // 229: carillon.v1.SearchProfilesRequest
+	(*SearchProfilesResponse)(nil),            // 230: carillon.v1.SearchProfilesResponse
+	(*Profile)(nil),                           // 231: carillon.v1.Profile
+	(*ProfileUpdate)(nil),                     // 232: carillon.v1.ProfileUpdate
+	(*UserStatus)(nil),                        // 233: carillon.v1.UserStatus
+	(*QuietHours)(nil),                        // 234: carillon.v1.QuietHours
+	(*UserSettings)(nil),                      // 235: carillon.v1.UserSettings
+	(*GetSettingsRequest)(nil),                // 236: carillon.v1.GetSettingsRequest
+	(*GetSettingsResponse)(nil),               // 237: carillon.v1.GetSettingsResponse
+	(*UpdateSettingsRequest)(nil),             // 238: carillon.v1.UpdateSettingsRequest
+	(*UpdateSettingsResponse)(nil),            // 239: carillon.v1.UpdateSettingsResponse
+	(*JoinConversationRequest)(nil),           // 240: carillon.v1.JoinConversationRequest
+	(*JoinConversationResponse)(nil),          // 241: carillon.v1.JoinConversationResponse
+	(*ListBansRequest)(nil),                   // 242: carillon.v1.ListBansRequest
+	(*ListBansResponse)(nil),                  // 243: carillon.v1.ListBansResponse
+	(*GroupBan)(nil),                          // 244: carillon.v1.GroupBan
+	(*ListJoinRequestsRequest)(nil),           // 245: carillon.v1.ListJoinRequestsRequest
+	(*ListJoinRequestsResponse)(nil),          // 246: carillon.v1.ListJoinRequestsResponse
+	(*JoinRequest)(nil),                       // 247: carillon.v1.JoinRequest
+	(*RejectJoinRequestsRequest)(nil),         // 248: carillon.v1.RejectJoinRequestsRequest
+	(*RejectJoinRequestsResponse)(nil),        // 249: carillon.v1.RejectJoinRequestsResponse
+	(*ListInvitationsRequest)(nil),            // 250: carillon.v1.ListInvitationsRequest
+	(*ListInvitationsResponse)(nil),           // 251: carillon.v1.ListInvitationsResponse
+	(*Invitation)(nil),                        // 252: carillon.v1.Invitation
+	(*CreateInviteCodeRequest)(nil),           // 253: carillon.v1.CreateInviteCodeRequest
+	(*CreateInviteCodeResponse)(nil),          // 254: carillon.v1.CreateInviteCodeResponse
+	(*DeleteInviteCodeRequest)(nil),           // 255: carillon.v1.DeleteInviteCodeRequest
+	(*DeleteInviteCodeResponse)(nil),          // 256: carillon.v1.DeleteInviteCodeResponse
+	(*AssignSupportConversationRequest)(nil),  // 257: carillon.v1.AssignSupportConversationRequest
+	(*AssignSupportConversationResponse)(nil), // 258: carillon.v1.AssignSupportConversationResponse
+	(*CloseSupportConversationRequest)(nil),   // 259: carillon.v1.CloseSupportConversationRequest
+	(*CloseSupportConversationResponse)(nil),  // 260: carillon.v1.CloseSupportConversationResponse
+	(*RateSupportConversationRequest)(nil),    // 261: carillon.v1.RateSupportConversationRequest
+	(*RateSupportConversationResponse)(nil),   // 262: carillon.v1.RateSupportConversationResponse
+	(*ListSupportConversationsRequest)(nil),   // 263: carillon.v1.ListSupportConversationsRequest
+	(*ListSupportConversationsResponse)(nil),  // 264: carillon.v1.ListSupportConversationsResponse
+	(*SupportConversation)(nil),               // 265: carillon.v1.SupportConversation
+	(*ListFeedRequest)(nil),                   // 266: carillon.v1.ListFeedRequest
+	(*ListFeedResponse)(nil),                  // 267: carillon.v1.ListFeedResponse
+	(*KnownRun)(nil),                          // 268: carillon.v1.KnownRun
+	(*Author)(nil),                            // 269: carillon.v1.Author
+	(*FollowRequest)(nil),                     // 270: carillon.v1.FollowRequest
+	(*FollowResponse)(nil),                    // 271: carillon.v1.FollowResponse
+	(*UnfollowRequest)(nil),                   // 272: carillon.v1.UnfollowRequest
+	(*UnfollowResponse)(nil),                  // 273: carillon.v1.UnfollowResponse
+	(*AddFollowersRequest)(nil),               // 274: carillon.v1.AddFollowersRequest
+	(*AddFollowersResponse)(nil),              // 275: carillon.v1.AddFollowersResponse
+	(*RemoveFollowersRequest)(nil),            // 276: carillon.v1.RemoveFollowersRequest
+	(*RemoveFollowersResponse)(nil),           // 277: carillon.v1.RemoveFollowersResponse
+	(*ListFollowersRequest)(nil),              // 278: carillon.v1.ListFollowersRequest
+	(*ListFollowersResponse)(nil),             // 279: carillon.v1.ListFollowersResponse
+	(*ListFollowingRequest)(nil),              // 280: carillon.v1.ListFollowingRequest
+	(*ListFollowingResponse)(nil),             // 281: carillon.v1.ListFollowingResponse
+	(*GetAuthorRequest)(nil),                  // 282: carillon.v1.GetAuthorRequest
+	(*GetAuthorResponse)(nil),                 // 283: carillon.v1.GetAuthorResponse
+	(*ScheduleMessageRequest)(nil),            // 284: carillon.v1.ScheduleMessageRequest
+	(*ScheduleMessageResponse)(nil),           // 285: carillon.v1.ScheduleMessageResponse
+	(*ListScheduledMessagesRequest)(nil),      // 286: carillon.v1.ListScheduledMessagesRequest
+	(*ListScheduledMessagesResponse)(nil),     // 287: carillon.v1.ListScheduledMessagesResponse
+	(*ScheduledMessage)(nil),                  // 288: carillon.v1.ScheduledMessage
+	(*CancelScheduledMessageRequest)(nil),     // 289: carillon.v1.CancelScheduledMessageRequest
+	(*CancelScheduledMessageResponse)(nil),    // 290: carillon.v1.CancelScheduledMessageResponse
+	(*CreateUploadRequest)(nil),               // 291: carillon.v1.CreateUploadRequest
+	(*CreateUploadResponse)(nil),              // 292: carillon.v1.CreateUploadResponse
+	(*GetMediaUrlsRequest)(nil),               // 293: carillon.v1.GetMediaUrlsRequest
+	(*GetMediaUrlsResponse)(nil),              // 294: carillon.v1.GetMediaUrlsResponse
+	(*GetServerInfoRequest)(nil),              // 295: carillon.v1.GetServerInfoRequest
+	(*GetServerInfoResponse)(nil),             // 296: carillon.v1.GetServerInfoResponse
+	(*MethodPolicy)(nil),                      // 297: carillon.v1.MethodPolicy
+	nil,                                       // 298: carillon.v1.Content.AttributesEntry
+	nil,                                       // 299: carillon.v1.ConversationUpdate.AttributesEntry
+	nil,                                       // 300: carillon.v1.Conversation.AttributesEntry
+	nil,                                       // 301: carillon.v1.RequestError.MetadataEntry
+	nil,                                       // 302: carillon.v1.ConversationSummary.AttributesEntry
+	nil,                                       // 303: carillon.v1.Profile.AttributesEntry
+	nil,                                       // 304: carillon.v1.ProfileUpdate.AttributesEntry
+	nil,                                       // 305: carillon.v1.CreateUploadResponse.HeadersEntry
+	(*descriptorpb.MethodOptions)(nil),        // 306: google.protobuf.MethodOptions
 }
 var file_carillon_v1_chat_proto_depIdxs = []int32{
-	25,  // 0: carillon.v1.Content.styles:type_name -> carillon.v1.TextStyle
-	26,  // 1: carillon.v1.Content.attachments:type_name -> carillon.v1.Attachment
-	291, // 2: carillon.v1.Content.attributes:type_name -> carillon.v1.Content.AttributesEntry
+	31,  // 0: carillon.v1.Content.styles:type_name -> carillon.v1.TextStyle
+	32,  // 1: carillon.v1.Content.attachments:type_name -> carillon.v1.Attachment
+	298, // 2: carillon.v1.Content.attributes:type_name -> carillon.v1.Content.AttributesEntry
 	7,   // 3: carillon.v1.TextStyle.emphasis:type_name -> carillon.v1.Emphasis
-	30,  // 4: carillon.v1.Attachment.image:type_name -> carillon.v1.Image
-	33,  // 5: carillon.v1.Attachment.file:type_name -> carillon.v1.File
-	28,  // 6: carillon.v1.Attachment.link:type_name -> carillon.v1.LinkPreview
-	40,  // 7: carillon.v1.Attachment.encrypted:type_name -> carillon.v1.Encrypted
-	41,  // 8: carillon.v1.Attachment.custom:type_name -> carillon.v1.Custom
-	31,  // 9: carillon.v1.Attachment.audio:type_name -> carillon.v1.Audio
-	32,  // 10: carillon.v1.Attachment.video:type_name -> carillon.v1.Video
-	34,  // 11: carillon.v1.Attachment.sticker:type_name -> carillon.v1.Sticker
-	35,  // 12: carillon.v1.Attachment.location:type_name -> carillon.v1.Location
-	36,  // 13: carillon.v1.Attachment.contact:type_name -> carillon.v1.ContactCard
-	37,  // 14: carillon.v1.Attachment.forwarded:type_name -> carillon.v1.Forwarded
-	27,  // 15: carillon.v1.Attachment.repost:type_name -> carillon.v1.Repost
-	60,  // 16: carillon.v1.Repost.original:type_name -> carillon.v1.Message
-	30,  // 17: carillon.v1.LinkPreview.image:type_name -> carillon.v1.Image
-	29,  // 18: carillon.v1.Image.media:type_name -> carillon.v1.Media
-	29,  // 19: carillon.v1.Audio.media:type_name -> carillon.v1.Media
-	29,  // 20: carillon.v1.Video.media:type_name -> carillon.v1.Media
-	29,  // 21: carillon.v1.File.media:type_name -> carillon.v1.Media
-	38,  // 22: carillon.v1.Forwarded.messages:type_name -> carillon.v1.ForwardedMessage
-	24,  // 23: carillon.v1.ForwardedMessage.content:type_name -> carillon.v1.Content
-	39,  // 24: carillon.v1.ForwardedMessage.source:type_name -> carillon.v1.ForwardSource
-	43,  // 25: carillon.v1.SystemMessage.created:type_name -> carillon.v1.ConversationCreated
-	44,  // 26: carillon.v1.SystemMessage.members_added:type_name -> carillon.v1.MembersAdded
-	45,  // 27: carillon.v1.SystemMessage.members_removed:type_name -> carillon.v1.MembersRemoved
-	46,  // 28: carillon.v1.SystemMessage.updated:type_name -> carillon.v1.ConversationUpdated
-	47,  // 29: carillon.v1.SystemMessage.role_changed:type_name -> carillon.v1.MemberRoleChanged
-	48,  // 30: carillon.v1.SystemMessage.muted:type_name -> carillon.v1.MemberMuted
-	49,  // 31: carillon.v1.SystemMessage.deleted:type_name -> carillon.v1.ConversationDeleted
-	50,  // 32: carillon.v1.SystemMessage.message_deleted:type_name -> carillon.v1.MessageDeleted
-	51,  // 33: carillon.v1.SystemMessage.message_edited:type_name -> carillon.v1.MessageEdited
-	52,  // 34: carillon.v1.SystemMessage.contact_requested:type_name -> carillon.v1.ContactRequested
-	53,  // 35: carillon.v1.SystemMessage.contact_accepted:type_name -> carillon.v1.ContactAccepted
-	54,  // 36: carillon.v1.SystemMessage.join_requested:type_name -> carillon.v1.JoinRequested
-	58,  // 37: carillon.v1.SystemMessage.trimmed:type_name -> carillon.v1.MessagesTrimmed
-	57,  // 38: carillon.v1.SystemMessage.support_changed:type_name -> carillon.v1.SupportChanged
-	55,  // 39: carillon.v1.SystemMessage.members_invited:type_name -> carillon.v1.MembersInvited
-	56,  // 40: carillon.v1.SystemMessage.invitations_ended:type_name -> carillon.v1.InvitationsEnded
+	36,  // 4: carillon.v1.Attachment.image:type_name -> carillon.v1.Image
+	39,  // 5: carillon.v1.Attachment.file:type_name -> carillon.v1.File
+	34,  // 6: carillon.v1.Attachment.link:type_name -> carillon.v1.LinkPreview
+	46,  // 7: carillon.v1.Attachment.encrypted:type_name -> carillon.v1.Encrypted
+	47,  // 8: carillon.v1.Attachment.custom:type_name -> carillon.v1.Custom
+	37,  // 9: carillon.v1.Attachment.audio:type_name -> carillon.v1.Audio
+	38,  // 10: carillon.v1.Attachment.video:type_name -> carillon.v1.Video
+	40,  // 11: carillon.v1.Attachment.sticker:type_name -> carillon.v1.Sticker
+	41,  // 12: carillon.v1.Attachment.location:type_name -> carillon.v1.Location
+	42,  // 13: carillon.v1.Attachment.contact:type_name -> carillon.v1.ContactCard
+	43,  // 14: carillon.v1.Attachment.forwarded:type_name -> carillon.v1.Forwarded
+	33,  // 15: carillon.v1.Attachment.repost:type_name -> carillon.v1.Repost
+	66,  // 16: carillon.v1.Repost.original:type_name -> carillon.v1.Message
+	36,  // 17: carillon.v1.LinkPreview.image:type_name -> carillon.v1.Image
+	35,  // 18: carillon.v1.Image.media:type_name -> carillon.v1.Media
+	35,  // 19: carillon.v1.Audio.media:type_name -> carillon.v1.Media
+	35,  // 20: carillon.v1.Video.media:type_name -> carillon.v1.Media
+	35,  // 21: carillon.v1.File.media:type_name -> carillon.v1.Media
+	44,  // 22: carillon.v1.Forwarded.messages:type_name -> carillon.v1.ForwardedMessage
+	30,  // 23: carillon.v1.ForwardedMessage.content:type_name -> carillon.v1.Content
+	45,  // 24: carillon.v1.ForwardedMessage.source:type_name -> carillon.v1.ForwardSource
+	49,  // 25: carillon.v1.SystemMessage.created:type_name -> carillon.v1.ConversationCreated
+	50,  // 26: carillon.v1.SystemMessage.members_added:type_name -> carillon.v1.MembersAdded
+	51,  // 27: carillon.v1.SystemMessage.members_removed:type_name -> carillon.v1.MembersRemoved
+	52,  // 28: carillon.v1.SystemMessage.updated:type_name -> carillon.v1.ConversationUpdated
+	53,  // 29: carillon.v1.SystemMessage.role_changed:type_name -> carillon.v1.MemberRoleChanged
+	54,  // 30: carillon.v1.SystemMessage.muted:type_name -> carillon.v1.MemberMuted
+	55,  // 31: carillon.v1.SystemMessage.deleted:type_name -> carillon.v1.ConversationDeleted
+	56,  // 32: carillon.v1.SystemMessage.message_deleted:type_name -> carillon.v1.MessageDeleted
+	57,  // 33: carillon.v1.SystemMessage.message_edited:type_name -> carillon.v1.MessageEdited
+	58,  // 34: carillon.v1.SystemMessage.contact_requested:type_name -> carillon.v1.ContactRequested
+	59,  // 35: carillon.v1.SystemMessage.contact_accepted:type_name -> carillon.v1.ContactAccepted
+	60,  // 36: carillon.v1.SystemMessage.join_requested:type_name -> carillon.v1.JoinRequested
+	64,  // 37: carillon.v1.SystemMessage.trimmed:type_name -> carillon.v1.MessagesTrimmed
+	63,  // 38: carillon.v1.SystemMessage.support_changed:type_name -> carillon.v1.SupportChanged
+	61,  // 39: carillon.v1.SystemMessage.members_invited:type_name -> carillon.v1.MembersInvited
+	62,  // 40: carillon.v1.SystemMessage.invitations_ended:type_name -> carillon.v1.InvitationsEnded
 	6,   // 41: carillon.v1.SystemMessage.size:type_name -> carillon.v1.GroupSize
-	59,  // 42: carillon.v1.ConversationUpdated.update:type_name -> carillon.v1.ConversationUpdate
+	65,  // 42: carillon.v1.ConversationUpdated.update:type_name -> carillon.v1.ConversationUpdate
 	2,   // 43: carillon.v1.MemberRoleChanged.role:type_name -> carillon.v1.MemberRole
-	60,  // 44: carillon.v1.MessageDeleted.message:type_name -> carillon.v1.Message
-	60,  // 45: carillon.v1.MessageEdited.message:type_name -> carillon.v1.Message
+	66,  // 44: carillon.v1.MessageDeleted.message:type_name -> carillon.v1.Message
+	66,  // 45: carillon.v1.MessageEdited.message:type_name -> carillon.v1.Message
 	1,   // 46: carillon.v1.SupportChanged.state:type_name -> carillon.v1.SupportState
-	292, // 47: carillon.v1.ConversationUpdate.attributes:type_name -> carillon.v1.ConversationUpdate.AttributesEntry
+	299, // 47: carillon.v1.ConversationUpdate.attributes:type_name -> carillon.v1.ConversationUpdate.AttributesEntry
 	3,   // 48: carillon.v1.ConversationUpdate.send_permission:type_name -> carillon.v1.GroupPermission
 	3,   // 49: carillon.v1.ConversationUpdate.add_members_permission:type_name -> carillon.v1.GroupPermission
 	4,   // 50: carillon.v1.ConversationUpdate.history_visibility:type_name -> carillon.v1.HistoryVisibility
@@ -22717,359 +23219,367 @@ var file_carillon_v1_chat_proto_depIdxs = []int32{
 	3,   // 52: carillon.v1.ConversationUpdate.mention_all_permission:type_name -> carillon.v1.GroupPermission
 	3,   // 53: carillon.v1.ConversationUpdate.list_members_permission:type_name -> carillon.v1.GroupPermission
 	3,   // 54: carillon.v1.ConversationUpdate.reply_permission:type_name -> carillon.v1.GroupPermission
-	24,  // 55: carillon.v1.Message.content:type_name -> carillon.v1.Content
-	42,  // 56: carillon.v1.Message.system:type_name -> carillon.v1.SystemMessage
-	61,  // 57: carillon.v1.Message.deletion:type_name -> carillon.v1.Deletion
-	62,  // 58: carillon.v1.Message.annotations:type_name -> carillon.v1.Annotations
+	30,  // 55: carillon.v1.Message.content:type_name -> carillon.v1.Content
+	48,  // 56: carillon.v1.Message.system:type_name -> carillon.v1.SystemMessage
+	67,  // 57: carillon.v1.Message.deletion:type_name -> carillon.v1.Deletion
+	68,  // 58: carillon.v1.Message.annotations:type_name -> carillon.v1.Annotations
 	19,  // 59: carillon.v1.Deletion.reason:type_name -> carillon.v1.Deletion.Reason
-	64,  // 60: carillon.v1.Annotations.reactions:type_name -> carillon.v1.Reaction
-	63,  // 61: carillon.v1.Annotations.thread:type_name -> carillon.v1.ThreadSummary
-	60,  // 62: carillon.v1.InboxEntry.message:type_name -> carillon.v1.Message
-	67,  // 63: carillon.v1.InboxEntry.state:type_name -> carillon.v1.ConversationState
-	66,  // 64: carillon.v1.InboxEntry.contact:type_name -> carillon.v1.Contact
+	70,  // 60: carillon.v1.Annotations.reactions:type_name -> carillon.v1.Reaction
+	69,  // 61: carillon.v1.Annotations.thread:type_name -> carillon.v1.ThreadSummary
+	66,  // 62: carillon.v1.InboxEntry.message:type_name -> carillon.v1.Message
+	73,  // 63: carillon.v1.InboxEntry.state:type_name -> carillon.v1.ConversationState
+	72,  // 64: carillon.v1.InboxEntry.contact:type_name -> carillon.v1.Contact
 	8,   // 65: carillon.v1.Contact.state:type_name -> carillon.v1.ContactState
 	9,   // 66: carillon.v1.Contact.block_mode:type_name -> carillon.v1.BlockMode
-	68,  // 67: carillon.v1.ConversationState.notifications:type_name -> carillon.v1.NotificationSetting
-	69,  // 68: carillon.v1.ConversationState.draft:type_name -> carillon.v1.Draft
+	74,  // 67: carillon.v1.ConversationState.notifications:type_name -> carillon.v1.NotificationSetting
+	75,  // 68: carillon.v1.ConversationState.draft:type_name -> carillon.v1.Draft
 	10,  // 69: carillon.v1.NotificationSetting.level:type_name -> carillon.v1.NotificationLevel
 	0,   // 70: carillon.v1.Conversation.kind:type_name -> carillon.v1.ConversationKind
-	293, // 71: carillon.v1.Conversation.attributes:type_name -> carillon.v1.Conversation.AttributesEntry
+	300, // 71: carillon.v1.Conversation.attributes:type_name -> carillon.v1.Conversation.AttributesEntry
 	3,   // 72: carillon.v1.Conversation.send_permission:type_name -> carillon.v1.GroupPermission
 	3,   // 73: carillon.v1.Conversation.add_members_permission:type_name -> carillon.v1.GroupPermission
 	4,   // 74: carillon.v1.Conversation.history_visibility:type_name -> carillon.v1.HistoryVisibility
 	5,   // 75: carillon.v1.Conversation.join_rule:type_name -> carillon.v1.JoinRule
-	71,  // 76: carillon.v1.Conversation.support:type_name -> carillon.v1.SupportStatus
+	77,  // 76: carillon.v1.Conversation.support:type_name -> carillon.v1.SupportStatus
 	3,   // 77: carillon.v1.Conversation.mention_all_permission:type_name -> carillon.v1.GroupPermission
 	3,   // 78: carillon.v1.Conversation.list_members_permission:type_name -> carillon.v1.GroupPermission
 	3,   // 79: carillon.v1.Conversation.reply_permission:type_name -> carillon.v1.GroupPermission
-	60,  // 80: carillon.v1.Conversation.root:type_name -> carillon.v1.Message
+	66,  // 80: carillon.v1.Conversation.root:type_name -> carillon.v1.Message
 	1,   // 81: carillon.v1.SupportStatus.state:type_name -> carillon.v1.SupportState
 	2,   // 82: carillon.v1.Member.role:type_name -> carillon.v1.MemberRole
-	74,  // 83: carillon.v1.WebhookBatch.events:type_name -> carillon.v1.WebhookEvent
-	60,  // 84: carillon.v1.WebhookEvent.message_created:type_name -> carillon.v1.Message
-	79,  // 85: carillon.v1.WebhookEvent.message_missed:type_name -> carillon.v1.MissedMessage
-	77,  // 86: carillon.v1.WebhookEvent.message_read:type_name -> carillon.v1.ReadPosition
-	78,  // 87: carillon.v1.WebhookEvent.presence_changed:type_name -> carillon.v1.DevicePresence
-	76,  // 88: carillon.v1.WebhookEvent.message_annotated:type_name -> carillon.v1.AnnotationChange
-	215, // 89: carillon.v1.WebhookEvent.notification_created:type_name -> carillon.v1.NotificationCreated
-	199, // 90: carillon.v1.WebhookEvent.report_created:type_name -> carillon.v1.ReportCreated
-	75,  // 91: carillon.v1.WebhookEvent.test:type_name -> carillon.v1.WebhookTest
-	60,  // 92: carillon.v1.MissedMessage.message:type_name -> carillon.v1.Message
-	70,  // 93: carillon.v1.MissedMessage.conversation:type_name -> carillon.v1.Conversation
-	24,  // 94: carillon.v1.ReviewRequest.content:type_name -> carillon.v1.Content
+	80,  // 83: carillon.v1.WebhookBatch.events:type_name -> carillon.v1.WebhookEvent
+	66,  // 84: carillon.v1.WebhookEvent.message_created:type_name -> carillon.v1.Message
+	85,  // 85: carillon.v1.WebhookEvent.message_missed:type_name -> carillon.v1.MissedMessage
+	83,  // 86: carillon.v1.WebhookEvent.message_read:type_name -> carillon.v1.ReadPosition
+	84,  // 87: carillon.v1.WebhookEvent.presence_changed:type_name -> carillon.v1.DevicePresence
+	82,  // 88: carillon.v1.WebhookEvent.message_annotated:type_name -> carillon.v1.AnnotationChange
+	221, // 89: carillon.v1.WebhookEvent.notification_created:type_name -> carillon.v1.NotificationCreated
+	205, // 90: carillon.v1.WebhookEvent.report_created:type_name -> carillon.v1.ReportCreated
+	81,  // 91: carillon.v1.WebhookEvent.test:type_name -> carillon.v1.WebhookTest
+	66,  // 92: carillon.v1.MissedMessage.message:type_name -> carillon.v1.Message
+	76,  // 93: carillon.v1.MissedMessage.conversation:type_name -> carillon.v1.Conversation
+	30,  // 94: carillon.v1.ReviewRequest.content:type_name -> carillon.v1.Content
 	11,  // 95: carillon.v1.ReviewRequest.kind:type_name -> carillon.v1.ReviewKind
-	81,  // 96: carillon.v1.ReviewRequest.texts:type_name -> carillon.v1.ReviewText
-	24,  // 97: carillon.v1.ReviewResponse.content:type_name -> carillon.v1.Content
-	85,  // 98: carillon.v1.ClientFrame.hello:type_name -> carillon.v1.Hello
-	109, // 99: carillon.v1.ClientFrame.send:type_name -> carillon.v1.SendMessageRequest
-	84,  // 100: carillon.v1.ClientFrame.watch:type_name -> carillon.v1.Watch
-	213, // 101: carillon.v1.ClientFrame.activity:type_name -> carillon.v1.Activity
-	97,  // 102: carillon.v1.ClientFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
-	87,  // 103: carillon.v1.ClientFrame.cursor_ack:type_name -> carillon.v1.CursorAck
-	89,  // 104: carillon.v1.ClientFrame.heartbeat:type_name -> carillon.v1.Heartbeat
-	101, // 105: carillon.v1.ClientFrame.round_trips:type_name -> carillon.v1.RoundTrips
-	165, // 106: carillon.v1.ClientFrame.mark_read:type_name -> carillon.v1.MarkReadRequest
-	99,  // 107: carillon.v1.ServerFrame.welcome:type_name -> carillon.v1.Welcome
-	104, // 108: carillon.v1.ServerFrame.send_ack:type_name -> carillon.v1.SendAck
-	65,  // 109: carillon.v1.ServerFrame.inbox_entry:type_name -> carillon.v1.InboxEntry
-	105, // 110: carillon.v1.ServerFrame.heartbeat_ack:type_name -> carillon.v1.HeartbeatAck
-	106, // 111: carillon.v1.ServerFrame.resync:type_name -> carillon.v1.Resync
-	107, // 112: carillon.v1.ServerFrame.disconnect:type_name -> carillon.v1.Disconnect
-	108, // 113: carillon.v1.ServerFrame.error:type_name -> carillon.v1.RequestError
-	97,  // 114: carillon.v1.ServerFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
-	60,  // 115: carillon.v1.ServerFrame.timeline_message:type_name -> carillon.v1.Message
-	96,  // 116: carillon.v1.ServerFrame.timeline_head:type_name -> carillon.v1.TimelineHead
-	93,  // 117: carillon.v1.ServerFrame.watch_ack:type_name -> carillon.v1.WatchAck
-	95,  // 118: carillon.v1.ServerFrame.room_messages_skipped:type_name -> carillon.v1.RoomMessagesSkipped
-	218, // 119: carillon.v1.ServerFrame.presence:type_name -> carillon.v1.Presence
-	94,  // 120: carillon.v1.ServerFrame.messages_updated:type_name -> carillon.v1.MessagesUpdated
-	60,  // 121: carillon.v1.ServerFrame.live_message:type_name -> carillon.v1.Message
-	88,  // 122: carillon.v1.ServerFrame.mark_read_ack:type_name -> carillon.v1.MarkReadAck
-	91,  // 123: carillon.v1.ServerFrame.feed_changed:type_name -> carillon.v1.FeedChanged
-	92,  // 124: carillon.v1.ServerFrame.support_queue_changed:type_name -> carillon.v1.SupportQueueChanged
-	70,  // 125: carillon.v1.WatchAck.conversations:type_name -> carillon.v1.Conversation
-	60,  // 126: carillon.v1.MessagesUpdated.messages:type_name -> carillon.v1.Message
-	98,  // 127: carillon.v1.EphemeralEvent.typing:type_name -> carillon.v1.Typing
-	41,  // 128: carillon.v1.EphemeralEvent.custom:type_name -> carillon.v1.Custom
-	111, // 129: carillon.v1.EphemeralEvent.partial:type_name -> carillon.v1.PartialMessage
-	103, // 130: carillon.v1.Welcome.limits:type_name -> carillon.v1.Limits
-	100, // 131: carillon.v1.Welcome.nodes:type_name -> carillon.v1.NodeAddress
-	102, // 132: carillon.v1.RoundTrips.zones:type_name -> carillon.v1.RoundTrip
+	87,  // 96: carillon.v1.ReviewRequest.texts:type_name -> carillon.v1.ReviewText
+	30,  // 97: carillon.v1.ReviewResponse.content:type_name -> carillon.v1.Content
+	91,  // 98: carillon.v1.ClientFrame.hello:type_name -> carillon.v1.Hello
+	115, // 99: carillon.v1.ClientFrame.send:type_name -> carillon.v1.SendMessageRequest
+	90,  // 100: carillon.v1.ClientFrame.watch:type_name -> carillon.v1.Watch
+	219, // 101: carillon.v1.ClientFrame.activity:type_name -> carillon.v1.Activity
+	103, // 102: carillon.v1.ClientFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
+	93,  // 103: carillon.v1.ClientFrame.cursor_ack:type_name -> carillon.v1.CursorAck
+	95,  // 104: carillon.v1.ClientFrame.heartbeat:type_name -> carillon.v1.Heartbeat
+	107, // 105: carillon.v1.ClientFrame.round_trips:type_name -> carillon.v1.RoundTrips
+	171, // 106: carillon.v1.ClientFrame.mark_read:type_name -> carillon.v1.MarkReadRequest
+	105, // 107: carillon.v1.ServerFrame.welcome:type_name -> carillon.v1.Welcome
+	110, // 108: carillon.v1.ServerFrame.send_ack:type_name -> carillon.v1.SendAck
+	71,  // 109: carillon.v1.ServerFrame.inbox_entry:type_name -> carillon.v1.InboxEntry
+	111, // 110: carillon.v1.ServerFrame.heartbeat_ack:type_name -> carillon.v1.HeartbeatAck
+	112, // 111: carillon.v1.ServerFrame.resync:type_name -> carillon.v1.Resync
+	113, // 112: carillon.v1.ServerFrame.disconnect:type_name -> carillon.v1.Disconnect
+	114, // 113: carillon.v1.ServerFrame.error:type_name -> carillon.v1.RequestError
+	103, // 114: carillon.v1.ServerFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
+	66,  // 115: carillon.v1.ServerFrame.timeline_message:type_name -> carillon.v1.Message
+	102, // 116: carillon.v1.ServerFrame.timeline_head:type_name -> carillon.v1.TimelineHead
+	99,  // 117: carillon.v1.ServerFrame.watch_ack:type_name -> carillon.v1.WatchAck
+	101, // 118: carillon.v1.ServerFrame.room_messages_skipped:type_name -> carillon.v1.RoomMessagesSkipped
+	224, // 119: carillon.v1.ServerFrame.presence:type_name -> carillon.v1.Presence
+	100, // 120: carillon.v1.ServerFrame.messages_updated:type_name -> carillon.v1.MessagesUpdated
+	66,  // 121: carillon.v1.ServerFrame.live_message:type_name -> carillon.v1.Message
+	94,  // 122: carillon.v1.ServerFrame.mark_read_ack:type_name -> carillon.v1.MarkReadAck
+	97,  // 123: carillon.v1.ServerFrame.feed_changed:type_name -> carillon.v1.FeedChanged
+	98,  // 124: carillon.v1.ServerFrame.support_queue_changed:type_name -> carillon.v1.SupportQueueChanged
+	76,  // 125: carillon.v1.WatchAck.conversations:type_name -> carillon.v1.Conversation
+	66,  // 126: carillon.v1.MessagesUpdated.messages:type_name -> carillon.v1.Message
+	104, // 127: carillon.v1.EphemeralEvent.typing:type_name -> carillon.v1.Typing
+	47,  // 128: carillon.v1.EphemeralEvent.custom:type_name -> carillon.v1.Custom
+	117, // 129: carillon.v1.EphemeralEvent.partial:type_name -> carillon.v1.PartialMessage
+	109, // 130: carillon.v1.Welcome.limits:type_name -> carillon.v1.Limits
+	106, // 131: carillon.v1.Welcome.nodes:type_name -> carillon.v1.NodeAddress
+	108, // 132: carillon.v1.RoundTrips.zones:type_name -> carillon.v1.RoundTrip
 	20,  // 133: carillon.v1.Resync.reason:type_name -> carillon.v1.Resync.Reason
 	21,  // 134: carillon.v1.Disconnect.reason:type_name -> carillon.v1.Disconnect.Reason
-	100, // 135: carillon.v1.Disconnect.next_node:type_name -> carillon.v1.NodeAddress
-	294, // 136: carillon.v1.RequestError.metadata:type_name -> carillon.v1.RequestError.MetadataEntry
-	24,  // 137: carillon.v1.SendMessageRequest.content:type_name -> carillon.v1.Content
-	86,  // 138: carillon.v1.SendMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	111, // 139: carillon.v1.SendPartialMessageRequest.partial:type_name -> carillon.v1.PartialMessage
-	24,  // 140: carillon.v1.EditMessageRequest.content:type_name -> carillon.v1.Content
-	120, // 141: carillon.v1.ListEditsResponse.edits:type_name -> carillon.v1.Edit
-	24,  // 142: carillon.v1.Edit.content:type_name -> carillon.v1.Content
-	127, // 143: carillon.v1.ListReactionsResponse.users:type_name -> carillon.v1.ReactionUser
-	134, // 144: carillon.v1.ListPinsResponse.pins:type_name -> carillon.v1.Pin
-	60,  // 145: carillon.v1.Pin.message:type_name -> carillon.v1.Message
-	67,  // 146: carillon.v1.HideMessagesResponse.state:type_name -> carillon.v1.ConversationState
-	67,  // 147: carillon.v1.HideConversationResponse.state:type_name -> carillon.v1.ConversationState
-	141, // 148: carillon.v1.ListReceiptsResponse.receipts:type_name -> carillon.v1.Receipt
-	143, // 149: carillon.v1.ListMessagesRequest.seqs:type_name -> carillon.v1.Seqs
-	60,  // 150: carillon.v1.ListMessagesResponse.messages:type_name -> carillon.v1.Message
-	225, // 151: carillon.v1.ListMessagesResponse.profiles:type_name -> carillon.v1.Profile
-	65,  // 152: carillon.v1.SyncResponse.entries:type_name -> carillon.v1.InboxEntry
-	67,  // 153: carillon.v1.SyncResponse.large_groups:type_name -> carillon.v1.ConversationState
+	106, // 135: carillon.v1.Disconnect.next_node:type_name -> carillon.v1.NodeAddress
+	301, // 136: carillon.v1.RequestError.metadata:type_name -> carillon.v1.RequestError.MetadataEntry
+	30,  // 137: carillon.v1.SendMessageRequest.content:type_name -> carillon.v1.Content
+	92,  // 138: carillon.v1.SendMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	117, // 139: carillon.v1.SendPartialMessageRequest.partial:type_name -> carillon.v1.PartialMessage
+	30,  // 140: carillon.v1.EditMessageRequest.content:type_name -> carillon.v1.Content
+	126, // 141: carillon.v1.ListEditsResponse.edits:type_name -> carillon.v1.Edit
+	30,  // 142: carillon.v1.Edit.content:type_name -> carillon.v1.Content
+	133, // 143: carillon.v1.ListReactionsResponse.users:type_name -> carillon.v1.ReactionUser
+	140, // 144: carillon.v1.ListPinsResponse.pins:type_name -> carillon.v1.Pin
+	66,  // 145: carillon.v1.Pin.message:type_name -> carillon.v1.Message
+	73,  // 146: carillon.v1.HideMessagesResponse.state:type_name -> carillon.v1.ConversationState
+	73,  // 147: carillon.v1.HideConversationResponse.state:type_name -> carillon.v1.ConversationState
+	147, // 148: carillon.v1.ListReceiptsResponse.receipts:type_name -> carillon.v1.Receipt
+	149, // 149: carillon.v1.ListMessagesRequest.seqs:type_name -> carillon.v1.Seqs
+	66,  // 150: carillon.v1.ListMessagesResponse.messages:type_name -> carillon.v1.Message
+	231, // 151: carillon.v1.ListMessagesResponse.profiles:type_name -> carillon.v1.Profile
+	71,  // 152: carillon.v1.SyncResponse.entries:type_name -> carillon.v1.InboxEntry
+	73,  // 153: carillon.v1.SyncResponse.large_groups:type_name -> carillon.v1.ConversationState
 	12,  // 154: carillon.v1.ListConversationsRequest.filter:type_name -> carillon.v1.ConversationFilter
 	0,   // 155: carillon.v1.ConversationSummary.kind:type_name -> carillon.v1.ConversationKind
-	225, // 156: carillon.v1.ConversationSummary.other_user:type_name -> carillon.v1.Profile
-	60,  // 157: carillon.v1.ConversationSummary.last_message:type_name -> carillon.v1.Message
-	225, // 158: carillon.v1.ConversationSummary.last_sender:type_name -> carillon.v1.Profile
-	67,  // 159: carillon.v1.ConversationSummary.state:type_name -> carillon.v1.ConversationState
-	225, // 160: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
-	295, // 161: carillon.v1.ConversationSummary.attributes:type_name -> carillon.v1.ConversationSummary.AttributesEntry
-	60,  // 162: carillon.v1.ConversationSummary.root:type_name -> carillon.v1.Message
-	148, // 163: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
-	154, // 164: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
-	70,  // 165: carillon.v1.SearchPublicGroupsResponse.groups:type_name -> carillon.v1.Conversation
-	70,  // 166: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
-	225, // 167: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
+	231, // 156: carillon.v1.ConversationSummary.other_user:type_name -> carillon.v1.Profile
+	66,  // 157: carillon.v1.ConversationSummary.last_message:type_name -> carillon.v1.Message
+	231, // 158: carillon.v1.ConversationSummary.last_sender:type_name -> carillon.v1.Profile
+	73,  // 159: carillon.v1.ConversationSummary.state:type_name -> carillon.v1.ConversationState
+	231, // 160: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
+	302, // 161: carillon.v1.ConversationSummary.attributes:type_name -> carillon.v1.ConversationSummary.AttributesEntry
+	66,  // 162: carillon.v1.ConversationSummary.root:type_name -> carillon.v1.Message
+	154, // 163: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
+	160, // 164: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
+	76,  // 165: carillon.v1.SearchPublicGroupsResponse.groups:type_name -> carillon.v1.Conversation
+	76,  // 166: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
+	231, // 167: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
 	13,  // 168: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
-	156, // 169: carillon.v1.SearchRequest.filter:type_name -> carillon.v1.SearchFilter
-	157, // 170: carillon.v1.SearchFilter.all_of:type_name -> carillon.v1.SearchFilters
-	157, // 171: carillon.v1.SearchFilter.any_of:type_name -> carillon.v1.SearchFilters
-	157, // 172: carillon.v1.SearchFilter.none_of:type_name -> carillon.v1.SearchFilters
-	158, // 173: carillon.v1.SearchFilter.attribute:type_name -> carillon.v1.AttributeFilter
-	160, // 174: carillon.v1.SearchFilter.sent:type_name -> carillon.v1.SentFilter
-	156, // 175: carillon.v1.SearchFilters.filters:type_name -> carillon.v1.SearchFilter
-	159, // 176: carillon.v1.AttributeFilter.range:type_name -> carillon.v1.AttributeRange
-	162, // 177: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
-	164, // 178: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
-	60,  // 179: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
-	163, // 180: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
-	68,  // 181: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
-	69,  // 182: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
-	67,  // 183: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
+	162, // 169: carillon.v1.SearchRequest.filter:type_name -> carillon.v1.SearchFilter
+	163, // 170: carillon.v1.SearchFilter.all_of:type_name -> carillon.v1.SearchFilters
+	163, // 171: carillon.v1.SearchFilter.any_of:type_name -> carillon.v1.SearchFilters
+	163, // 172: carillon.v1.SearchFilter.none_of:type_name -> carillon.v1.SearchFilters
+	164, // 173: carillon.v1.SearchFilter.attribute:type_name -> carillon.v1.AttributeFilter
+	166, // 174: carillon.v1.SearchFilter.sent:type_name -> carillon.v1.SentFilter
+	162, // 175: carillon.v1.SearchFilters.filters:type_name -> carillon.v1.SearchFilter
+	165, // 176: carillon.v1.AttributeFilter.range:type_name -> carillon.v1.AttributeRange
+	168, // 177: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
+	170, // 178: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
+	66,  // 179: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
+	169, // 180: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
+	74,  // 181: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
+	75,  // 182: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
+	73,  // 183: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
 	0,   // 184: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
-	59,  // 185: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	70,  // 186: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	70,  // 187: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	59,  // 188: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	70,  // 189: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	65,  // 185: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	76,  // 186: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	76,  // 187: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	65,  // 188: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	76,  // 189: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
 	2,   // 190: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
-	70,  // 191: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
-	70,  // 192: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	70,  // 193: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	72,  // 194: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
-	225, // 195: carillon.v1.ListMembersResponse.profiles:type_name -> carillon.v1.Profile
-	66,  // 196: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
-	66,  // 197: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
-	190, // 198: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
-	66,  // 199: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
+	76,  // 191: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
+	76,  // 192: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	76,  // 193: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	78,  // 194: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
+	231, // 195: carillon.v1.ListMembersResponse.profiles:type_name -> carillon.v1.Profile
+	72,  // 196: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
+	72,  // 197: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
+	196, // 198: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
+	72,  // 199: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
 	9,   // 200: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
-	66,  // 201: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
-	66,  // 202: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
+	72,  // 201: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
+	72,  // 202: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
 	14,  // 203: carillon.v1.CreateReportRequest.reason:type_name -> carillon.v1.ReportReason
-	196, // 204: carillon.v1.CreateReportRequest.unverified_texts:type_name -> carillon.v1.UnverifiedText
+	202, // 204: carillon.v1.CreateReportRequest.unverified_texts:type_name -> carillon.v1.UnverifiedText
 	14,  // 205: carillon.v1.ReportCreated.reason:type_name -> carillon.v1.ReportReason
 	15,  // 206: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
-	66,  // 207: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
-	204, // 208: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
-	211, // 209: carillon.v1.Device.push_target:type_name -> carillon.v1.PushTarget
-	208, // 210: carillon.v1.SetPushTargetRequest.apns:type_name -> carillon.v1.Apns
-	209, // 211: carillon.v1.SetPushTargetRequest.fcm:type_name -> carillon.v1.Fcm
+	72,  // 207: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
+	210, // 208: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
+	217, // 209: carillon.v1.Device.push_target:type_name -> carillon.v1.PushTarget
+	214, // 210: carillon.v1.SetPushTargetRequest.apns:type_name -> carillon.v1.Apns
+	215, // 211: carillon.v1.SetPushTargetRequest.fcm:type_name -> carillon.v1.Fcm
 	16,  // 212: carillon.v1.PushTarget.transport:type_name -> carillon.v1.PushTransport
-	212, // 213: carillon.v1.PushTarget.last_result:type_name -> carillon.v1.PushResult
+	218, // 213: carillon.v1.PushTarget.last_result:type_name -> carillon.v1.PushResult
 	22,  // 214: carillon.v1.PushResult.outcome:type_name -> carillon.v1.PushResult.Outcome
 	23,  // 215: carillon.v1.Notification.kind:type_name -> carillon.v1.Notification.Kind
 	0,   // 216: carillon.v1.Notification.conversation_kind:type_name -> carillon.v1.ConversationKind
-	214, // 217: carillon.v1.NotificationCreated.notification:type_name -> carillon.v1.Notification
-	218, // 218: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
-	226, // 219: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
-	225, // 220: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
-	225, // 221: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
-	225, // 222: carillon.v1.SearchProfilesResponse.profiles:type_name -> carillon.v1.Profile
-	227, // 223: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
-	296, // 224: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
-	227, // 225: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
-	297, // 226: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
+	220, // 217: carillon.v1.NotificationCreated.notification:type_name -> carillon.v1.Notification
+	224, // 218: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
+	232, // 219: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
+	231, // 220: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
+	231, // 221: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
+	231, // 222: carillon.v1.SearchProfilesResponse.profiles:type_name -> carillon.v1.Profile
+	233, // 223: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
+	303, // 224: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
+	233, // 225: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
+	304, // 226: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
 	17,  // 227: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
 	17,  // 228: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
-	68,  // 229: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
-	228, // 230: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
-	229, // 231: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	229, // 232: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
-	229, // 233: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	70,  // 234: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	238, // 235: carillon.v1.ListBansResponse.bans:type_name -> carillon.v1.GroupBan
-	241, // 236: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
-	246, // 237: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
-	71,  // 238: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	71,  // 239: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	71,  // 240: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	74,  // 229: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
+	234, // 230: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
+	235, // 231: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	235, // 232: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
+	235, // 233: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	76,  // 234: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	244, // 235: carillon.v1.ListBansResponse.bans:type_name -> carillon.v1.GroupBan
+	247, // 236: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
+	252, // 237: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
+	77,  // 238: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	77,  // 239: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	77,  // 240: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
 	1,   // 241: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
-	259, // 242: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
-	71,  // 243: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
-	60,  // 244: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
-	262, // 245: carillon.v1.ListFeedResponse.known_runs:type_name -> carillon.v1.KnownRun
+	265, // 242: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
+	77,  // 243: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
+	66,  // 244: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
+	268, // 245: carillon.v1.ListFeedResponse.known_runs:type_name -> carillon.v1.KnownRun
 	5,   // 246: carillon.v1.Author.join_rule:type_name -> carillon.v1.JoinRule
 	18,  // 247: carillon.v1.Author.state:type_name -> carillon.v1.FollowState
-	263, // 248: carillon.v1.FollowResponse.author:type_name -> carillon.v1.Author
-	263, // 249: carillon.v1.UnfollowResponse.author:type_name -> carillon.v1.Author
-	263, // 250: carillon.v1.GetAuthorResponse.author:type_name -> carillon.v1.Author
-	24,  // 251: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
-	86,  // 252: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	282, // 253: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
-	24,  // 254: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
-	86,  // 255: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
-	298, // 256: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
-	103, // 257: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
+	269, // 248: carillon.v1.FollowResponse.author:type_name -> carillon.v1.Author
+	269, // 249: carillon.v1.UnfollowResponse.author:type_name -> carillon.v1.Author
+	269, // 250: carillon.v1.GetAuthorResponse.author:type_name -> carillon.v1.Author
+	30,  // 251: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
+	92,  // 252: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	288, // 253: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
+	30,  // 254: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
+	92,  // 255: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
+	305, // 256: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
+	109, // 257: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
 	0,   // 258: carillon.v1.GetServerInfoResponse.reserved_kinds:type_name -> carillon.v1.ConversationKind
-	83,  // 259: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
-	109, // 260: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
-	112, // 261: carillon.v1.Chat.SendPartialMessage:input_type -> carillon.v1.SendPartialMessageRequest
-	114, // 262: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
-	116, // 263: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
-	118, // 264: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
-	121, // 265: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
-	123, // 266: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
-	125, // 267: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
-	128, // 268: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
-	130, // 269: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
-	132, // 270: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
-	135, // 271: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
-	137, // 272: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
-	139, // 273: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
-	142, // 274: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
-	155, // 275: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
-	150, // 276: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
-	152, // 277: carillon.v1.Chat.SearchPublicGroups:input_type -> carillon.v1.SearchPublicGroupsRequest
-	145, // 278: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
-	147, // 279: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
-	165, // 280: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
-	167, // 281: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
-	169, // 282: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
-	171, // 283: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
-	173, // 284: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
-	175, // 285: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
-	179, // 286: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
-	181, // 287: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
-	177, // 288: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
-	183, // 289: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
-	234, // 290: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
-	239, // 291: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
-	236, // 292: carillon.v1.Chat.ListBans:input_type -> carillon.v1.ListBansRequest
-	242, // 293: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
-	244, // 294: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
-	247, // 295: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
-	249, // 296: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
-	251, // 297: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
-	253, // 298: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
-	255, // 299: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
-	257, // 300: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
-	260, // 301: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
-	264, // 302: carillon.v1.Chat.Follow:input_type -> carillon.v1.FollowRequest
-	266, // 303: carillon.v1.Chat.Unfollow:input_type -> carillon.v1.UnfollowRequest
-	268, // 304: carillon.v1.Chat.AddFollowers:input_type -> carillon.v1.AddFollowersRequest
-	270, // 305: carillon.v1.Chat.RemoveFollowers:input_type -> carillon.v1.RemoveFollowersRequest
-	272, // 306: carillon.v1.Chat.ListFollowers:input_type -> carillon.v1.ListFollowersRequest
-	274, // 307: carillon.v1.Chat.ListFollowing:input_type -> carillon.v1.ListFollowingRequest
-	276, // 308: carillon.v1.Chat.GetAuthor:input_type -> carillon.v1.GetAuthorRequest
-	278, // 309: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
-	280, // 310: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
-	283, // 311: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
-	185, // 312: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
-	187, // 313: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
-	189, // 314: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
-	192, // 315: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
-	194, // 316: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
-	197, // 317: carillon.v1.Chat.CreateReport:input_type -> carillon.v1.CreateReportRequest
-	200, // 318: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
-	202, // 319: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
-	205, // 320: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
-	207, // 321: carillon.v1.Chat.SetPushTarget:input_type -> carillon.v1.SetPushTargetRequest
-	216, // 322: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
-	219, // 323: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
-	230, // 324: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
-	232, // 325: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
-	221, // 326: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
-	223, // 327: carillon.v1.Chat.SearchProfiles:input_type -> carillon.v1.SearchProfilesRequest
-	285, // 328: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
-	287, // 329: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
-	289, // 330: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
-	90,  // 331: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
-	110, // 332: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
-	113, // 333: carillon.v1.Chat.SendPartialMessage:output_type -> carillon.v1.SendPartialMessageResponse
-	115, // 334: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
-	117, // 335: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
-	119, // 336: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
-	122, // 337: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
-	124, // 338: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
-	126, // 339: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
-	129, // 340: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
-	131, // 341: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
-	133, // 342: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
-	136, // 343: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
-	138, // 344: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
-	140, // 345: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
-	144, // 346: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
-	161, // 347: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
-	151, // 348: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
-	153, // 349: carillon.v1.Chat.SearchPublicGroups:output_type -> carillon.v1.SearchPublicGroupsResponse
-	146, // 350: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
-	149, // 351: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
-	166, // 352: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
-	168, // 353: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
-	170, // 354: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
-	172, // 355: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
-	174, // 356: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
-	176, // 357: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
-	180, // 358: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
-	182, // 359: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
-	178, // 360: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
-	184, // 361: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
-	235, // 362: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
-	240, // 363: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
-	237, // 364: carillon.v1.Chat.ListBans:output_type -> carillon.v1.ListBansResponse
-	243, // 365: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
-	245, // 366: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
-	248, // 367: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
-	250, // 368: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
-	252, // 369: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
-	254, // 370: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
-	256, // 371: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
-	258, // 372: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
-	261, // 373: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
-	265, // 374: carillon.v1.Chat.Follow:output_type -> carillon.v1.FollowResponse
-	267, // 375: carillon.v1.Chat.Unfollow:output_type -> carillon.v1.UnfollowResponse
-	269, // 376: carillon.v1.Chat.AddFollowers:output_type -> carillon.v1.AddFollowersResponse
-	271, // 377: carillon.v1.Chat.RemoveFollowers:output_type -> carillon.v1.RemoveFollowersResponse
-	273, // 378: carillon.v1.Chat.ListFollowers:output_type -> carillon.v1.ListFollowersResponse
-	275, // 379: carillon.v1.Chat.ListFollowing:output_type -> carillon.v1.ListFollowingResponse
-	277, // 380: carillon.v1.Chat.GetAuthor:output_type -> carillon.v1.GetAuthorResponse
-	279, // 381: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
-	281, // 382: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
-	284, // 383: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
-	186, // 384: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
-	188, // 385: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
-	191, // 386: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
-	193, // 387: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
-	195, // 388: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
-	198, // 389: carillon.v1.Chat.CreateReport:output_type -> carillon.v1.CreateReportResponse
-	201, // 390: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
-	203, // 391: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
-	206, // 392: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
-	210, // 393: carillon.v1.Chat.SetPushTarget:output_type -> carillon.v1.SetPushTargetResponse
-	217, // 394: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
-	220, // 395: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
-	231, // 396: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
-	233, // 397: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
-	222, // 398: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
-	224, // 399: carillon.v1.Chat.SearchProfiles:output_type -> carillon.v1.SearchProfilesResponse
-	286, // 400: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
-	288, // 401: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
-	290, // 402: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
-	331, // [331:403] is the sub-list for method output_type
-	259, // [259:331] is the sub-list for method input_type
-	259, // [259:259] is the sub-list for extension type_name
-	259, // [259:259] is the sub-list for extension extendee
-	0,   // [0:259] is the sub-list for field type_name
+	24,  // 259: carillon.v1.MethodPolicy.audit:type_name -> carillon.v1.MethodPolicy.AuditClass
+	25,  // 260: carillon.v1.MethodPolicy.console:type_name -> carillon.v1.MethodPolicy.ConsoleRole
+	29,  // 261: carillon.v1.MethodPolicy.rights:type_name -> carillon.v1.MethodPolicy.Rights
+	26,  // 262: carillon.v1.MethodPolicy.content:type_name -> carillon.v1.MethodPolicy.Content
+	27,  // 263: carillon.v1.MethodPolicy.quota:type_name -> carillon.v1.MethodPolicy.Quota
+	28,  // 264: carillon.v1.MethodPolicy.exempt:type_name -> carillon.v1.MethodPolicy.Exempt
+	306, // 265: carillon.v1.policy:extendee -> google.protobuf.MethodOptions
+	297, // 266: carillon.v1.policy:type_name -> carillon.v1.MethodPolicy
+	89,  // 267: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
+	115, // 268: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
+	118, // 269: carillon.v1.Chat.SendPartialMessage:input_type -> carillon.v1.SendPartialMessageRequest
+	120, // 270: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
+	122, // 271: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
+	124, // 272: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
+	127, // 273: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
+	129, // 274: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
+	131, // 275: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
+	134, // 276: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
+	136, // 277: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
+	138, // 278: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
+	141, // 279: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
+	143, // 280: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
+	145, // 281: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
+	148, // 282: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
+	161, // 283: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
+	156, // 284: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
+	158, // 285: carillon.v1.Chat.SearchPublicGroups:input_type -> carillon.v1.SearchPublicGroupsRequest
+	151, // 286: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
+	153, // 287: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
+	171, // 288: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
+	173, // 289: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
+	175, // 290: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
+	177, // 291: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
+	179, // 292: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
+	181, // 293: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
+	185, // 294: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
+	187, // 295: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
+	183, // 296: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
+	189, // 297: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
+	240, // 298: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
+	245, // 299: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
+	242, // 300: carillon.v1.Chat.ListBans:input_type -> carillon.v1.ListBansRequest
+	248, // 301: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
+	250, // 302: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
+	253, // 303: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
+	255, // 304: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
+	257, // 305: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
+	259, // 306: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
+	261, // 307: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
+	263, // 308: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
+	266, // 309: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
+	270, // 310: carillon.v1.Chat.Follow:input_type -> carillon.v1.FollowRequest
+	272, // 311: carillon.v1.Chat.Unfollow:input_type -> carillon.v1.UnfollowRequest
+	274, // 312: carillon.v1.Chat.AddFollowers:input_type -> carillon.v1.AddFollowersRequest
+	276, // 313: carillon.v1.Chat.RemoveFollowers:input_type -> carillon.v1.RemoveFollowersRequest
+	278, // 314: carillon.v1.Chat.ListFollowers:input_type -> carillon.v1.ListFollowersRequest
+	280, // 315: carillon.v1.Chat.ListFollowing:input_type -> carillon.v1.ListFollowingRequest
+	282, // 316: carillon.v1.Chat.GetAuthor:input_type -> carillon.v1.GetAuthorRequest
+	284, // 317: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
+	286, // 318: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
+	289, // 319: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
+	191, // 320: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
+	193, // 321: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
+	195, // 322: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
+	198, // 323: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
+	200, // 324: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
+	203, // 325: carillon.v1.Chat.CreateReport:input_type -> carillon.v1.CreateReportRequest
+	206, // 326: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
+	208, // 327: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
+	211, // 328: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
+	213, // 329: carillon.v1.Chat.SetPushTarget:input_type -> carillon.v1.SetPushTargetRequest
+	222, // 330: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
+	225, // 331: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
+	236, // 332: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
+	238, // 333: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
+	227, // 334: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
+	229, // 335: carillon.v1.Chat.SearchProfiles:input_type -> carillon.v1.SearchProfilesRequest
+	291, // 336: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
+	293, // 337: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
+	295, // 338: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
+	96,  // 339: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
+	116, // 340: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
+	119, // 341: carillon.v1.Chat.SendPartialMessage:output_type -> carillon.v1.SendPartialMessageResponse
+	121, // 342: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
+	123, // 343: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
+	125, // 344: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
+	128, // 345: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
+	130, // 346: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
+	132, // 347: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
+	135, // 348: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
+	137, // 349: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
+	139, // 350: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
+	142, // 351: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
+	144, // 352: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
+	146, // 353: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
+	150, // 354: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
+	167, // 355: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
+	157, // 356: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
+	159, // 357: carillon.v1.Chat.SearchPublicGroups:output_type -> carillon.v1.SearchPublicGroupsResponse
+	152, // 358: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
+	155, // 359: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
+	172, // 360: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
+	174, // 361: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
+	176, // 362: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
+	178, // 363: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
+	180, // 364: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
+	182, // 365: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
+	186, // 366: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
+	188, // 367: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
+	184, // 368: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
+	190, // 369: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
+	241, // 370: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
+	246, // 371: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
+	243, // 372: carillon.v1.Chat.ListBans:output_type -> carillon.v1.ListBansResponse
+	249, // 373: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
+	251, // 374: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
+	254, // 375: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
+	256, // 376: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
+	258, // 377: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
+	260, // 378: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
+	262, // 379: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
+	264, // 380: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
+	267, // 381: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
+	271, // 382: carillon.v1.Chat.Follow:output_type -> carillon.v1.FollowResponse
+	273, // 383: carillon.v1.Chat.Unfollow:output_type -> carillon.v1.UnfollowResponse
+	275, // 384: carillon.v1.Chat.AddFollowers:output_type -> carillon.v1.AddFollowersResponse
+	277, // 385: carillon.v1.Chat.RemoveFollowers:output_type -> carillon.v1.RemoveFollowersResponse
+	279, // 386: carillon.v1.Chat.ListFollowers:output_type -> carillon.v1.ListFollowersResponse
+	281, // 387: carillon.v1.Chat.ListFollowing:output_type -> carillon.v1.ListFollowingResponse
+	283, // 388: carillon.v1.Chat.GetAuthor:output_type -> carillon.v1.GetAuthorResponse
+	285, // 389: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
+	287, // 390: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
+	290, // 391: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
+	192, // 392: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
+	194, // 393: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
+	197, // 394: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
+	199, // 395: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
+	201, // 396: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
+	204, // 397: carillon.v1.Chat.CreateReport:output_type -> carillon.v1.CreateReportResponse
+	207, // 398: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
+	209, // 399: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
+	212, // 400: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
+	216, // 401: carillon.v1.Chat.SetPushTarget:output_type -> carillon.v1.SetPushTargetResponse
+	223, // 402: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
+	226, // 403: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
+	237, // 404: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
+	239, // 405: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
+	228, // 406: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
+	230, // 407: carillon.v1.Chat.SearchProfiles:output_type -> carillon.v1.SearchProfilesResponse
+	292, // 408: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
+	294, // 409: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
+	296, // 410: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
+	339, // [339:411] is the sub-list for method output_type
+	267, // [267:339] is the sub-list for method input_type
+	266, // [266:267] is the sub-list for extension type_name
+	265, // [265:266] is the sub-list for extension extendee
+	0,   // [0:265] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_chat_proto_init() }
@@ -23225,20 +23735,22 @@ func file_carillon_v1_chat_proto_init() {
 	file_carillon_v1_chat_proto_msgTypes[190].OneofWrappers = []any{}
 	file_carillon_v1_chat_proto_msgTypes[202].OneofWrappers = []any{}
 	file_carillon_v1_chat_proto_msgTypes[205].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[267].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_chat_proto_rawDesc), len(file_carillon_v1_chat_proto_rawDesc)),
-			NumEnums:      24,
-			NumMessages:   275,
-			NumExtensions: 0,
+			NumEnums:      30,
+			NumMessages:   276,
+			NumExtensions: 1,
 			NumServices:   1,
 		},
 		GoTypes:           file_carillon_v1_chat_proto_goTypes,
 		DependencyIndexes: file_carillon_v1_chat_proto_depIdxs,
 		EnumInfos:         file_carillon_v1_chat_proto_enumTypes,
 		MessageInfos:      file_carillon_v1_chat_proto_msgTypes,
+		ExtensionInfos:    file_carillon_v1_chat_proto_extTypes,
 	}.Build()
 	File_carillon_v1_chat_proto = out.File
 	file_carillon_v1_chat_proto_goTypes = nil

@@ -2272,20 +2272,20 @@ const file_carillon_v1_moderation_proto_rawDesc = "" +
 	"\x0eReportDecision\x12\x1f\n" +
 	"\x1bREPORT_DECISION_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REPORT_DECISION_UPHELD\x10\x01\x12\x1d\n" +
-	"\x19REPORT_DECISION_DISMISSED\x10\x022\xdf\x06\n" +
+	"\x19REPORT_DECISION_DISMISSED\x10\x022\xcf\a\n" +
 	"\n" +
-	"Moderation\x12U\n" +
-	"\vListReports\x12\x1f.carillon.v1.ListReportsRequest\x1a .carillon.v1.ListReportsResponse\"\x03\x90\x02\x01\x12V\n" +
-	"\rResolveReport\x12!.carillon.v1.ResolveReportRequest\x1a\".carillon.v1.ResolveReportResponse\x12R\n" +
+	"Moderation\x12`\n" +
+	"\vListReports\x12\x1f.carillon.v1.ListReportsRequest\x1a .carillon.v1.ListReportsResponse\"\x0e\xca\xe5%\a\b\x00\x12\x01\x02 \x02\x90\x02\x01\x12a\n" +
+	"\rResolveReport\x12!.carillon.v1.ResolveReportRequest\x1a\".carillon.v1.ResolveReportResponse\"\t\xca\xe5%\x05\b\x00\x12\x01\x02\x12[\n" +
 	"\n" +
-	"GetFilters\x12\x1e.carillon.v1.GetFiltersRequest\x1a\x1f.carillon.v1.GetFiltersResponse\"\x03\x90\x02\x01\x12V\n" +
-	"\rUpdateFilters\x12!.carillon.v1.UpdateFiltersRequest\x1a\".carillon.v1.UpdateFiltersResponse\x12P\n" +
-	"\vTestFilters\x12\x1f.carillon.v1.TestFiltersRequest\x1a .carillon.v1.TestFiltersResponse\x12V\n" +
-	"\rModerateGroup\x12!.carillon.v1.ModerateGroupRequest\x1a\".carillon.v1.ModerateGroupResponse\x12S\n" +
-	"\fReadMessages\x12 .carillon.v1.ReadMessagesRequest\x1a!.carillon.v1.ReadMessagesResponse\x12J\n" +
-	"\tReadMedia\x12\x1d.carillon.v1.ReadMediaRequest\x1a\x1e.carillon.v1.ReadMediaResponse\x12P\n" +
-	"\vDeleteMedia\x12\x1f.carillon.v1.DeleteMediaRequest\x1a .carillon.v1.DeleteMediaResponse\x12Y\n" +
-	"\x0eDeleteMessages\x12\".carillon.v1.DeleteMessagesRequest\x1a#.carillon.v1.DeleteMessagesResponseb\x06proto3"
+	"GetFilters\x12\x1e.carillon.v1.GetFiltersRequest\x1a\x1f.carillon.v1.GetFiltersResponse\"\f\xca\xe5%\x05\b\x00\x12\x01\x02\x90\x02\x01\x12a\n" +
+	"\rUpdateFilters\x12!.carillon.v1.UpdateFiltersRequest\x1a\".carillon.v1.UpdateFiltersResponse\"\t\xca\xe5%\x05\b\x00\x12\x01\x02\x12[\n" +
+	"\vTestFilters\x12\x1f.carillon.v1.TestFiltersRequest\x1a .carillon.v1.TestFiltersResponse\"\t\xca\xe5%\x05\b\x00\x12\x01\x02\x12a\n" +
+	"\rModerateGroup\x12!.carillon.v1.ModerateGroupRequest\x1a\".carillon.v1.ModerateGroupResponse\"\t\xca\xe5%\x05\b\x00\x12\x01\x02\x12`\n" +
+	"\fReadMessages\x12 .carillon.v1.ReadMessagesRequest\x1a!.carillon.v1.ReadMessagesResponse\"\v\xca\xe5%\a\b\x00\x12\x01\x02 \x03\x12W\n" +
+	"\tReadMedia\x12\x1d.carillon.v1.ReadMediaRequest\x1a\x1e.carillon.v1.ReadMediaResponse\"\v\xca\xe5%\a\b\x00\x12\x01\x02 \x03\x12[\n" +
+	"\vDeleteMedia\x12\x1f.carillon.v1.DeleteMediaRequest\x1a .carillon.v1.DeleteMediaResponse\"\t\xca\xe5%\x05\b\x00\x12\x01\x02\x12d\n" +
+	"\x0eDeleteMessages\x12\".carillon.v1.DeleteMessagesRequest\x1a#.carillon.v1.DeleteMessagesResponse\"\t\xca\xe5%\x05\b\x00\x12\x01\x02b\x06proto3"
 
 var (
 	file_carillon_v1_moderation_proto_rawDescOnce sync.Once

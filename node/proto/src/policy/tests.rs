@@ -41,3 +41,12 @@ fn subjects_are_text_fields_of_the_request() {
         }
     }
 }
+
+#[test]
+fn descriptors_for_reflection_have_the_policies() {
+    for method in Method::all() {
+        let options = method.descriptor().options();
+        let has_policy = options.extensions().any(|(one, _)| one.name() == "policy");
+        assert!(has_policy, "{}", method.name());
+    }
+}

@@ -43,6 +43,8 @@ fn reference(head: &str, package: &str) -> String {
             types.insert(name, enum_section(&enumeration));
         }
     }
+    // The type of an option is in no request or response.
+    types.retain(|name, _| !short_name(name).starts_with("MethodPolicy"));
     let services: String = CONTRACT
         .services()
         .filter(|service| service.package_name() == package)
