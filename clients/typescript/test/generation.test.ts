@@ -163,3 +163,19 @@ test("the outbox repeats a change with its key until the key expires", async () 
   expect(keys.map(key => key === keys[0])).toEqual([true, true, false]);
   expect(errors).toEqual([]);
 });
+
+test("a change that an earlier attempt has applied ends without an error", async () => {
+  const { timeline, errors } = await begin();
+  const reactions: string[] = [];
+  const fetchFromNode = fetch;
+  vi.stubGlobal("fetch", async (url: URL, init: RequestInit) => {
+    const attempt = url.pathname.endsWith("/AddReaction") && reactions.push(url.pathname);
+    const response = await fetchFromNode(url, init);
+    const details = [{ type: "google.rpc.ErrorInfo", debug: { reason: "ALREADY_APPLIED" } }];
+    return attempt === 1 ? Response.json({ code: "already_exists", details }, { status: 409 }) : response;
+  });
+  await timeline.react(1, "+1");
+  await timeline.react(1, "-1");
+  await vi.waitFor(() => expect(reactions).toHaveLength(2), { timeout: 4_000 });
+  expect(errors).toEqual([]);
+});

@@ -342,6 +342,11 @@ impl Engine {
             return Ok(());
         }
 
+        // An earlier attempt has succeeded, and the inbox brings its effect.
+        if error.reason == "ALREADY_APPLIED" {
+            return self.remove_entry(position);
+        }
+
         // A rejected draft stays on this device, so that the user does not lose the text.
         if is_last_draft {
             pending.is_local = true;

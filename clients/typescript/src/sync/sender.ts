@@ -166,7 +166,9 @@ export class Sender {
     const { reason, message, metadata } = error;
     // The attempts with an expired key can no longer take effect, so the entry gets a new one.
     if (reason === "IDEMPOTENCY_KEY_EXPIRED") throw error;
-    if (reason === "HISTORY_CHANGED" && entry.kind !== "send") return void (await this.#finish(entry));
+    // After ALREADY_APPLIED an earlier attempt has succeeded, and the inbox brings its effect.
+    const endsSilently = reason === "HISTORY_CHANGED" || reason === "ALREADY_APPLIED";
+    if (endsSilently && entry.kind !== "send") return void (await this.#finish(entry));
 
     // The user's list has a conversation only shortly after its first message.
     const isUnlisted = reason === "CONVERSATION_NOT_FOUND" && (entry.kind === "read" || "update" in entry);

@@ -180,6 +180,10 @@ impl Cluster {
                 action: Action::Draft { text },
                 ..
             } if text.is_empty() => Response::Stored,
+            Request::Outbox {
+                action: Action::Draft { text },
+                ..
+            } if text == "repeated" => return Err(Error::new("ALREADY_APPLIED", "done")),
             Request::Upload { name, .. } if self.uploads.len() < self.uploads_max => {
                 let url = format!("media:{name}");
                 self.uploads.push(name);

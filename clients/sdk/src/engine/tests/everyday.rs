@@ -30,6 +30,21 @@ fn draft_that_the_cluster_does_not_take_stays_until_the_next_one() {
 }
 
 #[test]
+fn change_that_an_earlier_attempt_has_applied_leaves_the_outbox() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut run = Run::new(0, directory.path());
+    run.settle();
+    let text = "repeated".to_owned();
+    let draft = Action::Draft { text };
+    let set = run.device().turn(|engine| engine.change(TIMELINE, draft));
+    set.expect("accepted");
+    run.settle();
+    let device = run.device();
+    assert_eq!(device.state.error, None);
+    assert!(device.engine.outbox.is_empty());
+}
+
+#[test]
 fn blocked_upload_is_rejected_and_later_text_is_sent() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut run = Run::new(0, directory.path());
