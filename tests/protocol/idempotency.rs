@@ -362,6 +362,7 @@ async fn invalid_or_expired_key_is_rejected_unless_the_call_takes_none() -> Resu
         ),
         (new_key(now_ms + 2 * LIFETIME_MS), "IDEMPOTENCY_KEY_EXPIRED"),
         (format!("{now_ms}-short"), "INVALID_REQUEST"),
+        (new_key(now_ms / 1_000), "INVALID_REQUEST"),
         ("a".repeat(32), "INVALID_REQUEST"),
     ] {
         for change in [ADD_CY, BAN] {

@@ -35,6 +35,8 @@ use crate::unary::deadline;
 
 /// The minimum and the maximum length of the random part of a key, in bytes.
 const RANDOM_BYTES: RangeInclusive<usize> = 16..=64;
+/// The smallest time in a key, in 2001. A smaller number counts seconds, or begins a UUID.
+const TIME_MS_MIN: i64 = 1_000_000_000_000;
 
 /// The headers of a call that has a key.
 pub(crate) struct KeyHeaders {
@@ -147,7 +149,7 @@ fn closes_key(failure: &Failure) -> bool {
 fn time_of(key: &str) -> Option<TimestampMs> {
     let (time, random) = key.split_once('-')?;
     let time = time.parse().ok().map(TimestampMs);
-    time.filter(|_| RANDOM_BYTES.contains(&random.len()))
+    time.filter(|time| time.0 >= TIME_MS_MIN && RANDOM_BYTES.contains(&random.len()))
 }
 
 /// A form of a request that is the same in all attempts. Its bytes are not: some libraries encode a
