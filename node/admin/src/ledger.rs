@@ -44,7 +44,9 @@ impl AdminService {
     /// # Errors
     /// When the ledger cannot be read, or a shard or a node does not answer.
     pub async fn run_ledger_step(&self, ledger: &SourceLedger) -> anyhow::Result<()> {
-        let LedgerContent { entries, has_start } = read_ledger(ledger).await?;
+        let LedgerContent {
+            entries, has_start, ..
+        } = read_ledger(ledger).await?;
         ensure!(
             has_start || ledger.is_missing,
             "the ledger has disappeared from its store; put it back"

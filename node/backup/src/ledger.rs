@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use carillon_backup_format::{LedgerLink, LedgerObject, LedgerObjectName, Manifest, hash_of};
 use carillon_config::RestoreConfig;
 use carillon_control::map::{ClusterEventKind, LedgerStep, SourceLedger};
@@ -37,8 +37,11 @@ fn group_of(number: u64) -> String {
 pub struct LedgerContent {
     /// The entries that the backup may lack.
     pub entries: Vec<LedgerEntry>,
-    /// Whether a store has the object that the backup names, or any object if it names none.
+    /// Whether the store has the object that the backup names, or any object if it names none. Of
+    /// several stores only the first counts: the others may have an outdated copy.
     pub has_start: bool,
+    /// Whether an operator has accepted the loss of an object that the backup may lack.
+    pub has_gap: bool,
 }
 
 /// One ledger in one store.
@@ -133,6 +136,10 @@ impl Ledger {
             name.number >= first && !files.contains(&format!("{name}{LOST}"))
         };
         names.retain(is_needed);
+        let lost = files.iter().filter_map(|file| file.strip_suffix(LOST));
+        let mut lost = lost.filter_map(LedgerObjectName::parse);
+        let has_gap = lost.any(|name| name.number >= first);
+
         let objects = stream::iter(names).map(|name| self.read_object(name));
         let objects: Vec<_> = objects.buffered(READS_CONCURRENT_MAX).try_collect().await?;
         let mut entries = Vec::new();
@@ -145,7 +152,11 @@ impl Ledger {
                 }
             }
         }
-        Ok(LedgerContent { entries, has_start })
+        Ok(LedgerContent {
+            entries,
+            has_start,
+            has_gap,
+        })
     }
 
     async fn read_object(&self, name: LedgerObjectName) -> anyhow::Result<LedgerObject> {
@@ -238,7 +249,7 @@ pub(super) async fn resolve(
         }
     }
     let content = read_ledger(&ledger).await?;
-    ledger.is_missing = !content.has_start;
+    ledger.is_missing = !content.has_start || content.has_gap;
     if !content.entries.is_empty() {
         ledger.step = LedgerStep::Listing;
     }
@@ -253,16 +264,17 @@ pub async fn read_ledger(ledger: &SourceLedger) -> anyhow::Result<LedgerContent>
     let after = ledger.last_object.as_deref();
     let after = after.and_then(LedgerObjectName::parse);
     let mut all = LedgerContent::default();
-    for store in &ledger.stores {
+    for (index, store) in ledger.stores.iter().enumerate() {
         let read = async { Ledger::open(store, &ledger.id)?.read(after.as_ref()).await };
-        let content = read.await.with_context(|| {
-            format!(
-                "cannot read the ledger in {store} (if it has moved, set restore.ledger_store; to \
-                 undo all later erasures and bans, set restore.omit_ledger)"
+        let content = read.await.map_err(|error| {
+            anyhow!(
+                "cannot read the ledger in {store}: {error:#}; if the ledger has moved, set \
+                 restore.ledger_store; to undo all later erasures and bans, set restore.omit_ledger"
             )
         })?;
         all.entries.extend(content.entries);
-        all.has_start |= content.has_start;
+        all.has_start |= content.has_start && index == 0;
+        all.has_gap |= content.has_gap;
     }
     all.entries = without_repeats(all.entries);
     Ok(all)

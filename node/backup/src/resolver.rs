@@ -73,7 +73,7 @@ pub async fn resolve_backup(
     };
     let (ledger, _) = ledger::resolve(config, own.ledger, &manifest).await?;
     if let Some(warning) = ledger.warning() {
-        tracing::warn!(%warning, "restoring without the ledger");
+        tracing::warn!(event = %warning, "restoring without the whole ledger");
     }
     Ok(RestoredFrom {
         store: config.store.clone(),

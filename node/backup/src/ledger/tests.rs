@@ -17,7 +17,11 @@ fn ban(number: i64) -> LedgerEntry {
 
 fn content(bans: &[i64], has_start: bool) -> LedgerContent {
     let entries = bans.iter().copied().map(ban).collect();
-    LedgerContent { entries, has_start }
+    LedgerContent {
+        entries,
+        has_start,
+        has_gap: false,
+    }
 }
 
 fn new_ledger() -> Result<(TempDir, Ledger)> {
@@ -65,6 +69,23 @@ async fn ledger_that_has_begun_again_lacks_the_start_of_an_earlier_backup() -> R
     second.append(Vec::new()).await?;
     let named = first.last_objects().await?.pop();
     assert_eq!(second.read(named.as_ref()).await?, content(&[], false));
+    Ok(())
+}
+
+#[tokio::test]
+async fn copy_in_another_store_does_not_hide_that_the_ledger_is_missing() -> Result<()> {
+    let ((lost, _), (copied, copy)) = (new_ledger()?, new_ledger()?);
+    let named = append(&copy, 1).await?;
+    append(&copy, 2).await?;
+    let url = |directory: &TempDir| format!("file://{}", directory.path().display());
+    let ledger = SourceLedger {
+        id: "c1".to_owned(),
+        stores: vec![url(&lost), url(&copied)],
+        last_object: Some(named.to_string()),
+        is_missing: false,
+        step: LedgerStep::Listing,
+    };
+    assert_eq!(read_ledger(&ledger).await?, content(&[2], false));
     Ok(())
 }
 
@@ -120,7 +141,8 @@ async fn each_damaged_or_missing_object_is_an_error_until_its_loss_is_accepted()
             assert!(error.to_string().ends_with(&*name), "{error}");
 
             std::fs::write(&accepted, "")?;
-            assert_eq!(ledger.read(None).await?.entries.len(), 2);
+            let rest = ledger.read(None).await?;
+            assert_eq!((rest.entries.len(), rest.has_gap), (2, true));
             std::fs::remove_file(&accepted)?;
         }
         std::fs::write(file, intact)?;

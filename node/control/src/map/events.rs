@@ -211,7 +211,7 @@ pub enum ClusterEventKind {
     /// The disks of the restored cluster have no erased data.
     #[codec(tag = 63)]
     LedgerFilesRewritten,
-    /// No store has the ledger from the time of the backup on.
+    /// The ledger from the time of the backup on is missing or incomplete.
     #[codec(tag = 64)]
     LedgerMissing,
     /// The configuration of the restore has omitted the ledger.
@@ -423,8 +423,8 @@ impl fmt::Display for ClusterEventKind {
                 f.write_str("the disks of the restored cluster have no erased data")
             }
             ClusterEventKind::LedgerMissing => f.write_str(
-                "warning: the ledger of the backup is missing, so the restore may undo later \
-                 erasures, deletions, bans and revocations; repeat them",
+                "warning: the ledger of the backup is missing or incomplete, so the restore may \
+                 undo later erasures, deletions, bans and revocations; repeat them",
             ),
             ClusterEventKind::LedgerOmitted => f.write_str(
                 "warning: the restore omits the ledger, so it undoes all later erasures, deletions, \

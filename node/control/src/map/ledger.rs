@@ -21,7 +21,8 @@ pub struct SourceLedger {
     pub stores: Vec<String>,
     /// The name of the last object whose entries the backup has, if that is known.
     pub last_object: Option<String>,
-    /// No store has the ledger from the backup on. One may have the entries of a later start.
+    /// The first store lacks the ledger from the backup on, or objects of it are lost. The restore
+    /// applies the entries that remain.
     pub is_missing: bool,
     /// How far the restore has come with it.
     pub step: LedgerStep,

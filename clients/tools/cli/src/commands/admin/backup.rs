@@ -495,7 +495,8 @@ async fn delete(
         names: names.clone(),
     };
     let deleted = admin.call(request).await;
-    let deleted = deleted.map_err(|error| interrupted(error, "cannot delete all backups"))?;
+    let deleted =
+        deleted.map_err(|error| interrupted(error, "the deletion of backups has failed"))?;
     if output == Output::Json {
         let mut value = to_value(&deleted);
         value["names"] = names.into();
@@ -549,7 +550,9 @@ async fn prune(
         && arguments.dry_run
         && let Some(contest) = super::stores::contest(admin).await?
     {
-        output::note(&format!("no backup can be deleted now: {contest}"))?;
+        output::note(&format!(
+            "the deletion must wait until this has ended: {contest}"
+        ))?;
     }
     if names.is_empty() || arguments.dry_run {
         return match output {
