@@ -66,7 +66,14 @@ pub struct Console {
     provider: Option<Provider>,
 }
 
-carillon_process::shareable! {
+// SAFETY: the macro below compiles only if each field is `Send` and `Sync`.
+#[expect(unsafe_code, reason = "the compiler's own proof is slow")]
+unsafe impl Send for Console {}
+// SAFETY: as above.
+#[expect(unsafe_code, reason = "the compiler's own proof is slow")]
+unsafe impl Sync for Console {}
+
+carillon_process::assert_shareable_fields! {
     Console { config, cluster_name, node_id, security, gateway, services, admin, provider }
 }
 

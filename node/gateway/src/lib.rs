@@ -178,7 +178,14 @@ pub struct Gateway {
     awaits_role: AtomicBool,
 }
 
-carillon_process::shareable! {
+// SAFETY: the macro below compiles only if each field is `Send` and `Sync`.
+#[expect(unsafe_code, reason = "the compiler's own proof is slow")]
+unsafe impl Send for Gateway {}
+// SAFETY: as above.
+#[expect(unsafe_code, reason = "the compiler's own proof is slow")]
+unsafe impl Sync for Gateway {}
+
+carillon_process::assert_shareable_fields! {
     Gateway {
         limits,
         features,

@@ -1,7 +1,7 @@
 //! The process of a node: its tasks, its disk and its exit.
 //!
 //! - [`task`]: spawns tasks
-//! - `shareable`: declares `Send` and `Sync` once
+//! - `shareable`: checks an explicit `Send` and `Sync`
 //! - [`disk`]: disk space
 //! - [`damage`]: data that a node must not use
 //! - [`stderr`]: the output of log lines

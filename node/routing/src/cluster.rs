@@ -48,7 +48,14 @@ pub struct Cluster {
     announced: RwLock<HashMap<ShardId, Route>>,
 }
 
-carillon_process::shareable! {
+// SAFETY: the macro below compiles only if each field is `Send` and `Sync`.
+#[expect(unsafe_code, reason = "the compiler's own proof is slow")]
+unsafe impl Send for Cluster {}
+// SAFETY: as above.
+#[expect(unsafe_code, reason = "the compiler's own proof is slow")]
+unsafe impl Sync for Cluster {}
+
+carillon_process::assert_shareable_fields! {
     Cluster {
         me,
         meta,

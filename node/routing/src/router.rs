@@ -90,7 +90,14 @@ pub struct Router {
     rerouting: Mutex<()>,
 }
 
-carillon_process::shareable! {
+// SAFETY: the macro below compiles only if each field is `Send` and `Sync`.
+#[expect(unsafe_code, reason = "the compiler's own proof is slow")]
+unsafe impl Send for Router {}
+// SAFETY: as above.
+#[expect(unsafe_code, reason = "the compiler's own proof is slow")]
+unsafe impl Sync for Router {}
+
+carillon_process::assert_shareable_fields! {
     Router {
         cluster,
         send_latency_target,

@@ -233,7 +233,14 @@ pub struct Replica {
     me: Weak<Replica>,
 }
 
-carillon_process::shareable! {
+// SAFETY: the macro below compiles only if each field is `Send` and `Sync`.
+#[expect(unsafe_code, reason = "the compiler's own proof is slow")]
+unsafe impl Send for Replica {}
+// SAFETY: as above.
+#[expect(unsafe_code, reason = "the compiler's own proof is slow")]
+unsafe impl Sync for Replica {}
+
+carillon_process::assert_shareable_fields! {
     Replica {
         shard,
         group,

@@ -174,7 +174,14 @@ pub struct Node {
     slots_changed: Arc<Notify>,
 }
 
-carillon_process::shareable! {
+// SAFETY: the macro below compiles only if each field is `Send` and `Sync`.
+#[expect(unsafe_code, reason = "the compiler's own proof is slow")]
+unsafe impl Send for Node {}
+// SAFETY: as above.
+#[expect(unsafe_code, reason = "the compiler's own proof is slow")]
+unsafe impl Sync for Node {}
+
+carillon_process::assert_shareable_fields! {
     Node {
         config,
         store,
