@@ -13,9 +13,9 @@ export CARILLON_TESTED="--workspace --exclude carillon-codec-derive"
 # target of this machine, and so not to a library for phones.
 no_jitter_variable() { echo "AWS_LC_SYS_NO_JITTER_ENTROPY_$(rustc --print host-tuple | tr - _)"; }
 
-# Runs cargo. If Python is available, scripts/build/cargo.py avoids rebuilds in a new clone.
+# Runs cargo. CI makes a new clone for each run, in which scripts/build/cargo.py keeps unchanged crates.
 run_cargo() {
-    if python3 -c '' 2>/dev/null && git rev-parse >/dev/null 2>&1; then
+    if [ -n "${CI:-}" ]; then
         scripts/build/cargo.py "$@"
     else
         cargo "$@"

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """Runs cargo so that it compiles only the changes since the last build, also in a new clone.
 
+The scripts use it only if CI is set, because it changes the times of files.
+
     CARGO_TARGET_DIR=… scripts/build/cargo.py build …
 
 Cargo detects changes by the modification times of files, and in a new clone all of them are new. So this

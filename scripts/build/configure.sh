@@ -18,7 +18,6 @@ new=$(
 # Written by scripts/build/configure.sh.
 [build]
 target-dir = "$CARGO_TARGET_DIR"
-rustc-wrapper = "scripts/build/rustc-for-tests.sh"
 
 [env]
 $variable

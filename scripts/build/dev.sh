@@ -37,6 +37,7 @@ else
     minutes=${MINUTES[$what-$profile]:-}
     echo "[2/2] first build${minutes:+: about $minutes minutes on two cores}; later builds compile only changes"
 fi
+export RUSTC_WRAPPER=${RUSTC_WRAPPER:-$PWD/scripts/build/rustc-for-tests.sh}
 read -ra selection <<<"${SELECTION[$what]}"
 if [ "$what" = fuzz ]; then
     # Cargo compiles everything again for another path of the wrapper. So the path depends on its text, not on the clone.

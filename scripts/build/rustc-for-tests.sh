@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs rustc, without optimization for most test programs. Optimizing them takes much longer than running them,
-# and a profile of cargo can only select whole packages. scripts/build/configure.sh makes it cargo's wrapper.
+# and a profile of cargo can only select whole packages. scripts/build/dev.sh makes it cargo's wrapper.
 shopt -s extglob
 case "$*" in
     *" opt-level=3 "*) ;; # Measurements with the release profile.
