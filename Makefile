@@ -1,5 +1,5 @@
 # The commands for developers.
-.PHONY: help run example run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops e2e-autoscaling e2e-crowd test-upgrade soak planted-bugs fuzz bench bench-operations generate baseline docs lint lint-charts test-release test-install version dist clean
+.PHONY: help run example run-kubernetes clean-kubernetes build test test-all test-clients e2e e2e-gitops e2e-autoscaling e2e-crowd test-upgrade soak planted-bugs fuzz bench bench-operations generate baseline docs lint lint-charts test-release test-install version dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
@@ -8,7 +8,8 @@ help:
 	@echo 'make clean-kubernetes  remove what make run-kubernetes made'
 	@echo 'make example NAME=live-room  run an example app: assistant, marketplace, live-room or social'
 	@echo 'make build  build all programs and tests'
-	@echo 'make test   run the tests of the server that need no Kubernetes; TESTS=power selects some'
+	@echo 'make test   test the rules, the contract and the main promises; TESTS=thread selects by name'
+	@echo 'make test-all  run all tests that need no Kubernetes, optimized; SUITE=rest omits those of make test'
 	@echo 'make test-clients  test the SDKs, and play their scenarios; SUITE=short for Rust and Node.js'
 	@echo 'make e2e    start Kubernetes on this machine, and run the tests that need it; SUITE=short for some'
 	@echo 'make e2e-gitops  run the example with ten clusters in Git; GITOPS=argocd uses Argo CD'
@@ -50,8 +51,13 @@ build:
 
 test:
 	@scripts/build/install-tools.sh test
+	@scripts/build/dev.sh test
+	@scripts/test/run.sh short $(TESTS)
+
+test-all:
+	@scripts/build/install-tools.sh test
 	@scripts/build/dev.sh all
-	@scripts/test/run.sh $(TESTS)
+	@scripts/test/run.sh $(or $(filter rest,$(SUITE)),all) $(TESTS)
 
 test-clients:
 	@scripts/build/install-tools.sh clients

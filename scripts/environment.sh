@@ -8,6 +8,12 @@ export CARILLON_BIN_DIR=${CARILLON_BIN_DIR:-$CARGO_TARGET_DIR/debug}
 # The packages with tests, for cargo. The macro crate has none. Cargo compiles it with other settings when
 # it is selected, and then compiles all its users again.
 export CARILLON_TESTED="--workspace --exclude carillon-codec-derive"
+# The packages of `make run`.
+export CARILLON_DEMO="--package carillon-node --package carillon-cli --package carillon-bench"
+# The test programs of `make test`. With the demo's packages, the libraries have the same features as there.
+export CARILLON_SHORT_TESTS="$CARILLON_DEMO --package carillon-core --test core_tests \
+    --package carillon-operator-plan --test plan \
+    --package carillon-tests --package carillon-simulation --test protocol --test sessions --test cluster"
 
 # Prints the name of the variable with which AWS-LC seeds random numbers only from the kernel. It applies to the
 # target of this machine, and so not to a library for phones.
@@ -51,9 +57,10 @@ parallel_tests() {
 }
 
 # run_nextest REPORT ARGUMENT...: runs tests with nextest, which writes a report in the format of JUnit.
+# TEST_PROGRAMS has the options for cargo; the default selects all tests, optimized.
 run_nextest() {
     printf '[store]\ndir = "%s"\n[profile.default.junit]\npath = "%s"\n' "$CARGO_TARGET_DIR/nextest" "$1" >"$1.toml"
     # Backtraces of errors would only hide their messages. One more test uses the time in which others wait.
-    RUST_LIB_BACKTRACE=0 "$CARILLON_CACHE/bin/cargo-nextest" nextest run $CARILLON_TESTED --locked --cargo-quiet \
+    RUST_LIB_BACKTRACE=0 "$CARILLON_CACHE/bin/cargo-nextest" nextest run ${TEST_PROGRAMS:-$CARILLON_TESTED} --locked --cargo-quiet \
         --test-threads "$(($(parallel_tests) + 1))" --tool-config-file "carillon:$1.toml" "${@:2}"
 }

@@ -101,7 +101,7 @@ def run_tests(node, tests):
     node.unlink(missing_ok=True)
     node.symlink_to(Path(os.environ["CARGO_TARGET_DIR"], "debug", PROGRAM))
     environment = os.environ | {"CARILLON_NODE_BIN": str(node)}
-    ran = subprocess.run(["scripts/test/run.sh", "--", "--exact", *tests], env=environment, capture_output=True, text=True)
+    ran = subprocess.run(["scripts/test/run.sh", "all", "--", "--exact", *tests], env=environment, capture_output=True, text=True)
     return ran.returncode == 0, ran.stdout
 
 

@@ -19,7 +19,7 @@ simulate() {
         echo "NOTE: ran in real time: the simulation needs Linux 5.3 with glibc, and make build: ${probe//$'\n'/ }" >&2
         return
     fi
-    echo "REPEAT: ${CARILLON_NODE_BIN:+CARILLON_NODE_BIN=$CARILLON_NODE_BIN }CARILLON_TEST_SEED=$seed make test TESTS=$3" >&2
+    echo "REPEAT: ${CARILLON_NODE_BIN:+CARILLON_NODE_BIN=$CARILLON_NODE_BIN }CARILLON_TEST_SEED=$seed ${CARILLON_TEST_COMMAND:-make test-all} TESTS=$3" >&2
     [ "$(df --output=avail /dev/shm 2>/dev/null | tail -n 1)" -ge $SHARED_MEMORY_KIB_MIN ] 2>/dev/null && base=/dev/shm
     directory=$(mktemp -d "$(realpath "$base")/carillon-XXXXXXXX")
     trap '[ -n "${CARILLON_TEST_KEEP:-}" ] || rm -rf "$directory"' EXIT

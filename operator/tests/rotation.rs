@@ -23,7 +23,7 @@ use carillon_operator_plan::MemberName;
 use k8s_openapi::api::core::v1::Secret;
 use rng::Rng;
 
-/// Number of simulated clusters in `make test`.
+/// Number of simulated clusters in `make test-all`.
 const USUAL_SEEDS: u64 = 40;
 /// The same in `make soak`, which sets `CARILLON_TEST_SOAK`.
 const SOAK_SEEDS: u64 = 400;

@@ -1,30 +1,30 @@
 #!/usr/bin/env bash
-# Builds the programs for `make run` or `make run-kubernetes`, all programs and tests, or the fuzzer.
-#   scripts/build/dev.sh run|kubernetes|all|fuzz
-# With OPTIMIZE=1, run and kubernetes build the optimized node of the tests.
+# Builds the programs for `make run`, `make run-kubernetes` or `make test`, all programs and tests, or the fuzzer.
+#   scripts/build/dev.sh run|kubernetes|test|all|fuzz
+# With OPTIMIZE=1, the first three build the optimized node of `make test-all`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 
 declare -A SELECTION=(
-    [run]="--package carillon-node --package carillon-cli --package carillon-bench --bins"
+    [run]="$CARILLON_DEMO --bins"
     [kubernetes]="--package carillon-node --package carillon-cli --package carillon-operator --package carillon-kubectl --bins"
+    # The simulation is a library that no package uses.
+    [test]="$CARILLON_SHORT_TESTS --bins --lib"
     [all]="$CARILLON_TESTED --all-targets"
     # An example, so that its dependencies have the same features as those of the tests.
     [fuzz]="$CARILLON_TESTED --example fuzzer"
 )
 # Duration of a first build on two cores; docs/internals/build-times.md has the measurements.
 declare -A MINUTES=([run-dev]="6 to 10" [kubernetes-dev]="7 to 14" [all-test]="11 to 32")
-what=${1:?usage: scripts/build/dev.sh run|kubernetes|all|fuzz}
+what=${1:?usage: scripts/build/dev.sh run|kubernetes|test|all|fuzz}
 if [[ ${OPTIMIZE:-0} != [01] ]]; then
     echo "error: OPTIMIZE is '$OPTIMIZE'; set it to 1 or 0" >&2
     exit 2
 fi
 case $what-${OPTIMIZE:-0} in
-    all-* | run-1 | kubernetes-1) profile=test ;;
-    fuzz-*) profile=dev ;;
-    # Most demos are built once, so the records for an incremental build would only cost time and disk space.
-    *) profile=dev && export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} ;;
+    all-* | run-1 | kubernetes-1 | test-1) profile=test ;;
+    *) profile=dev ;;
 esac
 
 echo "[1/2] tools and libraries"

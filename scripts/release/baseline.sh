@@ -16,7 +16,7 @@ export CARILLON_WRITE_BASELINE=$work
 
 # RocksDB writes the name of the host into its files. The SDKs fill their stores from a node.
 unshare --map-root-user --uts sh -c 'hostname localhost && exec "$@"' - \
-    clients/with-cluster.py scripts/test/run.sh --filterset 'binary(core_tests) | binary(control_tests) | test(baseline)'
+    clients/with-cluster.py scripts/test/run.sh all --filterset 'binary(core_tests) | binary(control_tests) | test(baseline)'
 clients/with-cluster.py tests/compatibility/run.sh -k baseline
 for name in shard-logs meta-logs; do
     LC_ALL=C cat "$work/$name"/* | gzip -9n >"$work/$name.gz"

@@ -1,12 +1,47 @@
 #!/usr/bin/env bash
-# Runs all tests that need no Kubernetes, and prints one summary. `make test` builds the binaries first.
-#   scripts/test/run.sh [NEXTEST-ARGUMENT]...
-# With arguments, such as a part of a test's name, it runs only tests in Rust.
+# Runs tests that need no Kubernetes, and prints one summary. `make test` and `make test-all` build them first.
+#   scripts/test/run.sh short|rest|all [NEXTEST-ARGUMENT]...
+# short is `make test`, unoptimized unless OPTIMIZE=1. rest is what it leaves out, and all is both.
+# With arguments, such as a part of a test's name, it runs only tests in Rust. short then selects among all
+# tests of its programs.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 # The exit code of nextest if it selects no test.
 NO_TESTS_STATUS=4
+# The tests of `make test`: the rules, the operator's plans, the contract, and one scenario for each main
+# promise. A new feature adds no scenario here, so that the run stays short.
+SHORT='binary(core_tests) | binary(plan) | binary(protocol) | binary(sessions)
+    | binary_id(carillon-tests::cluster) & (
+        test(=node_failures::writes_survive_leader_kill_in_real_time)
+        | test(=power::writes_survive_power_cuts)
+        | test(=partitions::cluster_survives_isolated_leader)
+        | test(=splits::returning_node_gets_both_split_shards_as_snapshots)
+        | test(=tiers::offloaded_messages_can_be_read_and_changed)
+        | test(=backup::restore_into_different_cluster_size)
+        | test(=upgrades::cluster_is_upgraded_node_by_node_and_finalized))'
+LEFT_OUT='== not run: all but seven scenarios with faults, the attacks, the unit tests outside of the core, the
+== operator, the command line and the clients in other languages. To run everything: make test-all'
+
+size=${1:-}
+case $size-${OPTIMIZE:-0} in
+    short-0) TEST_PROGRAMS="$CARILLON_SHORT_TESTS --cargo-profile dev" command='make test' ;;
+    short-*) TEST_PROGRAMS=$CARILLON_SHORT_TESTS command='make test-all' ;;
+    rest-* | all-*) command='make test-all' ;;
+    *)
+        echo "usage: scripts/test/run.sh short|rest|all [NEXTEST-ARGUMENT]..." >&2
+        exit 2
+        ;;
+esac
+shift
+# A seed repeats a run only with the same build, so a failure prints the command for this one.
+export CARILLON_TEST_COMMAND=$command
+filter=()
+if [[ $size = short && $# = 0 ]]; then
+    filter=(--filterset "$SHORT")
+elif [ "$size" = rest ]; then
+    filter=(--filterset "not ($SHORT)")
+fi
 if [[ ! ${CARILLON_TEST_SEED:-1} =~ ^[0-9]{1,18}$ ]]; then
     echo "error: CARILLON_TEST_SEED is '$CARILLON_TEST_SEED'; set it to a number of up to 18 digits" >&2
     exit 2
@@ -32,10 +67,12 @@ other_suites() {
 }
 
 status=0
-{ [ $# != 0 ] || other_suites; } | run_nextest "$results/rust.xml" "$@" || status=$?
+{ [[ $# != 0 || $size = short ]] || other_suites; } | run_nextest "$results/rust.xml" "${filter[@]}" "$@" || status=$?
 if [ $status = $NO_TESTS_STATUS ]; then
     echo "error: no test in Rust has '$*' in its name; tests/README.md lists the modules" >&2
+    [ "$size" != short ] || echo "  do:  search all test programs: make test-all TESTS='$*'" >&2
     exit 2
 fi
 echo $status >"$results/rust.status"
 scripts/test/summary.py "$results" $SECONDS
+[ "$size" != short ] || [ $# != 0 ] || echo "$LEFT_OUT"

@@ -23,12 +23,12 @@ executable=$(cargo test $CARILLON_TESTED --locked --no-run --test cluster 2>&1 |
 logs=$CARILLON_CACHE/soak/$(date +%Y%m%d-%H%M%S)
 mkdir -p "$logs"
 echo "logs: $logs"
-# `make test` runs about a tenth of the cases of the model tests, and always the same.
+# `make test-all` runs about a tenth of the cases of the model tests, and always the same.
 if [ -z "${2:-}" ]; then
     CARILLON_TEST_SOAK=1 run_nextest "$logs/plans.xml" simulated_clusters_ members_are_bounded rotations_complete
     for _ in $(seq $MODEL_RUNS); do
         seed=$SRANDOM
-        echo "models with seed $seed; to repeat a test: CARILLON_TEST_SEED=$seed make test TESTS=NAME"
+        echo "models with seed $seed; to repeat a test: CARILLON_TEST_SEED=$seed make test-all TESTS=NAME"
         CARILLON_TEST_SEED=$seed PROPTEST_RNG_SEED=$seed run_nextest "$logs/models.xml" --filterset "$RANDOM_TESTS"
     done
 fi

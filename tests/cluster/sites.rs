@@ -2,7 +2,7 @@
 //! needless elections, and survives the loss of the leaders' site without losing a message.
 //!
 //! The test prints the figures of that page. To measure them with real delays:
-//! `CARILLON_REAL_TIME=1 make test TESTS='sites:: --success-output immediate'`.
+//! `CARILLON_REAL_TIME=1 make test-all TESTS='sites:: --success-output immediate'`.
 
 mod probes;
 

@@ -1,7 +1,7 @@
 //! Kills a real process at every failpoint and checks that no acknowledged data is lost.
 //!
 //! The test binary starts itself again with a failpoint set and runs only the test `child`. In the
-//! simulation of `make test`, the child's exit is a power cut: it loses what it has not synced.
+//! simulation of `make test-all`, the child's exit is a power cut: it loses what it has not synced.
 
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;

@@ -1,5 +1,5 @@
 //! Checks the state after the process was killed. The test starts itself again as a child process
-//! that sends itself SIGKILL at a named point of the write path. In the simulation of `make test`, that
+//! that sends itself SIGKILL at a named point of the write path. In the simulation of `make test-all`, that
 //! is a power cut: the child loses what it has not synced.
 
 use std::collections::BTreeMap;
