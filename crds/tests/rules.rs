@@ -1,6 +1,8 @@
 //! Each rule is violated once. The schema's CEL rules, evaluated here as in an API server, and
 //! `validate` must give the same results. Rules about changes exist only in CEL.
 
+#![expect(clippy::too_many_lines, reason = "a scenario reads from top to bottom")]
+
 use carillon_crds::ImCluster;
 use carillon_crds::validate::validate;
 use kube::CustomResourceExt;

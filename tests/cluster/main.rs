@@ -1,5 +1,7 @@
 //! Clusters under faults, changes and upgrades. Each test starts its own cluster.
 
+#![expect(clippy::too_many_lines, reason = "a scenario reads from top to bottom")]
+
 mod archive;
 mod attributes;
 mod audit;

@@ -1,6 +1,8 @@
 //! The client API and the admin API, call by call, over raw gRPC. All tests of this executable
 //! share one healthy cluster, and each test has its own users and conversations.
 
+#![expect(clippy::too_many_lines, reason = "a scenario reads from top to bottom")]
+
 mod access;
 mod admin;
 mod annotations;

@@ -2,6 +2,8 @@
 //! disrupted and repaired. Each test has its own namespace and cluster. A test that disrupts shared
 //! Kubernetes nodes runs alone; `carillon_e2e::turn` has the order.
 
+#![expect(clippy::too_many_lines, reason = "a scenario reads from top to bottom")]
+
 mod backups;
 mod baseline;
 mod command;

@@ -1,5 +1,7 @@
 //! Tests of the checker: it accepts a correct history, and finds each fault in a corrupted one.
 
+#![expect(clippy::too_many_lines, reason = "a scenario reads from top to bottom")]
+
 mod correct_cluster;
 mod inbox;
 mod live;

@@ -1,6 +1,8 @@
 //! Tests `carillon dev` and the other commands with a real cluster, including the death of a node.
 //! They need the executable `carillon-node` beside `carillon`, or its path in `CARILLON_NODE_BIN`.
 
+#![expect(clippy::too_many_lines, reason = "a scenario reads from top to bottom")]
+
 #[path = "cluster/chatting.rs"]
 mod chatting;
 #[path = "cluster/moderation.rs"]

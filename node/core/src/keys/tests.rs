@@ -1,5 +1,7 @@
 //! Tests the layout and the order of keys, and that the parsers invert the builders.
 
+#![expect(clippy::too_many_lines, reason = "a scenario reads from top to bottom")]
+
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;

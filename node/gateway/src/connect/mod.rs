@@ -705,7 +705,7 @@ mod tests {
         fn loop_bytes<F>(_: impl Fn(&'static mut Reader, &'static Identity) -> F) -> usize {
             size_of::<F>()
         }
-        let bytes = task_bytes(Reader::run) + loop_bytes(Reader::live);
+        let bytes = task_bytes(Reader::run) + loop_bytes(Reader::read_frames);
         assert!(bytes <= 3 << 10, "{bytes} bytes");
     }
 }

@@ -1,6 +1,8 @@
 //! Compares random operations on several groups with a simple model in memory, with clean and
 //! unclean restarts in between.
 
+#![expect(clippy::too_many_lines, reason = "a scenario reads from top to bottom")]
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;

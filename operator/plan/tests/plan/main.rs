@@ -4,6 +4,8 @@
 //! A failure prints its seed. To repeat only that run: `CARILLON_TEST_SEED=7 cargo test -p
 //! carillon-operator-plan --test plan`.
 
+#![expect(clippy::too_many_lines, reason = "a scenario reads from top to bottom")]
+
 mod cases;
 mod cluster;
 mod faults;

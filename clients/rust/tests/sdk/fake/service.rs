@@ -1,5 +1,7 @@
 //! The `Chat` service of a node.
 
+#![expect(clippy::too_many_lines, reason = "a scenario reads from top to bottom")]
+
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;

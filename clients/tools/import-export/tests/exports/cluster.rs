@@ -1,6 +1,8 @@
 //! Imports and exports with real nodes. The programs `carillon` and `carillon-node` must be beside
 //! `carillon-import-export`: `make build` builds them.
 
+#![expect(clippy::too_many_lines, reason = "a scenario reads from top to bottom")]
+
 mod pages;
 mod posts;
 mod restrictions;

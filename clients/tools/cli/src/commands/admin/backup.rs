@@ -590,10 +590,13 @@ mod tests {
         assert_eq!(old(9, 0), "");
         (all[0].verified_at_ms, all[1].verified_at_ms) = (1, 1);
         assert_eq!(
-            super::old(&all, 1, Duration::ZERO, 6 * day_ms),
+            backups_to_prune(&all, 1, Duration::ZERO, 6 * day_ms),
             ["1", "3", "4"]
         );
         all[4].damaged = true;
-        assert_eq!(super::old(&all, 1, Duration::ZERO, 6 * day_ms), ["1", "3"]);
+        assert_eq!(
+            backups_to_prune(&all, 1, Duration::ZERO, 6 * day_ms),
+            ["1", "3"]
+        );
     }
 }
