@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Fails if carillon-codec, carillon-core or carillon-control depends on a crate that is not listed here. So
-# they stay free of I/O, clocks and randomness, and the core does not depend on the control.
+# they stay free of I/O, clocks and randomness, and neither the core nor the control depends on the other.
 set -euo pipefail
 libraries="anyhow bytes either itertools proc-macro2 prost prost-derive quote syn thiserror thiserror-impl unicode-ident xxhash-rust"
 # icu_normalizer with its dependencies. Its tables are compiled in, and a test has their checksum (decision 0096).
@@ -23,5 +23,5 @@ check() {
 }
 
 check carillon-codec carillon-codec-derive
-check carillon-core carillon-codec carillon-codec-derive "${normalizer[@]}"
-check carillon-control carillon-core carillon-codec carillon-codec-derive "${normalizer[@]}"
+check carillon-core carillon-types carillon-codec carillon-codec-derive "${normalizer[@]}"
+check carillon-control carillon-types carillon-codec carillon-codec-derive

@@ -29,6 +29,7 @@ LAYERS = {
         [
             ["node/codec/derive"],
             ["node/codec"],
+            ["node/types"],
             ["node/core", "node/proto", "node/auth", "node/metrics"],
             ["node/cold/format", "node/backup/format"],
         ],
@@ -85,6 +86,10 @@ LAYERS = {
         [["tests/fuzz"]],
     ),
 }
+# These do not depend on the chat rules, also not through other crates. So a new rule compiles none of them again.
+RULES = "node/core"
+WITHOUT_RULES = ["node/raft", "node/log", "node/control", "node/clock", "node/http", "node/config"]
+WITHOUT_RULES += ["node/telemetry", "clients/tools/cli", "clients/tools/bench", "operator", "operator/kubectl"]
 # Each crate may use it. It has no code, and is not in the picture.
 HACK = "workspace-hack"
 
@@ -155,6 +160,15 @@ def check_crates(uses, layers):
             "       crate implements. LAYERS in scripts/check/layers.py changes only with the architecture"
         )
     return errors
+
+
+def check_foundation(uses):
+    """The crates of WITHOUT_RULES that depend on the chat rules."""
+    return [
+        f"error: {crate} depends on {RULES}\n  do:  move the type that it needs to node/types"
+        for crate in WITHOUT_RULES
+        if RULES in reachable(uses, crate)
+    ]
 
 
 def check_code_map(crates, page):
@@ -453,6 +467,7 @@ def self_test():
         errors = check_crates(bad, layers)
         assert len(errors) == 1 and message in errors[0], errors
     assert "b is missing" in "".join(check_code_map(["a", "b"], "| `a` |"))
+    assert check_foundation({"node/http": {"a"}, "a": {RULES}}) and not check_foundation(good)
     assert check_readers({"shard/src/new.rs": "use carillon_core::read::{self, unrestricted};"})
     picture = draw(good, layers)
     assert "b --> a\n" in picture and "layer1 --> layer0\n" in picture and "d -->" not in picture, picture
@@ -501,7 +516,7 @@ def main():
     if sys.argv[1:] == ["--self-test"]:
         return self_test()
     uses = read_manifests()
-    errors = check_crates(uses, LAYERS)
+    errors = check_crates(uses, LAYERS) + check_foundation(uses)
     if not errors:
         page = PAGE.read_text()
         errors += check_code_map(uses, page)

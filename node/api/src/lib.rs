@@ -8,6 +8,7 @@
 //! - [`reports`]: reports as messages of the API
 //! - [`webhook_entry`]: timeline entries for webhooks
 //! - [`concealment`]: system messages for readers who may not see the members
+//! - [`quiet_hours`]: whether a user wants no sound now
 //! - [`recent_errors`]: the log behind `ListRecentErrors`
 
 pub mod concealment;
@@ -15,6 +16,7 @@ pub mod convert;
 pub mod error;
 pub mod limits;
 pub mod pages;
+pub mod quiet_hours;
 pub mod recent_errors;
 pub mod reports;
 pub mod rpc;

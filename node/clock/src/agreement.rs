@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use carillon_config::ClockConfig;
-use carillon_core::NodeId;
+use carillon_types::NodeId;
 
 /// An answer counts for this long after it has arrived.
 const ANSWER_AGE_MS_MAX: i64 = 2_000;

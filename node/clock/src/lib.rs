@@ -17,9 +17,9 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use carillon_config::ClockConfig;
-use carillon_core::{NodeId, TimestampMs};
 use carillon_metrics::Registry;
 pub use carillon_raft::grid;
+use carillon_types::{NodeId, TimestampMs};
 use tokio::sync::watch;
 
 use self::agreement::millis;

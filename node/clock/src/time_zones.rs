@@ -1,7 +1,6 @@
 //! The time zones of users' settings.
 
-use carillon_core::TimestampMs;
-use carillon_core::user_settings::UserSettings;
+use carillon_types::TimestampMs;
 use jiff::Timestamp;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
@@ -16,37 +15,25 @@ pub fn find(name: &str) -> Option<TimeZone> {
     }
 }
 
-/// Whether a point in time is within a user's quiet hours. A zone that only a newer release knows
-/// counts as UTC.
-pub fn is_quiet(settings: &UserSettings, at: TimestampMs) -> bool {
-    let (Some(hours), Ok(at)) = (settings.quiet_hours, Timestamp::from_millisecond(at.0)) else {
-        return false;
-    };
-    let local = find(settings.time_zone.as_str())
-        .unwrap_or(TimeZone::UTC)
-        .to_datetime(at);
-    hours.contains(local.hour() as u16 * 60 + local.minute() as u16)
+/// The minutes since the local midnight; none for a time beyond the calendar. A zone that only a
+/// newer release knows counts as UTC.
+pub fn minute_of_day(zone: &str, at: TimestampMs) -> Option<u16> {
+    let at = Timestamp::from_millisecond(at.0).ok()?;
+    let local = find(zone).unwrap_or(TimeZone::UTC).to_datetime(at);
+    Some(local.hour() as u16 * 60 + local.minute() as u16)
 }
 
 #[cfg(test)]
 mod tests {
-    use carillon_core::text::Text;
-    use carillon_core::user_settings::QuietHours;
-
     use super::*;
 
     #[test]
-    fn quiet_hours_follow_daylight_saving_time() {
-        let settings = UserSettings {
-            quiet_hours: QuietHours::new(22 * 60, 7 * 60),
-            time_zone: Text::parse("Europe/Berlin").expect("a short name"),
-            ..UserSettings::default()
-        };
-        let is_quiet_at = |time: &str| {
+    fn local_time_follows_daylight_saving_time() {
+        let in_berlin = |time: &str| {
             let at: Timestamp = time.parse().expect("a time");
-            is_quiet(&settings, TimestampMs(at.as_millisecond()))
+            minute_of_day("Europe/Berlin", TimestampMs(at.as_millisecond()))
         };
-        assert!(is_quiet_at("2026-07-01T20:30:00Z"));
-        assert!(!is_quiet_at("2026-01-01T20:30:00Z"));
+        assert_eq!(in_berlin("2026-07-01T20:30:00Z"), Some(22 * 60 + 30));
+        assert_eq!(in_berlin("2026-01-01T20:30:00Z"), Some(21 * 60 + 30));
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use carillon_clock::ClockState::{Disputed, Drifting, Skewed, Synchronized, Unknown};
 use carillon_clock::{Agreement, ClockAnswer, ClockState, Reading};
 use carillon_config::ClockConfig;
-use carillon_core::NodeId;
+use carillon_types::NodeId;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use carillon_core::audit::WINDOW_MS_MAX;
+use carillon_types::configured::WINDOW_MS_MAX;
 use serde::Deserialize;
 
 use crate::ConfigError;

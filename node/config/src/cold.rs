@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use carillon_core::ConversationId;
-use carillon_core::apply::DEDUP_WINDOW_MS;
-use carillon_core::records::ConversationKind;
+use carillon_types::ConversationId;
+use carillon_types::configured::ConversationKind;
+use carillon_types::configured::DEDUP_WINDOW_MS;
 use serde::Deserialize;
 
 use crate::{ConfigError, EncryptionConfig, Mode, address};

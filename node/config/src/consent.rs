@@ -3,11 +3,11 @@
 //! application backends.
 
 use carillon_auth::caller::Caller;
-use carillon_core::ConversationId;
-use carillon_core::consent::Who;
-use carillon_core::records::ConversationKind;
 use carillon_proto::methods::{CHAT, Method};
 use carillon_proto::twin;
+use carillon_types::ConversationId;
+use carillon_types::configured::ConversationKind;
+use carillon_types::configured::Who;
 use serde::Deserialize;
 
 use crate::{ClientConfig, ConfigError};

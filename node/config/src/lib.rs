@@ -52,12 +52,12 @@ use std::time::Duration;
 
 use carillon_control::map::{ClusterVersion, NodeInfo, SHARDS_MAX, SupportedVersions};
 use carillon_control::placement::Zone;
-use carillon_core::devices::ConcurrentDevices;
-use carillon_core::ids::NodeId;
-use carillon_core::tenants::Tenancy;
 use carillon_log::failpoint;
 use carillon_proto::capacity::DEFAULT_STREAMS_MAX;
 use carillon_proto::twin;
+use carillon_types::configured::ConcurrentDevices;
+use carillon_types::ids::NodeId;
+use carillon_types::tenants::Tenancy;
 use serde::Deserialize;
 use tracing_subscriber::filter::{Directive, EnvFilter, ParseError};
 

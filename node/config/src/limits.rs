@@ -1,9 +1,9 @@
 //! `[[clients.limits]]`: rate limits of single users, conversations and methods, instead of the
 //! general ones.
 
-use carillon_core::{ConversationId, UserId};
 use carillon_proto::methods::{CHAT, Method};
 use carillon_proto::policy::Quota;
+use carillon_types::{ConversationId, UserId};
 use serde::Deserialize;
 
 use crate::rate_limits::{RateLimits, UserRateLimits};

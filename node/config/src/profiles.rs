@@ -1,6 +1,6 @@
 //! `clients.locked_profile_fields`: the fields of their profile that no user can change.
 
-use carillon_core::users::{LOCKED_FIELDS_MAX, ProfileField};
+use carillon_types::configured::{LOCKED_FIELDS_MAX, ProfileField};
 
 use crate::{ClientConfig, ConfigError};
 

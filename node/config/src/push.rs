@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use carillon_core::push::APP_ID_BYTES_MAX;
+use carillon_types::configured::APP_ID_BYTES_MAX;
 use http::Uri;
 use serde::Deserialize;
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use carillon_control::placement::{
     Assignment, Constraints, Node, PlacementEligibility, Problem, Shard, Zone, solve,
 };
-use carillon_core::{NodeId, ShardId};
+use carillon_types::{NodeId, ShardId};
 
 const NODES: u64 = 1_000;
 const SHARDS: u32 = 10_000;

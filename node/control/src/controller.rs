@@ -50,7 +50,7 @@ mod versions;
 
 use std::collections::BTreeSet;
 
-use carillon_core::ids::{NodeId, ShardId, TimestampMs};
+use carillon_types::ids::{NodeId, ShardId, TimestampMs};
 
 pub use self::desired::{LOAD_STEP_PER_SECOND, SIZE_STEP_BYTES};
 pub use self::disk_space::DISK_RESERVE_BYTES;

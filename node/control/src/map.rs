@@ -52,7 +52,7 @@ mod upgrades;
 mod versions;
 
 use carillon_codec::{Decode, Encode, Record};
-use carillon_core::ids::{Epoch, MessageId, NodeId, Replica, ShardId, Slot, SlotRange};
+use carillon_types::ids::{Epoch, MessageId, NodeId, Replica, ShardId, Slot, SlotRange};
 
 pub use self::apply::apply_meta;
 pub use self::canary::{CANARY_APP_VERSIONS_MAX, CANARY_USERS_MAX, Canary, SetCanary};
@@ -95,7 +95,7 @@ pub use self::settings::{
 pub use self::splits::{SPLITS_MAX, Split, SplitError, SplitReason};
 pub use self::state::MetaState;
 pub use self::stores::{RecordStore, StoreAddress, StoreKind};
-pub use self::upgrades::{VersionedRequest, upgrade_blockers};
+pub use self::upgrades::upgrade_blockers;
 pub use self::versions::{ClusterVersion, SupportedVersions};
 use crate::placement::{PROBLEM_SHARDS_MAX, Zone};
 

@@ -53,7 +53,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::{NodeId, ShardId};
+use carillon_types::ids::{NodeId, ShardId};
 
 pub use self::check::PlacementError;
 use self::layout::Layout;

@@ -22,7 +22,7 @@ mod pace;
 use std::collections::BTreeMap;
 
 use carillon_codec::{Decode, Encode, Record};
-use carillon_core::ids::{NodeId, UserId};
+use carillon_types::ids::{NodeId, UserId};
 
 use self::group::Group;
 pub use self::group::Proximity;

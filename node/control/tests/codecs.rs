@@ -10,7 +10,7 @@ use carillon_control::map::{
     UpdateClusterSettings, UpdateNode, WithActor, apply_meta, initial_map,
 };
 use carillon_control::placement::Zone;
-use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, TimestampMs, UserId};
+use carillon_types::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, TimestampMs, UserId};
 use proptest::prelude::*;
 
 proptest! {

@@ -1,7 +1,7 @@
 //! The events of a cluster.
 
 use carillon_control::map::RecordReachability;
-use carillon_core::ids::{NodeId, TimestampMs};
+use carillon_types::ids::{NodeId, TimestampMs};
 
 use crate::baseline::apply_meta;
 use crate::versions::cluster;

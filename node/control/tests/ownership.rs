@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use carillon_control::map::{
     FoundCheckpoint, Marker, Ownership, OwnershipChange, UpdateOwnership, Verdict,
 };
-use carillon_core::ids::TimestampMs;
+use carillon_types::ids::TimestampMs;
 use proptest::prelude::*;
 
 /// The leaders of each cluster that may believe that they lead.

@@ -1,15 +1,13 @@
-//! Cluster versions: which releases support them, how a cluster upgrades, and which commands need
-//! the next version.
+//! Cluster versions: which releases support them, and how a cluster upgrades.
 
 use carillon_codec::Record as _;
 use carillon_control::map::{
     Actor, ClusterEventKind, ClusterVersion, CreateCluster, FinalizeUpgrade, JoinToken,
     MetaCommand, MetaCommandError, MetaReply, MetaState, MetaStateUpdated, NodeInfo, NodeState,
-    SetNodeState, SupportedVersions, VersionedRequest, WithActor, initial_map, upgrade_blockers,
+    SetNodeState, SupportedVersions, WithActor, initial_map, upgrade_blockers,
 };
 use carillon_control::placement::Zone;
-use carillon_core::command::{Checksum, NextVersion, TypedCommand};
-use carillon_core::ids::{NodeId, TimestampMs};
+use carillon_types::ids::{NodeId, TimestampMs};
 
 use crate::baseline::apply_meta;
 
@@ -137,18 +135,6 @@ fn unsupported_version_error_names_the_release() {
     assert!(why.contains("its other nodes run"), "{why}");
     let why = unsupported_reason(3, 4, ClusterVersion(2));
     assert!(why.contains("an older release"), "{why}");
-}
-
-#[test]
-fn next_version_command_requires_the_next_version() {
-    let needs = |command: &[u8]| VersionedRequest::Command(command).required_version();
-    assert_eq!(needs(&NextVersion.encoded()), NEXT);
-    assert_eq!(needs(&Checksum { nonce: 7 }.encoded()), ClusterVersion::V1);
-    let meta = finalize(NEXT);
-    assert_eq!(
-        VersionedRequest::Meta(&meta).required_version(),
-        ClusterVersion::V1
-    );
 }
 
 #[test]

@@ -76,6 +76,7 @@ mod users;
 mod webhooks;
 
 use bytes::BytesMut;
+pub use carillon_types::configured::DEDUP_WINDOW_MS;
 
 use crate::annotations::Revision;
 use crate::batch_context::BatchContext;
@@ -111,9 +112,6 @@ pub const MEMBERS_CHANGED_MAX: u32 = 500;
 /// The number of bans at which a room can ban no further visitors. Each scan of its members passes
 /// them.
 pub const BANS_MAX: u32 = 10_000;
-/// The minimum time for which a client message id is remembered, in milliseconds. It is shorter in
-/// conversations that keep their entries for a shorter time.
-pub const DEDUP_WINDOW_MS: i64 = 7 * DAY_MS;
 /// The minimum of that time in all conversations. No entry is trimmed before.
 pub const DEDUP_WINDOW_MIN_MS: i64 = DAY_MS;
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;

@@ -6,12 +6,11 @@
 use std::fmt;
 
 use carillon_codec::{Decode, Encode};
+pub use carillon_types::configured::WINDOW_MS_MAX;
 
 use crate::ids::{ConversationId, NodeId, ShardId, Slot, TimestampMs, UserId};
 use crate::text::Text;
 
-/// The maximum time between the first and the last call of a record, in milliseconds: one day.
-pub const WINDOW_MS_MAX: i64 = 24 * 60 * 60 * 1_000;
 /// The maximum length of a name in a record, in bytes.
 pub const AUDIT_NAME_BYTES_MAX: usize = 160;
 /// The maximum length of a reason, and of the arguments of a call, in bytes.

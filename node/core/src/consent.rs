@@ -7,6 +7,7 @@
 //! These are pure values with their binary forms.
 
 use carillon_codec::{Decode, Encode};
+pub use carillon_types::configured::Who;
 
 use crate::credential::Credential;
 use crate::ids::{ConversationId, Slot, TimestampMs, UserId};
@@ -38,29 +39,6 @@ pub(crate) fn repeat_period_end(at: TimestampMs) -> TimestampMs {
 
 /// The secret with which users join a group by link; empty: none.
 pub type InviteCode = Text<INVITE_CODE_BYTES_MAX>;
-
-/// The users whom a setting allows something.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
-pub enum Who {
-    /// All users.
-    #[default]
-    Everyone = 1,
-    /// The user's contacts, and users to whom the user has sent a contact request.
-    Contacts = 2,
-    /// No user.
-    Nobody = 3,
-}
-
-impl Who {
-    /// Whether the setting includes another user.
-    pub fn includes(self, is_contact: bool) -> bool {
-        match self {
-            Who::Everyone => true,
-            Who::Contacts => is_contact,
-            Who::Nobody => false,
-        }
-    }
-}
 
 /// A user's answer to a member who wants to add them to a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]

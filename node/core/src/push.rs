@@ -17,6 +17,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode};
+pub use carillon_types::configured::APP_ID_BYTES_MAX;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::ids::{DeviceId, MessageId, SLOTS, Slot, TimestampMs, UserId};
@@ -31,8 +32,6 @@ pub const PUSH_TARGETS_MAX: usize = 20;
 pub const UNTRUSTED_RETENTION_MS: i64 = 30 * 24 * 60 * 60 * 1000;
 /// The maximum number of owners in the claim of a token. All but one are about to be deleted.
 pub const TOKEN_OWNERS_MAX: usize = 16;
-/// The maximum length of an app id, in bytes.
-pub const APP_ID_BYTES_MAX: usize = 255;
 /// The maximum length of a token or URL, in bytes.
 pub const TOKEN_BYTES_MAX: usize = 2_048;
 /// The maximum length of the text of a [`PushResult`], in bytes.

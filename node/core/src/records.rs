@@ -15,7 +15,6 @@ mod devices;
 mod erasure;
 mod feeds;
 mod files;
-mod filters;
 mod idempotency;
 mod inbox;
 mod invitations;
@@ -34,6 +33,9 @@ mod webhooks;
 
 pub use carillon_codec::Record;
 use carillon_codec::{Decode, Encode};
+pub use carillon_types::configured::ConversationKind;
+pub use carillon_types::filters::{FILTERS_SLOT, FiltersRecord};
+pub use carillon_types::standby::{RoleEpoch, SourcePosition};
 
 pub use self::annotations::{AnnotationRecord, MessageAnnotations, OwnReactions, RevisionRecord};
 pub use self::audit::AuditRecord;
@@ -41,15 +43,14 @@ pub use self::budget::{BudgetRecord, ContactedRecord, RecentGroup};
 pub use self::consent::{BlockedUsers, BlockerRecord};
 pub use self::contacts::{ContactRecord, Relation, Side};
 pub use self::conversation::{
-    AuthorRecord, ChangedMessage, ConversationHead, ConversationInfo, ConversationKind,
-    DedupRecord, Deletion, EDITS_MAX, EditRecord, Expires, LastMessage, MemberRecord,
-    MembershipPeriod, MessageChanges, MessageRecord, OutboxRecord, OwnerRecord, ReaderRecord,
+    AuthorRecord, ChangedMessage, ConversationHead, ConversationInfo, DedupRecord, Deletion,
+    EDITS_MAX, EditRecord, Expires, LastMessage, MemberRecord, MembershipPeriod, MessageChanges,
+    MessageRecord, OutboxRecord, OwnerRecord, ReaderRecord,
 };
 pub use self::devices::DeviceRecord;
 pub use self::erasure::{ERASURE_SLOT, ErasureRecord};
 pub use self::feeds::{FollowCounts, FollowRecord, FollowState};
 pub use self::files::{FileRecord, FileState, ReferenceRecord};
-pub use self::filters::{FILTERS_SLOT, FiltersRecord};
 pub use self::idempotency::ExpiredSteps;
 pub use self::inbox::{
     ALL_TIMELINE_ONLY, ConversationPreferences, ConversationRow, CursorRecord, DRAFT_BYTES_MAX,
@@ -65,7 +66,7 @@ pub use self::notifications::{Attempt, MembersMarker, NotificationRecord, Target
 pub use self::offloading::{OffloadedRangeRecord, SegmentUse};
 pub use self::push::{PushDevices, PushTargetRecord, TokenOwners};
 pub use self::reports::{ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord};
-pub use self::roles::{RoleEpoch, RoleRecord, ShardRole, SourcePosition, SourceShard};
+pub use self::roles::{RoleRecord, ShardRole, SourceShard};
 pub use self::schedule::ScheduledRecord;
 pub use self::support::SupportRecord;
 pub use self::threads::{JoinedThread, ThreadRecord, ThreadSummary};
@@ -80,6 +81,10 @@ use crate::version::ClusterVersion;
 pub trait Stored: Record {
     /// The record has no strings. A read then decodes it in the store's memory, without a copy.
     const IS_PLAIN: bool;
+}
+
+impl Stored for FiltersRecord {
+    const IS_PLAIN: bool = false;
 }
 
 macro_rules! records {
@@ -116,7 +121,6 @@ records! {
     ErasureRecord: "last erasure";
     ExpiredSteps: "expired steps", plain: true;
     FileRecord: "file";
-    FiltersRecord: "filters";
     FollowCounts: "follow counts", plain: true;
     FollowRecord: "follow", plain: true;
     InboxEntry: "inbox entry";

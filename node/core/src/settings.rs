@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use carillon_codec::{Decode, Encode};
+pub use carillon_types::configured::ATTRIBUTE_NAME_BYTES_MAX;
 
 use crate::ids::{ConversationName, TimestampMs, UserId};
 use crate::text::Text;
@@ -14,8 +15,6 @@ use crate::text::Text;
 pub const AVATAR_URL_BYTES_MAX: usize = 1_024;
 /// The maximum length of a group's announcement, in bytes.
 pub const ANNOUNCEMENT_BYTES_MAX: usize = 4_096;
-/// The maximum length of an attribute's name, in bytes.
-pub const ATTRIBUTE_NAME_BYTES_MAX: usize = 64;
 /// The maximum total length of a group's attributes, names and values, in bytes.
 pub const ATTRIBUTES_BYTES_MAX: usize = 16_384;
 /// The default and maximum of [`GroupRules::large_group_threshold`].

@@ -3,12 +3,12 @@
 //! These are pure values with their binary forms. [`crate::apply`] stores a
 //! [`crate::records::UserRecord`] for each user with any such data.
 
-use std::fmt;
-
 use carillon_codec::{Decode, Encode};
+pub use carillon_types::configured::{LOCKED_FIELDS_MAX, ProfileField};
+use carillon_types::ledger::LedgerChange;
 
 use crate::ids::{TimestampMs, UserTag};
-use crate::settings::{ATTRIBUTE_NAME_BYTES_MAX, Attributes, AvatarUrl};
+use crate::settings::{Attributes, AvatarUrl};
 use crate::text::Text;
 
 /// The maximum length of a user's name, in bytes.
@@ -20,8 +20,6 @@ pub const BAN_REASON_BYTES_MAX: usize = 256;
 
 /// The maximum number of tags per user.
 pub const USER_TAGS_MAX: usize = 20;
-/// The maximum number of locked fields of a user, and of the configuration.
-pub const LOCKED_FIELDS_MAX: usize = 100;
 
 /// The display name of a user.
 pub type UserName = Text<USER_NAME_BYTES_MAX>;
@@ -47,55 +45,15 @@ impl Status {
     }
 }
 
-/// A part of a profile that the application backend can lock.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Decode, Encode)]
-pub enum ProfileField {
-    /// The name.
-    #[codec(tag = 1)]
-    Name,
-    /// The URL of the avatar.
-    #[codec(tag = 2)]
-    AvatarUrl,
-    /// The status with its end.
-    #[codec(tag = 3)]
-    Status,
-    /// All attributes.
-    #[codec(tag = 4)]
-    Attributes,
-    /// The attribute with this name.
-    #[codec(tag = 5)]
-    Attribute(Text<ATTRIBUTE_NAME_BYTES_MAX>),
-}
-
-impl ProfileField {
-    /// The texts that [`Self::parse`] accepts, for errors.
-    pub const FORMS: &'static str = "name, avatar_url, status, attributes or attributes.NAME";
-
-    /// Parses the form that `Display` writes; none for any other text.
-    pub fn parse(text: &str) -> Option<Self> {
-        Some(match text {
-            "name" => Self::Name,
-            "avatar_url" => Self::AvatarUrl,
-            "status" => Self::Status,
-            "attributes" => Self::Attributes,
-            _ => {
-                let name = text
-                    .strip_prefix("attributes.")
-                    .filter(|name| !name.is_empty())?;
-                Self::Attribute(Text::parse(name.to_owned()).ok()?)
-            }
-        })
-    }
-}
-
-impl fmt::Display for ProfileField {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Name => f.write_str("name"),
-            Self::AvatarUrl => f.write_str("avatar_url"),
-            Self::Status => f.write_str("status"),
-            Self::Attributes => f.write_str("attributes"),
-            Self::Attribute(name) => write!(f, "attributes.{}", name.as_str()),
+impl From<&AccountChange> for LedgerChange {
+    fn from(change: &AccountChange) -> Self {
+        match *change {
+            AccountChange::Reactivate => Self::Reactivate,
+            AccountChange::Ban { until, reason: _ } => Self::Ban { until },
+            AccountChange::Delete => Self::Delete,
+            AccountChange::SignOut => Self::SignOut,
+            AccountChange::Erase => Self::Erase,
+            AccountChange::RevokeTokens { issued_before } => Self::RevokeTokens { issued_before },
         }
     }
 }

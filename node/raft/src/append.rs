@@ -28,8 +28,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use carillon_core::command::is_exclusive_batch;
-use carillon_core::ids::ShardId;
+use carillon_types::ids::ShardId;
 use futures_util::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::errors::{NetworkError, RPCError, Unreachable};
@@ -116,9 +115,9 @@ impl InFlight {
 }
 
 /// Whether other work waits until the followers have applied this entry.
-fn is_awaited(entry: &Entry) -> bool {
+fn is_awaited(entry: &Entry, timing: AppendTiming) -> bool {
     match &entry.payload {
-        EntryPayload::Normal(payload) => is_exclusive_batch(&payload.0),
+        EntryPayload::Normal(payload) => (timing.is_awaited)(&payload.0),
         EntryPayload::Blank | EntryPayload::Membership(_) => true,
     }
 }
@@ -130,12 +129,15 @@ pub(crate) struct AppendTiming {
     pub(crate) outdated_after: Duration,
     /// How long a commit index is held if no work waits for it.
     pub(crate) commit_hold: Duration,
+    /// See [`GroupOptions::is_awaited`].
+    pub(crate) is_awaited: fn(&[u8]) -> bool,
 }
 
 impl AppendTiming {
     pub(crate) fn of(options: &GroupOptions) -> Self {
         Self {
             outdated_after: options.heartbeat,
+            is_awaited: options.is_awaited,
             commit_hold: if options.has_lazy_followers {
                 (options.heartbeat * 2 / 3).max(COMMIT_HOLD)
             } else {
@@ -192,7 +194,10 @@ where
     }
 
     fn send(&mut self, sequence: u64, request: &AppendRequest) -> Result<(), Error> {
-        let awaited = request.entries.iter().rfind(|entry| is_awaited(entry));
+        let awaited = request
+            .entries
+            .iter()
+            .rfind(|entry| is_awaited(entry, self.timing));
         let awaited = awaited.map(|entry| entry.log_id).or(self.awaited);
         self.awaited = awaited.filter(|entry| request.leader_commit < Some(*entry));
         let link = self.exchange.link();
@@ -407,7 +412,7 @@ where
 #[cfg(test)]
 mod tests {
     use bytes::{BufMut as _, BytesMut};
-    use carillon_core::ids::NodeId;
+    use carillon_types::ids::NodeId;
     use futures_util::FutureExt as _;
 
     use super::*;
@@ -424,6 +429,7 @@ mod tests {
         let timing = AppendTiming {
             outdated_after,
             commit_hold: COMMIT_HOLD,
+            is_awaited: |_| false,
         };
         let mut stream = AppendStream::new(&link, ShardId(1), 2, timing, input);
         for _ in 0..2 {

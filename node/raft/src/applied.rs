@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes};
-use carillon_core::ids::LogPosition;
+use carillon_types::ids::LogPosition;
 use openraft::impls::leader_id_adv::LeaderId;
 
 use crate::codec::{self, CodecError};

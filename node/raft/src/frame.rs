@@ -6,7 +6,7 @@
 //! every length and never panics.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use carillon_core::ids::ShardId;
+use carillon_types::ids::ShardId;
 
 /// Bytes of the length field.
 pub(crate) const LENGTH_BYTES: usize = 4;

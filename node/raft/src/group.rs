@@ -28,9 +28,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use carillon_core::apply::Effects;
-use carillon_core::ids::{NodeId, ShardId};
 use carillon_log::GroupLog;
+use carillon_types::ids::{NodeId, ShardId};
 use futures_util::future::BoxFuture;
 use openraft::errors::{
     ClientWriteError, Fatal, ForwardReason, ForwardToLeader, InitializeError, RaftError,
@@ -55,6 +54,7 @@ use crate::log::{LogRecord, ShardLog};
 use crate::machine::{Machine, Progress, Raft, StateMachine};
 use crate::network::{ForcedElection, Network, SnapshotSender};
 use crate::options::{GroupOptions, GroupOptionsError};
+use crate::output::Output;
 use crate::types::{Callback, Payload, RaftReplica, ReplicaNode, TypeConfig};
 
 /// Maximum payload of one entry, in bytes.
@@ -115,8 +115,8 @@ pub enum GroupError {
 /// The outcome of a proposal.
 #[derive(Debug)]
 pub enum ProposalOutcome {
-    /// Committed and applied on this replica. Contains the effects of its commands.
-    Applied(Vec<Effects>),
+    /// Committed and applied on this replica. Contains what the machine has returned.
+    Applied(Output),
     /// Not proposed: another replica is the leader.
     NotLeader {
         /// The leader's node, if known.
@@ -493,7 +493,7 @@ fn redirect(me: RaftReplica, forward: &ForwardToLeader<TypeConfig>) -> Option<Op
 
 fn outcome(me: RaftReplica, result: Option<ClientWriteResult<TypeConfig>>) -> ProposalOutcome {
     match result {
-        Some(Ok(response)) => ProposalOutcome::Applied(response.data.0),
+        Some(Ok(response)) => ProposalOutcome::Applied(response.data),
         Some(Err(ClientWriteError::ForwardToLeader(forward))) => match redirect(me, &forward) {
             Some(leader) => ProposalOutcome::NotLeader { leader },
             None => ProposalOutcome::NotReady,

@@ -41,6 +41,7 @@ mod log;
 mod machine;
 mod network;
 mod options;
+mod output;
 mod receive;
 mod recovery;
 mod types;
@@ -70,6 +71,7 @@ pub use machine::{
 };
 pub use network::{OutgoingSnapshot, SnapshotSender};
 pub use options::{GroupOptions, GroupOptionsError, SkippedEntries};
+pub use output::Output;
 pub use receive::{GroupRegistry, LinkCloseReason, run_link};
 pub use recovery::{LogEnd, RecoveryError, log_end, recover_from_survivor, visit_unapplied};
 pub use types::RaftReplica;

@@ -22,7 +22,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use carillon_core::ids::{NodeId, ShardId};
+use carillon_types::ids::{NodeId, ShardId};
 use futures_util::Stream;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;

@@ -14,7 +14,6 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use carillon_core::apply::Effects;
 use carillon_log::may_block;
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, TryStreamExt};
@@ -27,7 +26,8 @@ use tokio::sync::watch;
 use crate::applied::AppliedRecord;
 use crate::codec::CodecError;
 use crate::options::SkippedEntries;
-use crate::types::{Entry, LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::output::Output;
+use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// Maximum number of entries in one call of [`Machine::apply`].
 pub const APPLY_ENTRIES_MAX: usize = 256;
@@ -79,8 +79,8 @@ pub trait Machine: Send + Sync + 'static {
     fn applied(&self) -> Option<Bytes>;
 
     /// Applies the entries in order, in one atomic write together with `applied`, which describes
-    /// the state after the last entry. Returns the effects of the commands of each entry. They are
-    /// used only if `proposed_here` is true. Entries are consecutive and never repeated within a
+    /// the state after the last entry. Returns an output for each entry. It is used
+    /// only if `proposed_here` is true. Entries are consecutive and never repeated within a
     /// process. After a restart they continue after [`Machine::applied`].
     ///
     /// # Errors
@@ -90,7 +90,7 @@ pub trait Machine: Send + Sync + 'static {
         &mut self,
         entries: &[CommittedEntry],
         applied: Bytes,
-    ) -> Result<Vec<Vec<Effects>>, FailedEntry>;
+    ) -> Result<Vec<Output>, FailedEntry>;
 
     /// Whether a batch must end with the entry that has this payload, so that the machine sees its
     /// state directly after this entry.
@@ -231,8 +231,8 @@ impl StateMachine {
         if let Some(membership) = batch.membership.take() {
             self.record.membership = membership;
         }
-        let effects = match self.machine.apply(&batch.entries, self.record.encode()) {
-            Ok(effects) => effects,
+        let outputs = match self.machine.apply(&batch.entries, self.record.encode()) {
+            Ok(outputs) => outputs,
             Err(failed) => {
                 self.record = record_of(&*self.machine).map_err(corrupt)?;
                 self.progress.failed.send_replace(Some(failed));
@@ -240,19 +240,19 @@ impl StateMachine {
                 return Ok(());
             }
         };
-        if effects.len() != batch.entries.len() {
-            let (got, expected) = (effects.len(), batch.entries.len());
+        if outputs.len() != batch.entries.len() {
+            let (got, expected) = (outputs.len(), batch.entries.len());
             return Err(io::Error::other(format!(
-                "machine returned effects of {got} entries instead of {expected}"
+                "machine returned outputs of {got} entries instead of {expected}"
             )));
         }
 
         // Published before the proposers get their answers, so that their next reads include the
         // entry.
         self.progress.applied.send_replace(Some(last));
-        for (responder, effects) in batch.responders.drain(..).zip(effects) {
+        for (responder, output) in batch.responders.drain(..).zip(outputs) {
             if let Some(responder) = responder {
-                responder.send(Reply(effects));
+                responder.send(output);
             }
         }
         batch.clear();

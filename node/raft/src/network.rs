@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
-use carillon_core::ids::{NodeId, ShardId};
+use carillon_types::ids::{NodeId, ShardId};
 use futures_util::Stream;
 use futures_util::future::BoxFuture;
 use openraft::base::{BoxFuture as RaftFuture, BoxStream};

@@ -41,7 +41,7 @@ impl SkippedEntries {
 }
 
 /// The options of a group. They must be the same on all replicas of a shard.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct GroupOptions {
     /// Interval between the heartbeats of an idle leader. Default 150 ms.
     pub heartbeat: Duration,
@@ -60,9 +60,11 @@ pub struct GroupOptions {
     /// s.
     pub read_timeout: Duration,
     /// Whether followers may learn of a commit only with the next entry, or after two thirds of a
-    /// heartbeat interval. This saves half of the frames of a lone entry. The entries must be
-    /// batches of `carillon_core`. Default false.
+    /// heartbeat interval. This saves half of the frames of a lone entry. Default false.
     pub has_lazy_followers: bool,
+    /// Whether other work waits until the followers have applied the entry with this payload. They
+    /// then learn of its commit without that delay. Default: for no payload.
+    pub is_awaited: fn(&[u8]) -> bool,
     /// Entries that no replica could apply, and that an operator has skipped. Default: none.
     pub skipped: SkippedEntries,
 }
@@ -76,6 +78,7 @@ impl Default for GroupOptions {
             snapshot_timeout: Duration::from_secs(3600),
             read_timeout: Duration::from_secs(2),
             has_lazy_followers: false,
+            is_awaited: |_| false,
             skipped: SkippedEntries::default(),
         }
     }

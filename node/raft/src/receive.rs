@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use carillon_core::ids::ShardId;
+use carillon_types::ids::ShardId;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{Stream, StreamExt};
 use openraft::EntryPayload;

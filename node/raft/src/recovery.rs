@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
-use carillon_core::ids::{LogPosition, ShardId};
 use carillon_log::GroupLog;
+use carillon_types::ids::{LogPosition, ShardId};
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 use openraft::{Entry as RaftEntry, EntryPayload, Vote as RaftVote};

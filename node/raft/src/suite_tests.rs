@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use carillon_core::apply::Effects;
 use carillon_log::{GroupId, LogEngine, LogOptions};
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -16,6 +15,7 @@ use crate::machine::{
     CommittedEntry, FailedEntry, FlushJob, Machine, SnapshotContent, StateMachine,
 };
 use crate::options::SkippedEntries;
+use crate::output::Output;
 use crate::types::TypeConfig;
 
 #[derive(Default)]
@@ -29,9 +29,9 @@ impl Machine for InMemoryMachine {
         &mut self,
         entries: &[CommittedEntry],
         applied: Bytes,
-    ) -> Result<Vec<Vec<Effects>>, FailedEntry> {
+    ) -> Result<Vec<Output>, FailedEntry> {
         *self.0.lock() = Some(applied);
-        Ok(entries.iter().map(|_| Vec::new()).collect())
+        Ok(entries.iter().map(|_| Output::default()).collect())
     }
     fn flush(&self) -> FlushJob {
         // The test suite flushes machines that have applied nothing.

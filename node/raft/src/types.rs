@@ -5,12 +5,13 @@
 use std::fmt;
 
 use bytes::Bytes;
-use carillon_core::apply::Effects;
-use carillon_core::ids::{LogPosition, NodeId, ReplicaId};
+use carillon_types::ids::{LogPosition, NodeId, ReplicaId};
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::raft::responder::Responder;
 use openraft::type_config::alias;
 use openraft::{EntryPayload, RaftTypeConfig};
+
+use crate::output::Output;
 
 /// A replica of a shard and the node it is on. Replica ids are never reused within a shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,16 +50,6 @@ impl fmt::Display for Payload {
     }
 }
 
-/// The result of applying an entry, for its proposer.
-#[derive(Default)]
-pub(crate) struct Reply(pub(crate) Vec<Effects>);
-
-impl fmt::Debug for Reply {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "effects of {} commands", self.0.len())
-    }
-}
-
 /// A callback for one entry. Dropping it uncalled reports to the proposer that the outcome is
 /// unknown.
 pub(crate) struct Callback<T>(Option<Box<dyn FnOnce(Option<T>) + Send>>);
@@ -90,7 +81,7 @@ pub(crate) struct TypeConfig;
 
 impl RaftTypeConfig for TypeConfig {
     type D = Payload;
-    type R = Reply;
+    type R = Output;
     type NodeId = u64;
     type Node = ReplicaNode;
     type Term = u64;

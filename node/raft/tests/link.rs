@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
-use carillon_core::ids::{NodeId, ShardId};
 use carillon_raft::{
     FrameKind, Group, GroupRegistry, LINK_BUFFER_BYTES_DEFAULT, Link, LinkCloseReason, Links,
     OutStream, PACKET_BYTES_MAX, PACKET_BYTES_TARGET, next_frame, run_link,
 };
+use carillon_types::ids::{NodeId, ShardId};
 use futures_util::StreamExt;
 
 const KIND: FrameKind = FrameKind(FrameKind::USER_FIRST);

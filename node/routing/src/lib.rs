@@ -46,4 +46,5 @@ pub mod router;
 pub mod scatter_gather;
 pub mod sessions;
 pub mod throttles;
+mod versioned;
 pub mod watermarks;

@@ -32,9 +32,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use carillon_control::map::{
-    ClusterVersion, META_SHARD, MetaCommand, TypedMetaCommand, VersionedRequest,
-};
+use carillon_control::map::{ClusterVersion, META_SHARD, MetaCommand, TypedMetaCommand};
 use carillon_core::command::{RoutedCommand, TypedCommand};
 use carillon_core::error::CommandError;
 use carillon_core::idempotency::Step;
@@ -62,6 +60,7 @@ use crate::router::lane::{
 use crate::router::numbering::Numbering;
 pub use crate::router::send_limit::{SEND_LIMIT, SendPriority};
 use crate::throttles::{DELIVERY_LAG_LIMIT, Throttles};
+use crate::versioned::VersionedRequest;
 
 /// Maximum number of operations in a lane, both waiting and in flight.
 pub const LANE_OPERATIONS_MAX: usize = 100_000;

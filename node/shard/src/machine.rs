@@ -23,7 +23,8 @@ use carillon_core::records::{MessageRecord, ShardClock};
 use carillon_core::version::ClusterVersion;
 use carillon_log::failpoint;
 use carillon_raft::{
-    AppliedRecord, CommittedEntry, FailedEntry, FlushJob, Machine, RaftReplica, SnapshotContent,
+    AppliedRecord, CommittedEntry, FailedEntry, FlushJob, Machine, Output, RaftReplica,
+    SnapshotContent,
 };
 use carillon_routing::convert::raft_replica;
 use carillon_routing::pushes::{LiveMessage, PushPosition};
@@ -315,20 +316,25 @@ impl Applier<'_> {
         batch: &mut ShardBatch<'_>,
         clock: &mut ShardClock,
         entries: &[CommittedEntry],
-    ) -> Result<(Vec<Vec<Effects>>, BatchEvents), FailedEntry> {
+    ) -> Result<(Vec<Output>, BatchEvents), FailedEntry> {
         let shard = self.shard;
         let mut all = Vec::with_capacity(entries.len());
         for entry in entries {
             // Raft's own entries have no commands.
             let Some(payload) = &entry.payload else {
-                all.push(Vec::new());
+                all.push(Output::default());
                 continue;
             };
 
             exit_if_unsupported(payload, clock.cluster_version);
-            all.push(apply_contained(shard, entry, payload, |finished| {
+            let effects = apply_contained(shard, entry, payload, |finished| {
                 self.apply_commands(batch, clock, entry, payload, finished)
-            })?);
+            })?;
+            all.push(if entry.proposed_here {
+                Output::new(effects)
+            } else {
+                Output::default()
+            });
         }
         Ok((all, self.events))
     }
@@ -509,7 +515,7 @@ impl Machine for ShardMachine {
         &mut self,
         entries: &[CommittedEntry],
         applied: Bytes,
-    ) -> Result<Vec<Vec<Effects>>, FailedEntry> {
+    ) -> Result<Vec<Output>, FailedEntry> {
         debug_assert!(
             entries.is_sorted_by(|one, next| one.index + 1 == next.index),
             "the entries of a batch are consecutive"

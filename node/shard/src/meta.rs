@@ -17,7 +17,7 @@ use carillon_core::records::ShardClock;
 use carillon_core::reply::Reply;
 use carillon_core::tenants::Tenancy;
 use carillon_process::exit::die;
-use carillon_raft::{CommittedEntry, FailedEntry, FlushJob, Machine, SnapshotContent};
+use carillon_raft::{CommittedEntry, FailedEntry, FlushJob, Machine, Output, SnapshotContent};
 use carillon_routing::cluster::Cluster;
 use carillon_store::ShardStore;
 
@@ -138,14 +138,14 @@ impl Machine for MetaMachine {
         &mut self,
         entries: &[CommittedEntry],
         applied: Bytes,
-    ) -> Result<Vec<Vec<Effects>>, FailedEntry> {
+    ) -> Result<Vec<Output>, FailedEntry> {
         // The commands change copies, so a failed entry leaves the state as it was.
         let mut all = Vec::with_capacity(entries.len());
         let mut state = MetaState::clone(&self.state);
         let mut last_commands = self.last_commands.clone();
         for entry in entries {
             let Some(payload) = &entry.payload else {
-                all.push(Vec::new());
+                all.push(Output::default());
                 continue;
             };
 
@@ -177,7 +177,7 @@ impl Machine for MetaMachine {
                 }
                 effects
             });
-            all.push(effects.inspect_err(|_| self.outcomes.clear())?);
+            all.push(Output::new(effects.inspect_err(|_| self.outcomes.clear())?));
         }
 
         self.last_commands = last_commands;

@@ -307,7 +307,8 @@ impl Replica {
         self.services.batcher.entry_ended();
 
         match outcome {
-            ProposalOutcome::Applied(effects) => {
+            ProposalOutcome::Applied(output) => {
+                let effects: Vec<Effects> = output.into_value();
                 let took = proposed.elapsed();
                 self.services.batcher.applied_after(took);
                 self.services.metrics.entry_applied(took);

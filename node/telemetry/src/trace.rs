@@ -17,8 +17,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use carillon_config::Config;
-use carillon_core::ids::{MessageId, Seq, ShardId};
 use carillon_metrics::{Counter, Family, Registry, metrics};
+use carillon_types::ids::{MessageId, Seq, ShardId};
 use opentelemetry::propagation::TextMapPropagator as _;
 use opentelemetry::trace::{
     Link, SpanContext, SpanId, SpanKind, Status, TraceContextExt as _, TraceFlags, TraceId,

@@ -12,7 +12,7 @@ use anyhow::Context;
 use bytes::Bytes;
 use carillon_client::AdminClient;
 use carillon_client::admin_proto::{NodeStatus, ShardStatus};
-use carillon_core::slots::Slot;
+use carillon_types::slots::Slot;
 use clap::Args;
 use serde::Serialize;
 use tokio::sync::Notify;

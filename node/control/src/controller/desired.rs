@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use carillon_core::ids::{NodeId, ShardId};
+use carillon_types::ids::{NodeId, ShardId};
 
 use super::moves::NewMoves;
 use super::{ClusterObservation, Planner, ShardObservation};

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use carillon_core::ids::{NodeId, ShardId};
+use carillon_types::ids::{NodeId, ShardId};
 
 use super::Planner;
 use super::desired::{SIZE_STEP_BYTES, size_bytes};

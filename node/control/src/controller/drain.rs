@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use carillon_core::ids::{NodeId, Replica, ShardId, TimestampMs};
+use carillon_types::ids::{NodeId, Replica, ShardId, TimestampMs};
 use thiserror::Error;
 
 use super::{ClusterObservation, Planner, plan};

@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use carillon_core::ids::{NodeId, ShardId};
+use carillon_types::ids::{NodeId, ShardId};
 use thiserror::Error;
 
 use super::moves::NewMoves;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use carillon_core::ids::{NodeId, ShardId, Slot};
+use carillon_types::ids::{NodeId, ShardId, Slot};
 
 use super::SPLIT_PAUSE_MS;
 use crate::map::{ClusterSettings, MoveReason, SplitReason};

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use carillon_core::ids::{NodeId, Replica, ShardId};
+use carillon_types::ids::{NodeId, Replica, ShardId};
 
 use super::desired::DesiredPlacement;
 use super::{Planner, Step};

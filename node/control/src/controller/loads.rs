@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use carillon_core::ids::ShardId;
+use carillon_types::ids::ShardId;
 
 use super::desired::LOAD_STEP_PER_SECOND;
 

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use carillon_core::ids::NodeId;
+use carillon_types::ids::NodeId;
 
 use super::{Planner, Step};
 use crate::map::NodeState;

@@ -10,7 +10,7 @@
 //! Invariants: a merge is committed only after every replica of the right shard has persisted
 //! its state; a merge ends in the map only after the left shard's group has committed it.
 
-use carillon_core::ids::{NodeId, Replica};
+use carillon_types::ids::{NodeId, Replica};
 
 use super::moves::NewMoves;
 use super::{Planner, Step};

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use carillon_core::ids::{LogPosition, NodeId, Replica, ShardId};
+use carillon_types::ids::{LogPosition, NodeId, Replica, ShardId};
 
 use super::{Planner, ShardObservation, Step};
 use crate::map::{

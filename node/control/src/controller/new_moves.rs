@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use carillon_core::ids::{Epoch, NodeId};
+use carillon_types::ids::{Epoch, NodeId};
 
 use super::desired::{DesiredMove, DesiredPlacement};
 use super::moves::{NewMoves, same};

@@ -5,7 +5,7 @@
 //! lost nodes wait for their replacement than the cluster settings allow; a plan marks at most one
 //! node lost.
 
-use carillon_core::ids::NodeId;
+use carillon_types::ids::NodeId;
 
 use super::{ClusterObservation, Planner, Step};
 use crate::map::{MetaCommand, MetaState, NodeState, RecordReachability, SetNodeState};

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use carillon_core::ids::{LogPosition, NodeId, Replica, ReplicaId, ShardId, TimestampMs};
-use carillon_core::merge::{MergeId, MergeState};
+use carillon_types::ids::{LogPosition, NodeId, Replica, ReplicaId, ShardId, TimestampMs};
+use carillon_types::merge::{MergeId, MergeState};
 
 use crate::map::SupportedVersions;
 

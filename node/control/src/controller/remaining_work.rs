@@ -5,7 +5,7 @@
 //! the moves that become desirable only after its splits, merges and removals. A dry run has these,
 //! too.
 
-use carillon_core::ids::NodeId;
+use carillon_types::ids::NodeId;
 
 use super::Planner;
 use super::desired::{DesiredMove, DesiredPlacement};

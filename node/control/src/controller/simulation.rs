@@ -4,7 +4,7 @@
 //! A [`Simulation`] owns its copy. It chooses nothing itself: the planner names each split, merge
 //! and move, and the commands of the meta group change the shards.
 
-use carillon_core::ids::{NodeId, Replica, ReplicaId, ShardId, SlotRange};
+use carillon_types::ids::{NodeId, Replica, ReplicaId, ShardId, SlotRange};
 
 use super::desired::{DesiredMove, DesiredPlacement};
 use super::forecast::{Forecast, PlannedMerge, PlannedMove, PlannedSplit};

@@ -5,7 +5,7 @@
 //!
 //! A merge needs all replicas of both shards. So replicas first move off a node that stays unreachable.
 
-use carillon_core::ids::{NodeId, ShardId};
+use carillon_types::ids::{NodeId, ShardId};
 
 use super::Planner;
 use super::desired::{DesiredMove, DesiredPlacement};

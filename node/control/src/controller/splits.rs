@@ -7,7 +7,7 @@
 
 use std::cmp::Reverse;
 
-use carillon_core::ids::ShardId;
+use carillon_types::ids::ShardId;
 
 use super::{PlannedSplit, Planner, SPLIT_PAUSE_MS, Step};
 use crate::map::{FinishSplit, MetaCommand, ShardDescriptor, SplitReason, StartSplit};

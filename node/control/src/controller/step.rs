@@ -1,7 +1,7 @@
 //! The elements of a plan. Owns no state.
 
-use carillon_core::ids::{LogPosition, NodeId, Replica, ShardId, TimestampMs};
-use carillon_core::merge::MergeId;
+use carillon_types::ids::{LogPosition, NodeId, Replica, ShardId, TimestampMs};
+use carillon_types::merge::MergeId;
 
 use super::Forecast;
 use crate::map::{MetaCommand, MetaState};

@@ -15,9 +15,9 @@ mod splits;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use carillon_core::ids::{Epoch, NodeId, ReplicaId, ShardId, TimestampMs};
-use carillon_core::merge::MergeId;
-use carillon_core::records::RoleEpoch;
+use carillon_types::ids::{Epoch, NodeId, ReplicaId, ShardId, TimestampMs};
+use carillon_types::merge::MergeId;
+use carillon_types::standby::RoleEpoch;
 
 use self::registry::{check_node, check_text};
 use super::canary::SetCanary;

@@ -1,14 +1,14 @@
 //! The canary: a node that chosen clients connect to, and that all others stay away from.
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::{NodeId, TimestampMs, UserId};
+use carillon_types::ids::{NodeId, TimestampMs, UserId};
 
 /// The maximum number of users that a canary names.
 pub const CANARY_USERS_MAX: usize = 256;
 /// The maximum number of app versions that a canary names.
 pub const CANARY_APP_VERSIONS_MAX: usize = 16;
 /// The maximum length of an app version, in bytes.
-const APP_VERSION_BYTES_MAX: usize = carillon_core::devices::CLIENT_BYTES_MAX;
+const APP_VERSION_BYTES_MAX: usize = carillon_types::configured::CLIENT_BYTES_MAX;
 
 /// A canary and its clients. A client belongs to it if its user, its app version or the percentage
 /// matches.

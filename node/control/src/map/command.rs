@@ -37,7 +37,7 @@ pub trait TypedMetaCommand: Into<MetaCommand> {
 }
 
 /// A change of the meta group's state. The router numbers each one, so a resent command takes
-/// effect once. The tag 255 belongs to [`Numbered`](carillon_core::command::Numbered).
+/// effect once. The tag 255 belongs to the core's `Numbered`.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 #[codec(check = MetaCommand::check)]
 pub enum MetaCommand {
@@ -261,7 +261,7 @@ impl Record for MetaCommand {
 
 impl MetaCommand {
     /// The oldest cluster version that includes the command.
-    pub(super) fn required_version(&self) -> ClusterVersion {
+    pub fn required_version(&self) -> ClusterVersion {
         match self {
             MetaCommand::WithActor(with_actor) => with_actor.command.required_version(),
             MetaCommand::UpdateOwnership(_) | MetaCommand::FinishLedgerStep(_) => {

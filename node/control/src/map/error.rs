@@ -1,7 +1,7 @@
 //! Errors of the meta group's commands, with human-readable texts.
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::{Epoch, NodeId, ReplicaId, ShardId};
+use carillon_types::ids::{Epoch, NodeId, ReplicaId, ShardId};
 use thiserror::Error;
 
 use super::initial::MapError;

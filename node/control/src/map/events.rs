@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::{LogPosition, NodeId, Replica, ReplicaId, ShardId, Slot, TimestampMs};
-use carillon_core::ledger::LedgerEntry;
+use carillon_types::ids::{LogPosition, NodeId, Replica, ReplicaId, ShardId, Slot, TimestampMs};
+use carillon_types::ledger::LedgerEntry;
 
 use super::merges::MergeReason;
 use super::moves::{Move, MoveId, MoveReason};

@@ -2,7 +2,7 @@
 //! reads them.
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::records::FiltersRecord;
+use carillon_types::filters::FiltersRecord;
 
 /// Gives all nodes the filters that a shard has stored, unless they have this version or a later one.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::{Epoch, NodeId, Replica, ReplicaId, SLOTS, ShardId, Slot, SlotRange};
+use carillon_types::ids::{Epoch, NodeId, Replica, ReplicaId, SLOTS, ShardId, Slot, SlotRange};
 use thiserror::Error;
 
 use super::{NodeInfo, SHARDS_MAX, ShardDescriptor, ShardMap};

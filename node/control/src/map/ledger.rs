@@ -4,8 +4,8 @@
 //! cluster applies the entries that its backup lacks, so that an erased user does not return.
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::TimestampMs;
-use carillon_core::ledger::LedgerEntry;
+use carillon_types::ids::TimestampMs;
+use carillon_types::ledger::LedgerEntry;
 
 use super::events::ClusterEventKind;
 

@@ -13,8 +13,8 @@
 use std::fmt;
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::{ShardId, TimestampMs};
-use carillon_core::merge::MergeId;
+use carillon_types::ids::{ShardId, TimestampMs};
+use carillon_types::merge::MergeId;
 use thiserror::Error;
 
 /// The maximum number of concurrent merges. Clients of a prepared shard have to wait.

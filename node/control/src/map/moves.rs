@@ -15,7 +15,7 @@
 use std::fmt;
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::{LogPosition, NodeId, Replica, ShardId, TimestampMs};
+use carillon_types::ids::{LogPosition, NodeId, Replica, ShardId, TimestampMs};
 
 use super::ShardDescriptor;
 

@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::TimestampMs;
+use carillon_types::ids::TimestampMs;
 
 /// Number of the latest markers that the cluster knows as its own.
 const MARKERS_KEPT_MAX: usize = 8;

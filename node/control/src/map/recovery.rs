@@ -10,7 +10,7 @@
 //! group; the other surviving replicas are retained until the new group has a leader.
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::{Replica, ShardId, Slot, TimestampMs};
+use carillon_types::ids::{Replica, ShardId, Slot, TimestampMs};
 
 /// A running recovery of a shard.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]

@@ -9,7 +9,7 @@
 use std::fmt;
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::TimestampMs;
+use carillon_types::ids::TimestampMs;
 
 /// The maximum length of a node's identity, addresses and zone, in bytes.
 pub const NODE_TEXT_BYTES_MAX: usize = 255;

@@ -1,7 +1,7 @@
 //! The replies to the commands of the meta group.
 
 use carillon_codec::{Decode, Encode, Record};
-use carillon_core::ids::{Epoch, NodeId};
+use carillon_types::ids::{Epoch, NodeId};
 
 use super::error::MetaCommandError;
 use super::moves::MoveId;

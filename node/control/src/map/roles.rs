@@ -14,8 +14,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::{Slot, TimestampMs};
-use carillon_core::records::{RoleEpoch, SourcePosition};
+use carillon_types::ids::{Slot, TimestampMs};
+use carillon_types::standby::{RoleEpoch, SourcePosition};
 use thiserror::Error;
 
 /// A cluster that replays the log archive of another one, its source.

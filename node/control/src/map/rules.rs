@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::{ConversationId, NodeId, SLOTS, Slot, SlotRange, UserId};
+use carillon_types::ids::{ConversationId, NodeId, SLOTS, Slot, SlotRange, UserId};
 
 /// The maximum number of placement rules.
 pub const RULES_MAX: usize = 64;

@@ -13,7 +13,7 @@
 use std::fmt;
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::{NodeId, Replica, ShardId, Slot, SlotRange, TimestampMs};
+use carillon_types::ids::{NodeId, Replica, ShardId, Slot, SlotRange, TimestampMs};
 use thiserror::Error;
 
 use super::ShardDescriptor;

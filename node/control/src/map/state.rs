@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use carillon_codec::{Decode, Encode, Record};
-use carillon_core::ids::{NodeId, Replica, ReplicaId, ShardId, Slot, TimestampMs};
-use carillon_core::merge::MergeId;
-use carillon_core::records::{FiltersRecord, RoleEpoch};
-use carillon_core::tenants::Tenancy;
+use carillon_types::filters::FiltersRecord;
+use carillon_types::ids::{NodeId, Replica, ReplicaId, ShardId, Slot, TimestampMs};
+use carillon_types::merge::MergeId;
+use carillon_types::standby::RoleEpoch;
+use carillon_types::tenants::Tenancy;
 
 use super::canary::Canary;
 use super::command::{RestoredFrom, StartMove};

@@ -1,7 +1,7 @@
-//! The cluster versions that a node supports. [`carillon_core::version`] describes what a version
+//! The cluster versions that a node supports. [`carillon_types::version`] describes what a version
 //! defines.
 
-pub use carillon_core::version::ClusterVersion;
+pub use carillon_types::version::ClusterVersion;
 
 /// The versions that a node supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Validates a placement problem and sorts its lists, so that the result does not depend on their
 //! order.
 
-use carillon_core::ids::{NodeId, ShardId};
+use carillon_types::ids::{NodeId, ShardId};
 use thiserror::Error;
 
 use super::{

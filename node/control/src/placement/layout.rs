@@ -13,7 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use carillon_core::ids::{NodeId, ShardId};
+use carillon_types::ids::{NodeId, ShardId};
 
 use super::check::ValidProblem;
 use super::objective::{Amounts, Price, pressure, price, scale, signed};

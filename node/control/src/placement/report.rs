@@ -3,7 +3,7 @@
 //! The reasons depend only on the finished layout, not on the steps of the run. So equal layouts
 //! have equal reports.
 
-use carillon_core::ids::{NodeId, ShardId};
+use carillon_types::ids::{NodeId, ShardId};
 use thiserror::Error;
 
 use super::layout::{Layout, ShardAt};

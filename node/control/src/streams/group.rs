@@ -1,7 +1,7 @@
 //! Finds the **group** of a client: the nodes that are equally near to it. Also decides whether this node is
 //! **crowded** in that group, which means that it has clearly more streams than the others.
 
-use carillon_core::ids::NodeId;
+use carillon_types::ids::NodeId;
 
 use super::NodeReport;
 use crate::map::NODE_TEXT_BYTES_MAX;

@@ -14,7 +14,7 @@ use carillon_control::map::{
     SupportedVersions, UpdateClusterSettings, initial_map,
 };
 use carillon_control::placement::Zone;
-use carillon_core::{LogPosition, NodeId, ShardId, Slot, TimestampMs};
+use carillon_types::{LogPosition, NodeId, ShardId, Slot, TimestampMs};
 
 use crate::baseline::apply_meta;
 

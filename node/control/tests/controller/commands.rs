@@ -12,8 +12,8 @@ use carillon_control::map::{
     UpdateNode, WithActor,
 };
 use carillon_control::placement::Zone;
-use carillon_core::merge::MergeId;
-use carillon_core::{Epoch, LogPosition, NodeId, ReplicaId, SLOTS, ShardId, Slot, TimestampMs};
+use carillon_types::merge::MergeId;
+use carillon_types::{Epoch, LogPosition, NodeId, ReplicaId, SLOTS, ShardId, Slot, TimestampMs};
 use proptest::prelude::*;
 
 use crate::baseline::apply_meta;

@@ -5,7 +5,7 @@ use carillon_control::controller::{
 };
 use carillon_control::map::{MetaCommand, MetaState, MoveReason, NodeState, StartMove};
 use carillon_control::placement::Zone;
-use carillon_core::{NodeId, ShardId};
+use carillon_types::{NodeId, ShardId};
 
 use crate::baseline::apply_meta;
 use crate::controller::cases::{cluster, healthy, make_unreachable, set};

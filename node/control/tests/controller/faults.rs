@@ -9,7 +9,7 @@ use carillon_control::map::{
     SetPreferredLeaders, SplitReason, StartMerge, StartMove, StartSplit, UpdateClusterSettings,
 };
 use carillon_control::placement::Zone;
-use carillon_core::{NodeId, ShardId, Slot};
+use carillon_types::{NodeId, ShardId, Slot};
 
 use crate::controller::group::{Config, ReplicaKey};
 use crate::controller::placement_cases::rule;

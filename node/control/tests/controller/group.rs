@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use carillon_core::ReplicaId;
-use carillon_core::merge::{MergeId, MergeState};
-use carillon_core::{LogPosition, NodeId, Replica};
+use carillon_types::ReplicaId;
+use carillon_types::merge::{MergeId, MergeState};
+use carillon_types::{LogPosition, NodeId, Replica};
 
 use crate::controller::rng::Rng;
 

@@ -3,7 +3,7 @@
 use carillon_control::controller::{ClusterObservation, Step, plan};
 use carillon_control::map::{MetaState, NodeInfo};
 use carillon_control::placement::Zone;
-use carillon_core::NodeId;
+use carillon_types::NodeId;
 
 use crate::controller::cases::{create, healthy, make_unreachable, node};
 

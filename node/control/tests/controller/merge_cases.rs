@@ -8,8 +8,8 @@ use carillon_control::map::{
     MetaCommandError, MetaReply, MetaState, MetaStateUpdated, MoveReason, NodeState, PrepareMerge,
     StartMerge, StartMove, StartSplit, UpdateClusterSettings,
 };
-use carillon_core::merge::{MergeId, MergeState};
-use carillon_core::{NodeId, Replica, ShardId, Slot, TimestampMs};
+use carillon_types::merge::{MergeId, MergeState};
+use carillon_types::{NodeId, Replica, ShardId, Slot, TimestampMs};
 
 use crate::baseline::apply_meta;
 use crate::controller::cases::{AT, cluster, healthy, make_unreachable, set};

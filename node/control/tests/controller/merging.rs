@@ -3,8 +3,8 @@
 
 use carillon_control::controller::Step;
 use carillon_control::map::MergeStep;
-use carillon_core::merge::MergeId;
-use carillon_core::{NodeId, ReplicaId, ShardId};
+use carillon_types::merge::MergeId;
+use carillon_types::{NodeId, ReplicaId, ShardId};
 
 use crate::controller::group::Group;
 use crate::controller::invariants;

@@ -11,7 +11,7 @@ use carillon_control::map::{
     StartMove, UpdateClusterSettings,
 };
 use carillon_control::placement::Zone;
-use carillon_core::ids::{NodeId, ShardId, SlotRange, UserId};
+use carillon_types::ids::{NodeId, ShardId, SlotRange, UserId};
 
 use crate::baseline::apply_meta;
 use crate::controller::cases::{AT, cluster, create, healthy, make_unreachable, node, set};

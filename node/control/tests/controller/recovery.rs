@@ -6,7 +6,7 @@ use carillon_control::map::{
     Actor, ClusterEventKind, FinishRecovery, MetaCommand, MetaCommandError, MetaReply, MetaState,
     MetaStateUpdated, MoveReason, NodeState, RecoverShard, ShardDescriptor, StartMove, WithActor,
 };
-use carillon_core::{LogPosition, NodeId, Replica, ReplicaId, ShardId};
+use carillon_types::{LogPosition, NodeId, Replica, ReplicaId, ShardId};
 
 use crate::baseline::apply_meta;
 use crate::controller::cases::{AT, cluster, healthy, make_unreachable, set};

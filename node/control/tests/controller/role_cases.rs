@@ -7,8 +7,9 @@ use carillon_control::map::{
     PrepareMerge, Promote, PromotionMode, PublishFilters, RecordClaim, RecordRewind,
     SourceCheckpoint, SplitReason, Standby, StandbyStep, StartSplit, UpdateDemotion, UpdateStandby,
 };
-use carillon_core::records::{FiltersRecord, RoleEpoch, SourcePosition};
-use carillon_core::{NodeId, ShardId, Slot, SlotRange, TimestampMs};
+use carillon_types::filters::FiltersRecord;
+use carillon_types::standby::{RoleEpoch, SourcePosition};
+use carillon_types::{NodeId, ShardId, Slot, SlotRange, TimestampMs};
 
 use crate::baseline::apply_meta;
 use crate::controller::cases::{AT, cluster, healthy, make_unreachable, set};

@@ -4,7 +4,7 @@ use carillon_control::controller::{ClusterObservation, Step, plan};
 use carillon_control::map::{
     ClusterVersion, FinalizeUpgrade, MetaCommand, MetaState, NodeState, SupportedVersions,
 };
-use carillon_core::NodeId;
+use carillon_types::NodeId;
 
 use crate::controller::cases::{AT, cluster, healthy, make_unreachable};
 

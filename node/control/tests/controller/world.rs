@@ -16,8 +16,8 @@ use carillon_control::map::{
     MetaCommand, MetaReply, MetaState, NodeInfo, NodeJoined, UpdateClusterSettings, initial_map,
 };
 use carillon_control::placement::Zone;
-use carillon_core::merge::MergeId;
-use carillon_core::{NodeId, ReplicaId, ShardId, TimestampMs};
+use carillon_types::merge::MergeId;
+use carillon_types::{NodeId, ReplicaId, ShardId, TimestampMs};
 
 use crate::baseline::apply_meta;
 use crate::controller::group::{Group, ReplicaKey};

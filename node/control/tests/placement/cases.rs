@@ -8,7 +8,7 @@ use carillon_control::placement::{
     PlacementEligibility, PlacementError, Problem, REPLICATION_FACTOR_MAX, Shortfall,
     ShortfallReason, WEIGHT_MAX, Zone, solve,
 };
-use carillon_core::{NodeId, ShardId};
+use carillon_types::{NodeId, ShardId};
 
 use crate::placement::cluster::{
     assignment, equal, first_placement, node, replica_counts, shard, solved, with_eligibility,

@@ -6,7 +6,7 @@ use carillon_control::placement::{
     Assignment, Constraints, Node, Placement, PlacementEligibility, Problem, Shard, Solution, Zone,
     solve,
 };
-use carillon_core::{NodeId, ShardId};
+use carillon_types::{NodeId, ShardId};
 
 /// Creates an active node with weight 1 and unlimited capacity.
 pub fn node(id: u64, zone: u64) -> Node {

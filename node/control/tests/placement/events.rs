@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use carillon_control::placement::{
     Assignment, Constraints, Node, Placement, PlacementEligibility, Problem,
 };
-use carillon_core::{NodeId, ShardId};
+use carillon_types::{NodeId, ShardId};
 use proptest::prelude::*;
 
 use crate::placement::cluster::{

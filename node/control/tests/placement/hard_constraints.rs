@@ -7,7 +7,7 @@ use carillon_control::placement::{
     Assignment, Node, Placement, PlacementEligibility, Problem, Shard, Shortfall, ShortfallReason,
     Solution, Zone,
 };
-use carillon_core::{NodeId, ShardId};
+use carillon_types::{NodeId, ShardId};
 
 struct Check<'a> {
     problem: &'a Problem,

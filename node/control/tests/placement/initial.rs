@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use carillon_control::placement::{Assignment, PlacementEligibility, Problem};
-use carillon_core::NodeId;
+use carillon_types::NodeId;
 use proptest::prelude::*;
 
 use crate::placement::cluster::{

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use carillon_control::placement::{Assignment, Node, Problem, Shard};
-use carillon_core::NodeId;
+use carillon_types::NodeId;
 use proptest::prelude::*;
 
 use crate::placement::cluster::{node, shard, solved};

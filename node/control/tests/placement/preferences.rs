@@ -2,7 +2,7 @@
 //! lower replication factor removes.
 
 use carillon_control::placement::{Assignment, PlacementEligibility, Problem, Zone};
-use carillon_core::{NodeId, ShardId};
+use carillon_types::{NodeId, ShardId};
 
 use crate::placement::cluster::{assignment, equal, first_placement, solved, with_eligibility};
 use crate::placement::hard_constraints::check_hard;

@@ -4,7 +4,7 @@
 use carillon_control::placement::{
     Assignment, Constraints, Node, Placement, PlacementEligibility, Problem, Shard, Zone, solve,
 };
-use carillon_core::{NodeId, ShardId};
+use carillon_types::{NodeId, ShardId};
 use proptest::prelude::*;
 use proptest::sample::subsequence;
 

@@ -16,10 +16,10 @@ use carillon_control::map::{
     StandbyStep, StoreKind, UpdateDemotion, UpdateOwnership,
 };
 use carillon_control::placement::Zone;
-use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, TimestampMs};
-use carillon_core::merge::MergeId;
-use carillon_core::records::RoleEpoch;
-use carillon_core::tenants::Tenancy;
+use carillon_types::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, TimestampMs};
+use carillon_types::merge::MergeId;
+use carillon_types::standby::RoleEpoch;
+use carillon_types::tenants::Tenancy;
 
 use crate::stored_forms::fixture::Forms;
 use crate::stored_forms::roles::source_checkpoint;

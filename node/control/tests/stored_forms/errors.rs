@@ -4,8 +4,8 @@ use carillon_control::map::{
     ClusterSetting, ClusterSettingsError, ClusterVersion, MapError, MergeError, MergeStep,
     MetaCommandError, MoveId, MoveStep, NodeState, RoleError, SplitError,
 };
-use carillon_core::ids::{Epoch, NodeId, ReplicaId, ShardId, Slot, SlotRange};
-use carillon_core::merge::MergeId;
+use carillon_types::ids::{Epoch, NodeId, ReplicaId, ShardId, Slot, SlotRange};
+use carillon_types::merge::MergeId;
 
 use crate::stored_forms::fixture::Forms;
 

@@ -3,7 +3,7 @@
 use carillon_control::map::{
     Contest, FoundCheckpoint, Marker, Ownership, OwnershipChange, ReservedCheckpoint,
 };
-use carillon_core::ids::TimestampMs;
+use carillon_types::ids::TimestampMs;
 
 use crate::stored_forms::fixture::Forms;
 

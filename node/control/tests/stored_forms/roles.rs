@@ -4,8 +4,8 @@ use carillon_control::map::{
     Demotion, DemotionStep, FoundClaim, Promotion, PromotionMode, RoleError, SourceCheckpoint,
     SourceLink, Standby, StandbyStep,
 };
-use carillon_core::ids::{ShardId, Slot, SlotRange, TimestampMs};
-use carillon_core::records::{RoleEpoch, SourcePosition};
+use carillon_types::ids::{ShardId, Slot, SlotRange, TimestampMs};
+use carillon_types::standby::{RoleEpoch, SourcePosition};
 
 use crate::stored_forms::fixture::Forms;
 

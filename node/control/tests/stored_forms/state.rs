@@ -9,14 +9,15 @@ use carillon_control::map::{
 };
 use carillon_control::placement::Zone;
 use carillon_control::streams::{NodeReport, Readiness};
-use carillon_core::ids::{
+use carillon_types::filters::FiltersRecord;
+use carillon_types::ids::{
     ConversationId, Epoch, NodeId, Replica, ReplicaId, ShardId, Slot, SlotRange, TimestampMs,
     UserId,
 };
-use carillon_core::ledger::{LedgerChange, LedgerEntry};
-use carillon_core::merge::MergeId;
-use carillon_core::records::{FiltersRecord, RoleEpoch};
-use carillon_core::tenants::Tenancy;
+use carillon_types::ledger::{LedgerChange, LedgerEntry};
+use carillon_types::merge::MergeId;
+use carillon_types::standby::RoleEpoch;
+use carillon_types::tenants::Tenancy;
 
 use crate::stored_forms::commands::POSITION;
 use crate::stored_forms::fixture::Forms;

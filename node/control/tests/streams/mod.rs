@@ -8,7 +8,7 @@ use carillon_control::placement::Zone;
 use carillon_control::streams::{
     ATTEMPTS_MAX, Client, NodeReport, Proximity, Readiness, Scheduler,
 };
-use carillon_core::ids::{NodeId, TimestampMs};
+use carillon_types::ids::{NodeId, TimestampMs};
 
 use self::world::{Device, PROMISED_S, Route, World, client, is_even};
 

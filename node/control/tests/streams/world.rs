@@ -4,7 +4,7 @@
 use carillon_control::map::Canary;
 use carillon_control::placement::Zone;
 use carillon_control::streams::{Client, NodeReport, Proximity, Readiness, Scheduler};
-use carillon_core::ids::{NodeId, UserId};
+use carillon_types::ids::{NodeId, UserId};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 

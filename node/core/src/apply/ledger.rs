@@ -7,7 +7,7 @@ use super::{Apply, ApplyContext};
 use crate::command::FinishLedgerEntry;
 use crate::error::CommandError;
 use crate::ids::UserId;
-use crate::keys::UserKeys;
+use crate::keys::{SlotKeys, UserKeys};
 use crate::ledger::{LedgerChange, LedgerEntry};
 use crate::read::ledger_position;
 use crate::records::LedgerPosition;
@@ -32,12 +32,12 @@ pub(super) fn record(
 pub(super) fn store(view: &mut impl View, cx: &mut ApplyContext<'_>, entry: &LedgerEntry) {
     let key = UserKeys::new(&entry.user).ledger_position();
     cx.save(view, &key, &LedgerPosition { at: entry.at });
-    cx.set_job(view, &entry.job_key());
+    cx.set_job(view, &SlotKeys::ledger_job(entry));
 }
 
 impl Apply for FinishLedgerEntry {
     fn apply(self, view: &mut impl View, _: &mut ApplyContext<'_>) -> Result<(), CommandError> {
-        view.delete(&self.entry.job_key());
+        view.delete(&SlotKeys::ledger_job(&self.entry));
         Ok(())
     }
 }

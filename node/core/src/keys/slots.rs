@@ -249,11 +249,11 @@ impl ParsePart for Timer {
     }
 }
 
-impl LedgerEntry {
-    /// The key of the job that uploads this entry.
-    pub fn job_key(&self) -> Key<()> {
-        let (priority, at) = (Priority::Ledger, self.at);
-        SlotKeys(self.slot()).job(Due { priority, at }, &Job::Ledger(Box::new(self.clone())))
+impl SlotKeys {
+    /// The key of the job that uploads an entry of the ledger.
+    pub fn ledger_job(entry: &LedgerEntry) -> Key<()> {
+        let (priority, at) = (Priority::Ledger, entry.at);
+        SlotKeys(entry.slot()).job(Due { priority, at }, &Job::Ledger(Box::new(entry.clone())))
     }
 }
 

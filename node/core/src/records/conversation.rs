@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode};
+use carillon_types::configured::ConversationKind;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::annotations::Revision;
@@ -15,31 +16,6 @@ use crate::ids::{
 use crate::settings::{
     GroupPermission, GroupRules, GroupSize, HistoryVisibility, JoinRule, Profile, Retention, Role,
 };
-
-/// The kind of a conversation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
-pub enum ConversationKind {
-    /// Two users, or a user's notes to themselves. Created by the first message.
-    Direct = 1,
-    /// Up to [`crate::apply::MEMBERS_MAX`] members.
-    Group = 2,
-    /// A group that most members only read. As in any group, the rules define who may write.
-    Channel = 3,
-    /// Any user can enter and leave without being a member ([`ConversationHead::find_member`]). The
-    /// members moderate it.
-    Room = 4,
-    /// A group whose members handle support conversations.
-    SupportTeam = 5,
-    /// A customer's conversation with a support team ([`crate::support`]).
-    Support = 6,
-    /// Messages from the application backend to many users. It has no members, and its recipients
-    /// can read it.
-    Broadcast = 7,
-    /// The posts of a user, whose followers are the other members ([`crate::feeds`]).
-    Posts = 8,
-    /// The replies to a message of another conversation ([`crate::threads`]).
-    Thread = 9,
-}
 
 /// The description of a conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]

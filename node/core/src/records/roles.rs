@@ -4,14 +4,8 @@
 
 use carillon_codec::{Decode, Encode};
 
-use super::ShardClock;
-use crate::ids::{ShardId, SlotRange};
+use super::{RoleEpoch, ShardClock, SourcePosition};
 use crate::merge::MergeState;
-
-/// Orders the steps of standbys, promotions and demotions. The meta group assigns it. A shard
-/// ignores a command with an older epoch than the last one, so a late command does no harm.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Decode, Encode)]
-pub struct RoleEpoch(pub u64);
 
 /// The role of a shard. Only a primary shard accepts writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
@@ -34,17 +28,6 @@ pub struct RoleRecord {
     pub epoch: RoleEpoch,
     /// The role.
     pub role: ShardRole,
-}
-
-/// The position of a shard of the source in its own log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
-pub struct SourcePosition {
-    /// The shard's id in the source.
-    pub shard: ShardId,
-    /// Its slots.
-    pub slots: SlotRange,
-    /// The index of its last applied entry.
-    pub index: u64,
 }
 
 /// A shard of the source, as far as the standby has replayed it. Stored in its first slot. One shard

@@ -14,7 +14,7 @@ const HEAD: &str = "\
 # The binary forms of the values that nodes store and send to each other, in hexadecimal.
 #
 # No line may change since 0.4.0. A changed value needs a new variant with a new tag, which nodes
-# write only in a new cluster version: see node/core/src/version.rs. Add the lines of new values with:
+# write only in a new cluster version: see node/types/src/version.rs. Add the lines of new values with:
 #   CARILLON_WRITE_FORMS=1 make test-all TESTS=binary_form
 
 ";

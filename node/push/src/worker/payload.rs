@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use carillon_clock::time_zones::is_quiet;
+use carillon_api::quiet_hours::is_quiet;
 use carillon_core::notifications::{CustomContent, Subject};
 use carillon_core::user_settings::UserSettings;
 use carillon_core::{TimestampMs, UserId};

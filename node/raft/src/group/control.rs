@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use carillon_core::ids::{LogPosition, NodeId, ShardId};
+use carillon_types::ids::{LogPosition, NodeId, ShardId};
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};

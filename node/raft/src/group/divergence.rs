@@ -57,8 +57,8 @@ mod tests {
     use std::time::Duration;
 
     use bytes::Bytes;
-    use carillon_core::ids::{LogPosition, NodeId, ReplicaId, ShardId};
     use carillon_log::{GroupId, LogEngine, LogOptions};
+    use carillon_types::ids::{LogPosition, NodeId, ReplicaId, ShardId};
     use futures_util::future::BoxFuture;
     use openraft::EntryPayload;
 

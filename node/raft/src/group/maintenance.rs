@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use carillon_core::ids::{LogPosition, ShardId};
+use carillon_types::ids::{LogPosition, ShardId};
 use openraft::type_config::alias::SnapshotOf;
 
 use super::{Group, GroupError, stopped};

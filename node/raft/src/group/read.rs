@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_core::ids::NodeId;
+use carillon_types::ids::NodeId;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{LinearizerOption, ReadPolicy};
 use parking_lot::Mutex;

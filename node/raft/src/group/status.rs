@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use carillon_core::ids::LogPosition;
+use carillon_types::ids::LogPosition;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant, ServerState};
 

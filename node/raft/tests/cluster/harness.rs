@@ -9,15 +9,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use carillon_core::apply::Effects;
-use carillon_core::ids::{LogPosition, NodeId, ReplicaId, ShardId};
-use carillon_core::reply::Reply;
 use carillon_log::{GroupId, LogEngine, LogOptions};
 use carillon_raft::{
     CommittedEntry, FailedEntry, FlushJob, Group, GroupError, GroupOptions, GroupRegistry,
-    LINK_BUFFER_BYTES_DEFAULT, LinkEpoch, Links, LogRecord, Machine, OutgoingSnapshot,
+    LINK_BUFFER_BYTES_DEFAULT, LinkEpoch, Links, LogRecord, Machine, OutgoingSnapshot, Output,
     ProposalOutcome, RaftReplica, SnapshotContent, SnapshotSender, run_link,
 };
+use carillon_types::ids::{LogPosition, NodeId, ReplicaId, ShardId};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -53,7 +51,7 @@ impl Machine for ListMachine {
         &mut self,
         entries: &[CommittedEntry],
         applied: Bytes,
-    ) -> Result<Vec<Vec<Effects>>, FailedEntry> {
+    ) -> Result<Vec<Output>, FailedEntry> {
         let mut state = self.0.present.lock();
         state.applied = Some(applied);
         for entry in entries {
@@ -61,12 +59,7 @@ impl Machine for ListMachine {
                 state.payloads.push((entry.index, payload.clone()));
             }
         }
-        let done = |_| {
-            vec![Effects {
-                reply: Reply::Done,
-                side_effect: None,
-            }]
-        };
+        let done = |_| Output::new(true);
         Ok(entries.iter().map(done).collect())
     }
 
@@ -469,8 +462,8 @@ impl Cluster {
         loop {
             let leader = self.leader().await;
             match propose(self.nodes[leader].group(), payload.clone()).await {
-                ProposalOutcome::Applied(effects) => {
-                    assert_eq!(effects.len(), 1);
+                ProposalOutcome::Applied(output) => {
+                    assert!(output.into_value::<bool>());
                     return;
                 }
                 outcome => assert!(

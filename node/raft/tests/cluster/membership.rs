@@ -1,7 +1,7 @@
 //! Changes of the members, and recovery after a lost quorum.
 
-use carillon_core::ids::{LogPosition, NodeId, ReplicaId};
 use carillon_raft::{MembershipChange, MembershipError, ProposalOutcome, RaftReplica, Retention};
+use carillon_types::ids::{LogPosition, NodeId, ReplicaId};
 
 use crate::cluster::harness::{Cluster, fast, until};
 use crate::cluster::{config, payload, payloads};

@@ -9,10 +9,10 @@ mod snapshots;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use carillon_core::ids::{LogPosition, NodeId};
 use carillon_raft::{
     ENTRY_BYTES_MAX, Group, ProposalOutcome, RaftReplica, ReadError, Role, TransferError,
 };
+use carillon_types::ids::{LogPosition, NodeId};
 use harness::{Cluster, PATIENCE, fast, propose};
 
 fn payload(number: usize) -> Bytes {

@@ -17,7 +17,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_control::map::VersionedRequest;
 use carillon_core::command::{SendMessage, TypedCommand as _};
 use carillon_core::idempotency::Step;
 use carillon_core::ids::{ShardId, Slot};
@@ -33,6 +32,7 @@ use crate::operation::{
     Response, Route,
 };
 use crate::router::breaker::{Breaker, LaneShare};
+use crate::versioned::VersionedRequest;
 
 /// Delay before a lane without a known leader asks the next replica.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(25);

@@ -543,6 +543,7 @@ impl Node {
         let options = carillon_raft::GroupOptions {
             // Each node acts on its own copy of the meta state.
             has_lazy_followers: shard != META_SHARD,
+            is_awaited: carillon_core::command::is_exclusive_batch,
             skipped: self.skipped_in(shard),
             ..self.config.raft.group_options()
         };

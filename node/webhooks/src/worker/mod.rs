@@ -25,8 +25,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use carillon_api::quiet_hours::is_quiet;
 use carillon_clock::now;
-use carillon_clock::time_zones::is_quiet;
 use carillon_config::{WebhookEventKind, WebhooksConfig};
 use carillon_core::command::{AdvanceWebhooks, ChangeDeadLetter, TypedCommand};
 use carillon_core::read::{MissedMessage, MissedMessagesPage, is_blocked};

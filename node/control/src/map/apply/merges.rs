@@ -3,8 +3,8 @@
 //! A merge passes the steps `Colocating`, `Preparing` and `Committing`. Until the last one it can be
 //! cancelled; a prepared shard then passes `RollingBack`.
 
-use carillon_core::ids::{ShardId, SlotRange, TimestampMs};
-use carillon_core::merge::MergeId;
+use carillon_types::ids::{ShardId, SlotRange, TimestampMs};
+use carillon_types::merge::MergeId;
 
 use super::roles::{Boundary, check_boundary_change};
 use crate::map::ShardDescriptor;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use carillon_core::ids::{NodeId, Replica, ReplicaId, ShardId};
+use carillon_types::ids::{NodeId, Replica, ReplicaId, ShardId};
 
 use crate::map::ShardDescriptor;
 use crate::map::command::{

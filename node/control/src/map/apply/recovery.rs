@@ -4,7 +4,7 @@
 //! on the survivor's node, which takes over its data. Writes that only the lost replicas had are gone, so the
 //! cluster records a **rewind** of its history.
 
-use carillon_core::ids::{NodeId, Replica, ReplicaId, ShardId, Slot, TimestampMs};
+use carillon_types::ids::{NodeId, Replica, ReplicaId, ShardId, Slot, TimestampMs};
 
 use crate::map::ShardDescriptor;
 use crate::map::command::{FinishRecovery, RecordRewind, RecoverShard};

@@ -1,6 +1,6 @@
 //! Applies the commands that add, update and remove nodes, and that change their states.
 
-use carillon_core::ids::{NodeId, TimestampMs};
+use carillon_types::ids::{NodeId, TimestampMs};
 
 use crate::map::NodeInfo;
 use crate::map::command::{JoinNode, RecordReachability, RemoveNode, SetNodeState, UpdateNode};

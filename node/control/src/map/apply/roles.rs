@@ -1,7 +1,7 @@
 //! Commands about standbys, promotions and demotions.
 
-use carillon_core::ids::{Slot, TimestampMs};
-use carillon_core::records::RoleEpoch;
+use carillon_types::ids::{Slot, TimestampMs};
+use carillon_types::standby::RoleEpoch;
 
 use crate::map::command::{
     CancelDemotion, Demote, FoundClaim, Promote, RecordClaim, RestoredFrom, UpdateDemotion,

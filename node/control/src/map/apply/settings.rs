@@ -4,7 +4,7 @@
 //! A **manager**, such as the Kubernetes operator, declares some settings and rules. Other callers cannot
 //! change these without `forced`.
 
-use carillon_core::ids::TimestampMs;
+use carillon_types::ids::TimestampMs;
 
 use super::registry::check_text;
 use crate::map::SHARDS_MAX;

@@ -3,7 +3,7 @@
 //! `start` assigns the ids of the new shard and of its replicas, which are on the nodes of the old shard.
 //! `finish` adds the new shard to the map, with the slots from the split's slot on.
 
-use carillon_core::ids::{Replica, ReplicaId, ShardId};
+use carillon_types::ids::{Replica, ReplicaId, ShardId};
 
 use super::recovery;
 use super::roles::{Boundary, check_boundary_change};

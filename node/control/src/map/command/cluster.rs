@@ -1,8 +1,8 @@
 //! The commands about the cluster as a whole.
 
 use carillon_codec::{Decode, Encode, Record};
-use carillon_core::ids::{NodeId, TimestampMs};
-use carillon_core::tenants::Tenancy;
+use carillon_types::ids::{NodeId, TimestampMs};
+use carillon_types::tenants::Tenancy;
 
 use crate::map::ledger::SourceLedger;
 use crate::map::registry::JoinToken;

@@ -1,7 +1,7 @@
 //! The commands about nodes.
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::{NodeId, TimestampMs};
+use carillon_types::ids::{NodeId, TimestampMs};
 
 use crate::map::NodeInfo;
 use crate::map::registry::{JoinToken, NodeState};

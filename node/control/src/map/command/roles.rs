@@ -1,8 +1,8 @@
 //! The commands about standbys, promotions and demotions.
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::TimestampMs;
-use carillon_core::records::RoleEpoch;
+use carillon_types::ids::TimestampMs;
+use carillon_types::standby::RoleEpoch;
 
 use crate::map::roles::{DemotionStep, PromotionMode, SourceCheckpoint, StandbyStep};
 

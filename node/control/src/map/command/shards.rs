@@ -1,8 +1,8 @@
 //! The commands about shards: moves of their replicas, splits, merges and recoveries.
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, TimestampMs};
-use carillon_core::merge::MergeId;
+use carillon_types::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, TimestampMs};
+use carillon_types::merge::MergeId;
 
 use crate::map::merges::MergeReason;
 use crate::map::moves::{MoveId, MoveReason};

@@ -4,7 +4,7 @@
 
 use carillon_control::controller::{drain_status, drain_violations, plan};
 use carillon_control::map::{DrainPurpose, NodeState, ShardDescriptor};
-use carillon_core::NodeId;
+use carillon_types::NodeId;
 
 use crate::controller::group::ReplicaKey;
 use crate::controller::world::World;

@@ -1,7 +1,7 @@
 //! No replica is deleted while its group needs it. Learners that were added after their move was
 //! cancelled are not needed: they never vote, and the controller removes them.
 
-use carillon_core::ShardId;
+use carillon_types::ShardId;
 
 use crate::controller::group::ReplicaKey;
 use crate::controller::world::World;

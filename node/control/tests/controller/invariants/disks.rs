@@ -1,7 +1,7 @@
 //! A new replica fits on the disk of its node, unless an operator requested the move.
 
 use carillon_control::map::MoveReason;
-use carillon_core::ShardId;
+use carillon_types::ShardId;
 
 use crate::controller::world::{Host, World};
 

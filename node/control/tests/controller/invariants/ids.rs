@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use carillon_core::ReplicaId;
+use carillon_types::ReplicaId;
 
 use crate::controller::world::World;
 

@@ -1,8 +1,8 @@
 //! No merge is committed before every node has persisted the prepared shard. Every prepared shard
 //! belongs to a running merge.
 
-use carillon_core::ShardId;
-use carillon_core::merge::MergeId;
+use carillon_types::ShardId;
+use carillon_types::merge::MergeId;
 
 use crate::controller::group::ReplicaKey;
 use crate::controller::world::World;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use carillon_control::map::{
     ClusterEventKind, EVENTS_MAX, MERGES_MAX, MergeStep, MetaState, NodeState, SPLITS_MAX,
 };
-use carillon_core::{NodeId, Replica, SLOTS, ShardId};
+use carillon_types::{NodeId, Replica, SLOTS, ShardId};
 
 pub fn check_invariants(state: &MetaState) {
     if !state.exists() {

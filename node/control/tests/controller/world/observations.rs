@@ -7,7 +7,7 @@ use carillon_control::controller::{
     ShardObservation,
 };
 use carillon_control::map::SupportedVersions;
-use carillon_core::{NodeId, Replica, SLOTS, ShardId};
+use carillon_types::{NodeId, Replica, SLOTS, ShardId};
 
 use super::{ALL_BYTES, Host, REPLACEMENT_AFTER_TICKS, World};
 use crate::controller::group::{Group, ReplicaKey};

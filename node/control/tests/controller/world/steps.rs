@@ -2,7 +2,7 @@
 
 use carillon_control::controller::Step;
 use carillon_control::map::META_SHARD;
-use carillon_core::{NodeId, ReplicaId, ShardId};
+use carillon_types::{NodeId, ReplicaId, ShardId};
 
 use super::{World, meta_member};
 use crate::controller::group::{Group, ReplicaKey};

@@ -1,5 +1,7 @@
 //! Tests which contents are accepted, as the generated encoder writes them, and which are rejected.
 
+#![expect(clippy::too_many_lines, reason = "a scenario reads from top to bottom")]
+
 use carillon_proto::v1::attachment::Kind;
 use carillon_proto::v1::text_style::Style;
 

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
-use carillon_core::slots::SLOTS;
+use carillon_types::slots::SLOTS;
 use serde_json::json;
 
 use crate::arguments::Output;

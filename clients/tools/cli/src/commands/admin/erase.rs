@@ -2,8 +2,8 @@
 
 use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
-use carillon_core::slots::SLOTS;
 use carillon_proto::json::to_value;
+use carillon_types::slots::SLOTS;
 use clap::Args;
 
 use crate::arguments::Output;

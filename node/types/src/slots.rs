@@ -15,9 +15,9 @@ pub const SLOTS: u16 = 4096;
 /// their team.
 pub(crate) const SUPPORT_PREFIX: &str = "support:";
 /// The prefix of the conversations with posts. [`Slot::of`] puts them into the slot of their author.
-pub(crate) const POSTS_PREFIX: &str = "posts:";
+pub const POSTS_PREFIX: &str = "posts:";
 /// The prefix of thread ids. [`Slot::of`] puts a thread into the slot of its parent.
-pub(crate) const THREAD_PREFIX: &str = "thread:";
+pub const THREAD_PREFIX: &str = "thread:";
 /// Separates the two ids in a conversation id. No other id contains it.
 pub(crate) const PAIR_SEPARATOR: u8 = b',';
 

@@ -1,6 +1,6 @@
 //! The entries of the ledger: the changes of accounts that a restore must not undo (decision 0144).
 //!
-//! The command that makes such a change also stores its entry, as a [job](crate::jobs). The shard's
+//! The command that makes such a change also stores its entry, as a job. The shard's
 //! leader uploads the entry later, so an outage of the store delays no ban.
 //!
 //! Invariants: the times of a user's entries grow, also if a clock goes back; the state has the time
@@ -11,7 +11,6 @@ use std::fmt;
 use carillon_codec::{Decode, Encode};
 
 use crate::ids::{Slot, TimestampMs, UserId};
-use crate::users::AccountChange;
 
 /// A change of an account. It has ids and times, and no text.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Decode, Encode)]
@@ -24,7 +23,7 @@ pub struct LedgerEntry {
     pub change: LedgerChange,
 }
 
-/// What has happened to an account. See [`AccountChange`].
+/// What has happened to an account.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Decode, Encode)]
 pub enum LedgerChange {
     /// A ban was lifted, or a deletion was undone.
@@ -57,19 +56,6 @@ impl LedgerEntry {
     /// The slot of the user.
     pub fn slot(&self) -> Slot {
         self.user.slot()
-    }
-}
-
-impl From<&AccountChange> for LedgerChange {
-    fn from(change: &AccountChange) -> Self {
-        match *change {
-            AccountChange::Reactivate => Self::Reactivate,
-            AccountChange::Ban { until, reason: _ } => Self::Ban { until },
-            AccountChange::Delete => Self::Delete,
-            AccountChange::SignOut => Self::SignOut,
-            AccountChange::Erase => Self::Erase,
-            AccountChange::RevokeTokens { issued_before } => Self::RevokeTokens { issued_before },
-        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The record of the cluster's filters.
 
 use bytes::Bytes;
-use carillon_codec::{Decode, Encode};
+use carillon_codec::{Decode, Encode, Record};
 
 use crate::ids::Slot;
 
@@ -22,4 +22,8 @@ impl FiltersRecord {
     pub fn slot(&self) -> Slot {
         FILTERS_SLOT
     }
+}
+
+impl Record for FiltersRecord {
+    const NAME: &'static str = "filters";
 }

@@ -9,7 +9,7 @@
 //!
 //! To begin the next version: add the constant `V3`, set [`ClusterVersion::MAX`] to it, and add its
 //! release to [`ClusterVersion::release`]. Then list its new commands under `since
-//! ClusterVersion::V3` in the table of [`crate::command`]. The table of queries in
+//! ClusterVersion::V3` in the table of `carillon_core::command`. The table of queries in
 //! `carillon-routing` has the same blocks. An existing command gets new behaviour under
 //! `if cx.cluster_version() >= ClusterVersion::V3`.
 

@@ -35,7 +35,8 @@ pub const NAME_BYTES_MAX: usize = 256;
 pub const MESSAGE_ID_EPOCH_MS: i64 = 1_735_689_600_000;
 
 const DIRECT_PREFIX: &str = "direct:";
-pub(crate) const BROADCAST_PREFIX: &str = "broadcast:";
+/// The beginning of the id of a broadcast.
+pub const BROADCAST_PREFIX: &str = "broadcast:";
 /// The tag that all users have.
 const EVERYONE: &str = "everyone";
 
@@ -200,7 +201,7 @@ macro_rules! text_id {
 
             /// Creates an id from stored bytes. They were parsed before they were stored, so this
             /// checks only the type's own invariants: ASCII and length.
-            pub(crate) fn from_stored(id: Bytes) -> Option<Self> {
+            pub fn from_stored(id: Bytes) -> Option<Self> {
                 let fits = !id.is_empty() && id.len() <= $max && id.is_ascii();
                 fits.then_some($name(id))
             }

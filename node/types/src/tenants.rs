@@ -34,7 +34,7 @@ impl Tenancy {
     }
 
     /// The tenancy in two bits, for the header of a batch.
-    pub(crate) fn bits(self) -> u8 {
+    pub fn bits(self) -> u8 {
         let index = SEPARATORS
             .iter()
             .position(|one| Some(*one) == self.separator);
@@ -42,7 +42,7 @@ impl Tenancy {
     }
 
     /// The reverse of [`Tenancy::bits`]. It ignores the higher bits.
-    pub(crate) fn from_bits(bits: u8) -> Tenancy {
+    pub fn from_bits(bits: u8) -> Tenancy {
         let index = usize::from(bits & 0b11).checked_sub(1);
         let separator = index.map(|index| SEPARATORS[index]);
         Tenancy { separator }
