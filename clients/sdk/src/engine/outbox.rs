@@ -15,8 +15,7 @@ use rand::Rng;
 
 use super::io::Effect;
 use super::time::Retry;
-use super::timelines::check_seq;
-use super::window::Scroll;
+use super::window::{Scroll, check_seq};
 use super::{Engine, Purpose, ViewId, change, ids};
 use crate::error::{Error, Result};
 use crate::files::Copied;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use carillon_proto::v1;
 
 use super::Engine;
-use super::timelines::check_seq;
+use super::window::check_seq;
 use crate::error::Result;
 use crate::store::Stored;
 

@@ -14,7 +14,7 @@ use super::outbox::Pending;
 use super::partials::Partials;
 use super::render::{self, Expiry};
 use super::time::Retry;
-use super::window::{History, Page, Scroll, Window};
+use super::window::{History, Page, Scroll, Window, check_seq};
 use super::{Engine, PAGE_SIZE, Purpose, ViewId, change, ids};
 use crate::error::{Error, Result};
 use crate::model::{ChatEvent, Delivery, Status, TimelineItem, TimelineState, User};
@@ -99,15 +99,6 @@ impl OpenConversation {
         is_moving
             .then_some(0)
             .or(ranges.map(|range| range.from.min(range.to)).min())
-    }
-}
-
-pub(super) fn check_seq(seq: u64) -> Result<()> {
-    match seq {
-        1..=Span::SEQ_MAX => Ok(()),
-        _ => Err(Error::invalid(format!(
-            "the position {seq} is invalid; give the seq of a message"
-        ))),
     }
 }
 

@@ -8,8 +8,18 @@
 //! messages. So a window never shows both sides of a gap.
 
 use super::PAGE_SIZE;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::store::{Order, Span, Store};
+
+/// Rejects a position that no message can have.
+pub(super) fn check_seq(seq: u64) -> Result<()> {
+    match seq {
+        1..=Span::SEQ_MAX => Ok(()),
+        _ => Err(Error::invalid(format!(
+            "the position {seq} is invalid; give the seq of a message"
+        ))),
+    }
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scroll {
