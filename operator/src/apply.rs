@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::build::FIELD_MANAGER;
 use crate::build::kinds::{Kind, Object, WATCHED};
-use crate::known::ObjectVersions;
+use crate::object_versions::ObjectVersions;
 use crate::ownership::{self, ForeignOwner, OwnerChange, Ownership};
 use crate::watches;
 

@@ -8,7 +8,7 @@
 //!
 //! Architecture invariants:
 //! * The plan, [`rotation`], [`ca`], [`build`], [`observe`], [`ownership`], [`resolve`], [`status`],
-//!   [`scaling`], [`known`] and [`queue`] are pure: they use no client.
+//!   [`scaling`], [`object_versions`] and [`queue`] are pure: they use no client.
 //! * The operator changes and uses only objects that belong to the ImCluster.
 //! * No essential state is in memory only. After a restart, the operator continues from what it
 //!   observes.
@@ -22,14 +22,15 @@ pub mod build;
 pub mod ca;
 pub mod caches;
 pub mod cluster;
+mod cluster_role;
 mod conditions;
 pub mod controller;
 pub mod discovery;
 pub mod events;
 mod http_server;
-pub mod known;
 pub mod lease;
 pub mod maintenance;
+pub mod object_versions;
 pub mod observe;
 pub mod ownership;
 pub mod placement;
@@ -40,7 +41,6 @@ pub mod process;
 pub mod queue;
 pub mod reconcile;
 pub mod resolve;
-mod roles;
 pub mod rotation;
 pub mod scaling;
 pub mod secrets;

@@ -10,12 +10,12 @@
 //! hash of the applied objects, the certificates, and whether an object was changed or deleted externally.
 
 mod certificates;
-mod claims;
 mod owners;
 mod preflight;
 mod shards;
-mod shared;
+mod shared_objects;
 mod steps;
+mod volume_claims;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
@@ -44,9 +44,9 @@ use crate::build::{Context, FIELD_MANAGER, console};
 use crate::cluster::{Admin, AdminError, ClusterReport, Connect, MemberAddresses};
 use crate::discovery::Discovery;
 use crate::events::Events;
-use crate::known::ObjectVersions;
 use crate::lease::Leadership;
 use crate::maintenance::Rollouts;
+use crate::object_versions::ObjectVersions;
 use crate::observe::{self, Kubernetes, Objects};
 use crate::placement;
 use crate::problems::Diagnosis;

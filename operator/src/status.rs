@@ -30,11 +30,11 @@ use self::hibernation::Hibernation;
 pub use self::placement::{INVALID_PLACEMENT, placement_mistake};
 use crate::build::{CLIENT_PORT, CLUSTER_LABEL, names};
 use crate::cluster::ClusterReport;
+use crate::cluster_role;
 use crate::conditions::{ConditionState, condition_state, with_times};
 use crate::observe::Kubernetes;
 use crate::problems::{self, Diagnosis};
 use crate::resolve::Target;
-use crate::roles;
 
 /// The reasons of `Ready` that end only when a user acts.
 const STALLING: &[&str] = &[
@@ -97,7 +97,7 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
     let warm_volume_bytes = warm.filter_map(|claim| claim.capacity_bytes).min();
     let (version, image) = release::oldest(facts, &members).unzip();
     let (problems, problems_time) = problems::for_status(facts.diagnosis, before, &facts.now);
-    let (role, standby) = roles::for_status(facts.cluster, before, &facts.now);
+    let (role, standby) = cluster_role::for_status(facts.cluster, before, &facts.now);
     let client_host = names::host(&names::client_service(facts.name), facts.namespace);
 
     ImClusterStatus {
@@ -394,7 +394,7 @@ fn ready(facts: &Facts<'_>) -> ConditionState {
 
 /// Returns the reason and the message for a standby, a demoted or a replaced cluster.
 fn read_only(facts: &Facts<'_>) -> Option<(&'static str, &'static str)> {
-    roles::read_only(&facts.observed.cluster.as_ref().ok()?.role)
+    cluster_role::read_only(&facts.observed.cluster.as_ref().ok()?.role)
 }
 
 /// Priority of a blocker in the status; the lowest number is shown.

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::build::kinds::Kind;
 use crate::build::{CLUSTER_LABEL, SPEC_ANNOTATION, SPEC_KEYS_ANNOTATION};
-use crate::known::ObjectVersions;
+use crate::object_versions::ObjectVersions;
 use crate::queue::{Key, key};
 use crate::telemetry::Telemetry;
 

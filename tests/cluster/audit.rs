@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_auth::keys::Scope;
+use carillon_auth::api_keys::Scope;
 use carillon_client::{AdminClient, BackendClient, Client, ConversationId, Range, text};
 use carillon_proto::admin::{AuditRecord, EraseUserRequest, ListAuditRecordsRequest};
 use carillon_proto::v1;

@@ -8,10 +8,10 @@ use anyhow::{Context as _, Result, ensure};
 use axum::routing::{get, post};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use carillon_auth::api_keys::{Scope, make};
 use carillon_auth::console::{
     ConsoleRole, ConsoleSession, Login, SESSION_PURPOSE, SessionKeys, token_digest,
 };
-use carillon_auth::keys::{Scope, make};
 use carillon_client::admin_proto::CreateConsoleLinkRequest;
 use carillon_client::{AdminClient, Api, Client, text};
 use carillon_proto::json::CONTRACT;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_auth::keys::{Restrictions, Scope, make};
+use carillon_auth::api_keys::{Restrictions, Scope, make};
 use carillon_client::{AdminClient, Api, BackendClient, Client, ClientError, Range, text};
 use carillon_proto::admin::{ListAuditRecordsRequest, ProblemKind};
 use carillon_proto::v1;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_auth::keys::Scope;
+use carillon_auth::api_keys::Scope;
 use carillon_client::{
     AdminClient, Api, BackendClient, Client, ClientError, ConversationId, Credentials, Event,
     Range, admin_proto, text,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use carillon_auth::keys::{Scope, make};
+use carillon_auth::api_keys::{Scope, make};
 use carillon_client::{AdminClient, BackendClient, Client, ClientError, Credentials};
 use carillon_proto::codec::BytesCodec;
 use carillon_proto::json::from_value;

@@ -29,8 +29,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use crate::AdminService;
+use crate::cluster_role::check_primary;
 use crate::errors::check_cluster_exists;
-use crate::roles::check_primary;
 use crate::tiers::COUNT_TIMEOUT;
 
 /// Maximum length of a backup's name, in bytes.

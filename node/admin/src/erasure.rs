@@ -42,8 +42,8 @@ use tonic::{Code, Status};
 
 use crate::AdminService;
 use crate::backups::Answers;
+use crate::cluster_role::check_primary;
 use crate::errors::check_cluster_exists;
-use crate::roles::check_primary;
 
 /// Maximum number of users of one call. The audit log names no more targets.
 pub(super) const ERASED_USERS_MAX: usize = 100;

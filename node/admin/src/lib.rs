@@ -8,6 +8,7 @@ mod audit;
 mod backup_status;
 mod backups;
 mod canary;
+mod cluster_role;
 mod convert;
 mod erasure;
 mod errors;
@@ -21,7 +22,6 @@ mod placement;
 mod problems;
 mod quorum;
 mod recovery;
-mod roles;
 mod settings;
 mod shards;
 mod tiers;
@@ -296,11 +296,11 @@ impl AdminService {
 
     async fn promote(&self, request: PromoteRequest) -> Result<PromoteResponse, Status> {
         if request.source_deleted {
-            let command = roles::waive_claim(&self.context.cluster.meta())?;
+            let command = cluster_role::waive_claim(&self.context.cluster.meta())?;
             let changed = self.meta_as_caller(command).await?;
             return Ok(PromoteResponse { changed });
         }
-        let mode = Some(roles::mode_from_proto(request.mode()));
+        let mode = Some(cluster_role::mode_from_proto(request.mode()));
         let changed = self.meta_as_caller(Promote { mode, at: now() }).await?;
         Ok(PromoteResponse { changed })
     }
@@ -348,7 +348,7 @@ impl AdminService {
         let changed = self.meta_as_caller(cancel(false)).await?;
         let mut claim_ignored = changed && standby_deleted;
         let awaits_store = self.context.archive.claim_error().is_some();
-        if force && (awaits_store || !roles::gets_claim(&self.context.cluster).await) {
+        if force && (awaits_store || !cluster_role::gets_claim(&self.context.cluster).await) {
             // The meta group rejects this if it knows of a standby's claim.
             claim_ignored |= self.meta_as_caller(cancel(true)).await?;
         }

@@ -18,13 +18,13 @@ use carillon_proto::internal::{RoundTrip, SnapshotProgress};
 use tonic::Status;
 
 use crate::AdminService;
+use crate::cluster_role::{demotion_to_proto, promotion_to_proto, standby_to_proto};
 use crate::convert::{
     merge_to_proto, move_phase, move_reason, node_state_to_proto, split_to_proto,
 };
 use crate::errors::next_version_blockers;
 use crate::placement::reported_work;
 use crate::quorum::{Quorum, Statuses, quorums};
-use crate::roles::{demotion_to_proto, promotion_to_proto, standby_to_proto};
 
 /// The actor of events that the cluster caused automatically.
 const AUTOMATIC_ACTOR: &str = "cluster";

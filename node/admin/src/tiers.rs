@@ -18,8 +18,8 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::AdminService;
+use crate::cluster_role::check_primary;
 use crate::errors::check_cluster_exists;
-use crate::roles::check_primary;
 
 /// Timeout for the sizes of all shards.
 pub(super) const COUNT_TIMEOUT: Duration = Duration::from_secs(30);

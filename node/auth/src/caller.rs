@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
+use crate::api_keys::{ApiKey, ApiKeys, ApiKeysError, SECRET_PREFIX, Scope};
 use crate::console::{
     ConsoleRole, ConsoleSession, Login, SESSION_PURPOSE, SessionError, SessionKeys,
     SessionKeysError,
 };
 use crate::identity::{Identity, Role};
 use crate::issuers::{Issuer, IssuerSettings, Issuers, KeyFileError};
-use crate::keys::{ApiKey, ApiKeys, ApiKeysError, SECRET_PREFIX, Scope};
 use crate::token_checks::{Steps, TokenCheck};
 use crate::tokens::{KeyThumbprint, TOKEN_BYTES_MAX, Token, TokenError, TokenRules};
 

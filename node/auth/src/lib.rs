@@ -3,10 +3,10 @@
 //! * [`identity`]: the owner of a certificate.
 //! * [`tls`]: connections from nodes, operators and clients, and the certificate files.
 //! * [`tokens`]: signed tokens that authenticate users. [`token_checks`]: why one is rejected.
-//! * [`claims`]: the person whom a token names.
+//! * [`token_claims`]: the person whom a token names.
 //! * [`issuers`]: the signers of these tokens, and their current keys.
 //! * [`signing_key`]: how stored records name one of these keys.
-//! * [`keys`]: API keys of application backends.
+//! * [`api_keys`]: API keys of application backends.
 //! * [`console`]: the roles and sessions of the web console.
 //! * [`caller`]: authenticated callers and their permissions.
 //!
@@ -14,15 +14,15 @@
 //! [`tls::Tls`] or a [`caller::Credentials`] reloads and fetches them periodically. This crate never
 //! logs a secret, and no error text contains one.
 
+pub mod api_keys;
 pub mod caller;
-pub mod claims;
 pub mod console;
 pub mod identity;
 pub mod issuers;
-pub mod keys;
 pub mod signing_key;
 pub mod tls;
 pub mod token_checks;
+pub mod token_claims;
 pub mod tokens;
 
 #[cfg(test)]

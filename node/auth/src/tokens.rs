@@ -18,9 +18,9 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::claims::{self, ClaimError};
 use crate::signing_key::{SigningKey, digest_of, jwk_thumbprint};
 use crate::token_checks::{Steps, shown};
+use crate::token_claims::{self, ClaimError};
 
 /// Maximum number of keys in one set. Further keys are skipped.
 pub const TOKEN_KEYS_MAX: usize = 64;
@@ -250,7 +250,7 @@ struct Claims {
     device_id: Option<String>,
     /// All other claims. One of them names the user.
     #[serde(flatten)]
-    others: claims::Claims,
+    others: token_claims::Claims,
 }
 
 impl Claims {
@@ -435,8 +435,12 @@ impl TokenKeys {
                 .to_owned()
         });
         let claims: Claims = decode_part(claims)?;
-        let claim =
-            |name: &str| format!("{name} is {}", shown(claims::claim(&claims.others, name)));
+        let claim = |name: &str| {
+            format!(
+                "{name} is {}",
+                shown(token_claims::claim(&claims.others, name))
+            )
+        };
 
         steps.begin("issuer", || {
             let expected = rules.issuer.as_deref().unwrap_or("any");
@@ -459,7 +463,7 @@ impl TokenKeys {
         }
 
         steps.begin("user", || claim(&rules.user_claim));
-        let user_id = claims::identifier(&claims.others, &rules.user_claim);
+        let user_id = token_claims::identifier(&claims.others, &rules.user_claim);
         let user_id = user_id.map_err(|error| match error {
             ClaimError::Missing => TokenError::Incomplete,
             ClaimError::Unverified => TokenError::Unverified,

@@ -21,7 +21,7 @@ use carillon_proto::internal::{ArchivedSegment, BackupArchived, ShardLogIndex, T
 use carillon_routing::cluster::Cluster;
 use carillon_shard::ReplicaCheckpoint;
 use carillon_shard::flush::LogRetention;
-use carillon_telemetry::failing::FailureStreak;
+use carillon_telemetry::failure_streak::FailureStreak;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::ObjectStoreExt as _;
 use parking_lot::Mutex;

@@ -17,7 +17,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{ObjectStoreExt as _, PutMode};
 
-use crate::{BackupStore, LOG, json, time_of};
+use crate::{BackupStore, LOG, self_hash, time_of};
 
 /// The file that completes a checkpoint's directory.
 pub(super) const CHECKPOINT: &str = "checkpoint.json";
@@ -270,7 +270,7 @@ impl BackupStore {
         let Some(bytes) = self.read(&path).await? else {
             return Ok(Err(Cause::Missing));
         };
-        let Ok(Some(checkpoint)) = json::parse_checked::<Checkpoint>(&bytes) else {
+        let Ok(Some(checkpoint)) = self_hash::parse_checked::<Checkpoint>(&bytes) else {
             return Ok(Err(Cause::Damaged));
         };
         ensure!(

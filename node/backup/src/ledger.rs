@@ -16,7 +16,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::PutMode;
 use object_store::path::Path;
 
-use crate::claims::in_time;
+use crate::primary_fence::in_time;
 use crate::{BackupStore, NodeContext, time_of};
 
 /// The directory with the ledgers. No cluster has this id.

@@ -11,7 +11,7 @@ use carillon_control::map::{ClusterVersion, META_SHARD, MetaState};
 use carillon_core::command::FinishLedgerEntry;
 use carillon_core::jobs::{Job, Priority};
 use carillon_core::ledger::LedgerEntry;
-use carillon_telemetry::failing::FailureStreak;
+use carillon_telemetry::failure_streak::FailureStreak;
 use carillon_worker::{Claim, LocalReplicas, read_state};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::{Instant, timeout};

@@ -4,7 +4,7 @@
 //! One node makes a backup ([`maker`]), and each node takes part with the shards that it leads
 //! ([`participant`], [`copier`]). Any node can list and delete backups ([`catalog`]), and verify
 //! them ([`verifier`]). A new
-//! cluster can start from a backup ([`resolver`], [`restorer`]), and the cold tier can get damaged
+//! cluster can start from a backup ([`restore_source`], [`restorer`]), and the cold tier can get damaged
 //! segments back from one ([`repair`](mod@repair)).
 //!
 //! The log archive continuously gets all changes: one node runs it ([`log_archiver`]), and each
@@ -17,8 +17,8 @@
 //!
 //! A standby replays the archive of another cluster until it is promoted ([`standby`],
 //! [`source_files`]). For a switchover that cluster is demoted first ([`demotion`]). The leader of
-//! the meta group runs both ([`roles`]) through commands to the shards ([`role_steps`]). Each
-//! promotion stops the former primary by a file in the archive's store ([`claims`]).
+//! the meta group runs both ([`cluster_role`]) through commands to the shards ([`role_steps`]). Each
+//! promotion stops the former primary by a file in the archive's store ([`primary_fence`]).
 //!
 //! A running copy of the cluster's disks writes its backups and its archive to a directory of its own
 //! ([`ownership`]).
@@ -30,10 +30,9 @@
 mod archive;
 mod catalog;
 mod chain;
-mod claims;
+mod cluster_role;
 mod copier;
 mod demotion;
-mod json;
 mod ledger;
 mod ledger_uploader;
 mod log_archiver;
@@ -42,12 +41,13 @@ mod origin;
 mod ownership;
 mod participant;
 mod point_in_time;
+mod primary_fence;
 mod repair;
 mod replay;
-mod resolver;
+mod restore_source;
 mod restorer;
 mod role_steps;
-mod roles;
+mod self_hash;
 mod source_files;
 mod standby;
 mod target_time;
@@ -75,7 +75,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::archive::Archive;
 pub use crate::catalog::{BackupInfo, DeletionResult};
 pub use crate::chain::RecoveryWindow;
-pub use crate::claims::{confirm_role, delete_claims};
+pub use crate::cluster_role::{activate_recovered, run_roles, wait_for_source};
 pub use crate::ledger::{LedgerContent, read_ledger};
 pub use crate::ledger_uploader::run_ledger_uploader;
 pub use crate::log_archiver::run_log_archiver;
@@ -83,10 +83,10 @@ pub use crate::maker::{BackupCreation, BackupRequest, make};
 pub use crate::origin::other_origin;
 pub use crate::ownership::update_ownership;
 pub use crate::participant::take_part;
+pub use crate::primary_fence::{confirm_role, delete_claims};
 pub use crate::repair::{Outcome, repair};
-pub use crate::resolver::{OwnStores, check_restore, resolve_backup};
+pub use crate::restore_source::{OwnStores, check_restore, resolve_backup};
 pub use crate::restorer::{RestoredState, fetch};
-pub use crate::roles::{activate_recovered, run_roles, wait_for_source};
 pub use crate::source_files::copy_source_file;
 
 const MANIFEST: &str = "manifest.json";
@@ -230,7 +230,7 @@ impl BackupStore {
         let value = if hash.is_some_and(|hash| *hash != hash_of(&bytes)) {
             None
         } else {
-            json::parse_checked(&bytes).with_context(|| format!("{path} is damaged"))?
+            self_hash::parse_checked(&bytes).with_context(|| format!("{path} is damaged"))?
         };
         if value.is_none() {
             tracing::warn!(%path, "a file of a backup is damaged; delete that backup");

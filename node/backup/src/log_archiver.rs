@@ -40,7 +40,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use crate::chain::{Cause, CheckpointId};
 use crate::maker::{Participant, REPORT_TIMEOUT, STEP_MAX, pause_all, send_all};
 use crate::{
-    BackupRequest, BackupStore, LOG, NodeContext, Verification, json, make, update_ownership,
+    BackupRequest, BackupStore, LOG, NodeContext, Verification, make, self_hash, update_ownership,
 };
 
 /// Minimum interval between checkpoints while no shard changes.
@@ -262,7 +262,7 @@ impl LogArchiver {
     /// tell its own checkpoints from those of a running copy of its disks.
     async fn append(&mut self, store: &BackupStore, mut next: Checkpoint) -> anyhow::Result<()> {
         failpoint::hit("archive.checkpoint");
-        next.hash = json::hash_of_fields(&next)?;
+        next.hash = self_hash::hash_of_fields(&next)?;
         let number = next.number;
         // After a failure, the next attempt reads what the store has.
         self.last = None;

@@ -30,7 +30,7 @@ use tokio::time::{Instant, interval, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use crate::{BackupStore, HEARTBEAT_INTERVAL, IN_PROGRESS, MANIFEST, NodeContext, json};
+use crate::{BackupStore, HEARTBEAT_INTERVAL, IN_PROGRESS, MANIFEST, NodeContext, self_hash};
 
 /// Timeout for reaching a node. Other nodes lead the shards of an unreachable one, or will soon.
 const REACH_MAX: Duration = Duration::from_secs(2);
@@ -392,7 +392,7 @@ impl BackupStore {
         }
 
         manifest.summarize(name, &parts);
-        manifest.hash = json::hash_of_fields(&manifest)?;
+        manifest.hash = self_hash::hash_of_fields(&manifest)?;
         ensure!(manifest.is_complete(), "some slots were not copied");
         self.check_files(&manifest, name).await?;
 

@@ -7,7 +7,7 @@
 use carillon_config::RestoreConfig;
 use carillon_control::map::{LedgerStep, MetaState};
 
-use crate::resolver::{configured_backup, target_ms};
+use crate::restore_source::{configured_backup, target_ms};
 
 /// How the cluster began, human-readable, if the configuration asks for another origin.
 pub fn other_origin(config: &RestoreConfig, meta: &MetaState) -> Option<String> {

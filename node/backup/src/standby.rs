@@ -38,10 +38,10 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::chain::{Cause, ChainBreak, CheckpointId, Position};
-use crate::resolver::check;
+use crate::restore_source::check;
 use crate::role_steps::{COMMAND_TIMEOUT, NeedsBackup, Subject, propose, run_in_all, run_in_shard};
 use crate::source_files::copy_on_next_node;
-use crate::{BackupStore, NodeContext, claims, time_of};
+use crate::{BackupStore, NodeContext, primary_fence, time_of};
 
 /// Maximum number of checkpoints in a round.
 const ROUND_CHECKPOINTS_MAX: usize = 64;
@@ -538,7 +538,7 @@ impl<'a> Follower<'a> {
 
     async fn promote(&self) -> anyhow::Result<Next> {
         let (router, meta) = (&self.context.router, self.meta);
-        claims::claim_before_promotion(self.context, meta, self.standby).await?;
+        primary_fence::claim_before_promotion(self.context, meta, self.standby).await?;
         // The ids of the shards here may be those of other shards of the source. With one clock for
         // all, no message id is used twice.
         let clock = run_in_all(router, meta, |_| RoleStep::Discard { from: Bytes::new() }).await?;

@@ -28,7 +28,7 @@ use carillon_core::records::{EditRecord, MessageRecord, Record as _};
 use carillon_metrics::{Counter, Registry, metrics};
 use carillon_objects as objects;
 use carillon_routing::identity::Identity;
-use carillon_telemetry::failing::FailureStreak;
+use carillon_telemetry::failure_streak::FailureStreak;
 use futures_util::{StreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};

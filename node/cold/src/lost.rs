@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use carillon_config::address;
 use carillon_core::offloading::SegmentId;
-use carillon_telemetry::failing::FailureStreak;
+use carillon_telemetry::failure_streak::FailureStreak;
 use futures_util::StreamExt as _;
 use object_store::{ObjectMeta, ObjectStoreExt as _};
 use parking_lot::Mutex;

@@ -22,7 +22,7 @@ use prost_reflect::{DynamicMessage, Value};
 use tonic::Status;
 
 use crate::redaction::{hide_chat_ids, hide_content, is_about};
-use crate::{Console, JSON, failed, roles};
+use crate::{Console, JSON, failed, permissions};
 
 /// Maximum size of the field `reason`, in bytes. The audit log keeps more of the header.
 const REASON_FIELD_BYTES_MAX: usize = 256;
@@ -48,7 +48,7 @@ async fn try_answer(console: &Console, request: Request) -> Result<Vec<u8>, Stat
     let method = method_at(parts.uri.path())?;
     let mut request = parse(method, read_json(&parts, body).await?)?;
 
-    let allowed = roles::authorize(&session, method).and_then(|content| {
+    let allowed = permissions::authorize(&session, method).and_then(|content| {
         if content == Content::WithReason {
             require_reason(&parts.headers, &mut request)?;
         }
@@ -158,7 +158,7 @@ fn open(
 ) -> Result<Response, Failure> {
     let (caller, session) = console.identify(&request)?;
     let (method, services) = (method_at(request.uri().path())?, &console.services);
-    if let Err(failure) = roles::authorize(&session, method) {
+    if let Err(failure) = permissions::authorize(&session, method) {
         let (parts, _) = request.into_parts();
         services.record_denial(&caller, (method, &parts), None, &failure);
         return Err(failure);

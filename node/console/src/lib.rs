@@ -6,7 +6,7 @@
 //! Code map:
 //! - `browser`: the checks of `Origin` and `Host`, cookies, and the headers of all responses.
 //! - `session`: the login with an API key or a link. `oidc`: the login at an identity provider.
-//! - `roles`: who may call what. `redaction`: what a response must not contain.
+//! - `permissions`: who may call what. `redaction`: what a response must not contain.
 //! - `calls`: applies both to calls and to an agent's stream. `files`: serves uploaded files.
 //!
 //! Owner of no state, except the provider's endpoints. Invariant: no call reaches a service unless
@@ -16,8 +16,8 @@ mod browser;
 mod calls;
 mod files;
 mod oidc;
+mod permissions;
 mod redaction;
-mod roles;
 mod session;
 
 use std::sync::Arc;

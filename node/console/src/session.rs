@@ -16,7 +16,7 @@ use http::StatusCode;
 use serde_json::json;
 
 use crate::browser::set_cookie;
-use crate::{Console, JSON, failed, roles};
+use crate::{Console, JSON, failed, permissions};
 
 impl Console {
     /// The caller of a request and their session. In development mode it has all roles.
@@ -61,7 +61,7 @@ impl Console {
             "name": session.name,
             "user_id": session.user_id,
             "roles": session.roles,
-            "methods": roles::methods_of(session),
+            "methods": permissions::methods_of(session),
             "cluster_name": self.cluster_name,
             "node_id": self.node_id,
             "expires_at_ms": session.expires_at_s.saturating_mul(1_000),

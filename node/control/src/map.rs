@@ -15,7 +15,7 @@
 //! - `moves`: moves of replicas.
 //! - `recovery`: recovery of shards that lost quorum.
 //! - `splits` and `merges`: splits and merges of shards.
-//! - `roles`: standbys, promotions and demotions.
+//! - `cluster_role`: standbys, promotions and demotions.
 //! - `settings`: the cluster settings, and their manager.
 //! - `rules`: the placement rules.
 //! - `stores`: the stores of the cold tier and of uploaded files.
@@ -30,6 +30,7 @@
 
 mod apply;
 mod canary;
+mod cluster_role;
 mod command;
 mod error;
 mod events;
@@ -42,7 +43,6 @@ mod ownership;
 mod recovery;
 mod registry;
 mod reply;
-mod roles;
 mod rules;
 mod settings;
 mod splits;
@@ -56,6 +56,10 @@ use carillon_types::ids::{Epoch, MessageId, NodeId, Replica, ShardId, Slot, Slot
 
 pub use self::apply::apply_meta;
 pub use self::canary::{CANARY_APP_VERSIONS_MAX, CANARY_USERS_MAX, Canary, SetCanary};
+pub use self::cluster_role::{
+    Claims, Demotion, DemotionStep, Promotion, PromotionMode, RoleError, SourceCheckpoint,
+    SourceLink, Standby, StandbyStep,
+};
 pub use self::command::{
     BeginVoterChange, CancelMerge, CancelMove, CommitMerge, CreateCluster, FinalizeUpgrade,
     FinishMerge, FinishMergeCancel, FinishMove, FinishMoveCancel, FinishRecovery, FinishSplit,
@@ -81,10 +85,6 @@ pub use self::registry::{
     DrainPurpose, DrainStart, JOIN_TOKEN_BYTES_MAX, JoinToken, NODE_TEXT_BYTES_MAX, NodeState,
 };
 pub use self::reply::{ClusterCreated, MetaReply, MetaStateUpdated, MoveStarted, NodeJoined};
-pub use self::roles::{
-    Claims, Demotion, DemotionStep, Promotion, PromotionMode, RoleError, SourceCheckpoint,
-    SourceLink, Standby, StandbyStep,
-};
 pub use self::rules::{
     PlacementRule, PlacementRules, RULE_NAME_BYTES_MAX, RULE_NODES_MAX, RULES_MAX, RuleSubject,
 };

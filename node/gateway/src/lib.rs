@@ -33,10 +33,10 @@
 
 mod accounts;
 mod admission;
-mod advice;
 mod audit;
 mod backend;
 mod connect;
+mod error_advice;
 mod features;
 pub mod fuzzing;
 mod history;

@@ -8,10 +8,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use carillon_api::error::{Failure, Reason};
+use carillon_auth::api_keys::random_token;
 use carillon_auth::caller::Caller;
 use carillon_auth::console::{ConsoleRole, ConsoleSession, Login, token_digest};
 use carillon_auth::identity::Role;
-use carillon_auth::keys::random_token;
 use carillon_config::Config;
 use parking_lot::Mutex;
 use tokio::time::Instant;

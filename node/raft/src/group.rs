@@ -48,7 +48,7 @@ pub use status::{FollowerStatus, GroupStatus, Role};
 
 use crate::append::AppendTiming;
 use crate::codec::CodecError;
-use crate::deferral::ElectionDeferral;
+use crate::election_deferral::ElectionDeferral;
 use crate::link::Links;
 use crate::log::{LogRecord, ShardLog};
 use crate::machine::{Machine, Progress, Raft, StateMachine};

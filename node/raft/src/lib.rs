@@ -31,7 +31,7 @@
 mod append;
 mod applied;
 mod codec;
-mod deferral;
+mod election_deferral;
 mod frame;
 pub mod fuzzing;
 pub mod grid;

@@ -23,7 +23,7 @@ use openraft::{OptionalSend, RaftNetworkFactory};
 use crate::append::{AppendStream, AppendTiming, response_body, unreachable};
 use crate::applied::AppliedRecord;
 use crate::codec;
-use crate::deferral::ElectionDeferral;
+use crate::election_deferral::ElectionDeferral;
 use crate::frame::FrameKind;
 use crate::link::{Link, Links};
 use crate::machine::{SnapshotContent, SnapshotData};

@@ -41,7 +41,7 @@ pub use self::records::{
     contact, data_identity, data_node, random_id, store_join_result, successor,
 };
 use crate::dial::Dialer;
-use crate::moved::{self, MovedNodes};
+use crate::moved_nodes::{self, MovedNodes};
 use crate::watermarks::{Conflict, Handshake, Watermarks};
 use carillon_config::Config;
 
@@ -237,7 +237,7 @@ impl Identity {
 
         let is_member = !caller.cluster_id.is_empty() && caller.cluster_name == self.cluster_name;
         if is_member && self.cluster_id().is_none() {
-            *self.caller_address.write() = moved::announced(metadata).map(str::to_owned);
+            *self.caller_address.write() = moved_nodes::announced(metadata).map(str::to_owned);
         }
         let node = NodeId(caller.node_id);
         if meta.exists() && caller.cluster_id == meta.cluster_id && node >= meta.next_node_id {
@@ -245,7 +245,7 @@ impl Identity {
         }
 
         let mut response = Response::new(self.identify(caller, meta));
-        moved::announce(&self.own, response.metadata_mut());
+        moved_nodes::announce(&self.own, response.metadata_mut());
         response
     }
 
@@ -613,7 +613,7 @@ impl Identity {
             cluster_id: self.cluster_id().unwrap_or_default(),
             cluster_name: self.cluster_name.clone(),
         });
-        moved::announce(&self.own, request.metadata_mut());
+        moved_nodes::announce(&self.own, request.metadata_mut());
         let response = async {
             let channel = self.dialer.connect(address).await.ok()?;
             PeerClient::new(channel).identify(request).await.ok()

@@ -34,7 +34,7 @@ pub mod identity;
 pub mod join;
 pub mod leader_epoch;
 pub mod local;
-mod moved;
+mod moved_nodes;
 pub mod notifications;
 pub mod operation;
 mod push;

@@ -15,8 +15,8 @@ use carillon_core::{ReadView, View, keys};
 use parking_lot::{Mutex, MutexGuard};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::claims::Claims;
 use crate::error::StoreError;
+use crate::open_shards::Claims;
 use crate::overlay::Change;
 use crate::prefetch::{Prefetch, Source};
 use crate::record::{self, ShardRecord};

@@ -28,9 +28,9 @@ use carillon_core::merge::MergeState;
 use carillon_core::records::ShardClock;
 use rocksdb::SstFileWriter;
 
-use crate::claims::records;
 use crate::engine::Engine;
 use crate::error::StoreError;
+use crate::open_shards::records;
 use crate::options::StoreOptions;
 use crate::record::{self, ShardRecord};
 use crate::shard::ShardStore;

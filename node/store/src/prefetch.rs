@@ -10,7 +10,7 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
-use crate::claims::Claims;
+use crate::open_shards::Claims;
 use crate::shared::Shared;
 
 /// Maximum size of the keys and values of a prefetch. Further reads only fill the block cache.

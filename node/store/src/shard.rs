@@ -13,9 +13,9 @@ use rocksdb::WriteBatch;
 
 use crate::batch::ShardBatch;
 use crate::cache::CacheStats;
-use crate::claims::Claims;
 use crate::engine;
 use crate::error::StoreError;
+use crate::open_shards::Claims;
 use crate::prefetch::{Prefetch, Source};
 use crate::reader::ShardReader;
 use crate::record::ShardRecord;

@@ -9,11 +9,11 @@ use carillon_core::ids::{SLOTS, ShardId, SlotRange};
 use carillon_core::merge::MergeState;
 
 use crate::cache_budget::CacheBudget;
-use crate::claims::{Claim, Claims, read_records, records};
 use crate::engine::{Engine, WriteStallCause};
 use crate::error::StoreError;
 use crate::install;
 use crate::metrics::StoreMetrics;
+use crate::open_shards::{Claim, Claims, read_records, records};
 use crate::options::{COMPACTION_BYTES_MAX, StoreOptions};
 use crate::record::{self, ShardRecord};
 use crate::shard::ShardStore;

@@ -3,9 +3,9 @@
 //! - [`metrics`]: the metrics of replication, storage and ports
 //! - [`history`]: their recent values, for the console
 //! - [`trace`]: the traces of sends
-//! - [`failing`]: background work that keeps failing
+//! - [`failure_streak`]: background work that keeps failing
 
-pub mod failing;
+pub mod failure_streak;
 pub mod history;
 pub mod metrics;
 pub mod trace;

@@ -4,10 +4,10 @@
 //! The *bootstrap members* are the first ones, one for each replica. They create the cluster together, and
 //! all later members join it.
 
+use crate::cluster_role;
 use crate::desired::DesiredState;
 use crate::members::{Member, MemberDisposition, Members};
 use crate::observed::{Claim, MemberName, NodeId, NodeState, ObservedState, Volume};
-use crate::roles;
 use crate::steps::{BlockerKind, OperationKind, Plan, Start, Step};
 
 /// Deletes Pods that have ended, and Pods that are terminating on a Kubernetes node that no longer
@@ -71,7 +71,7 @@ pub fn create_cluster(
         return;
     }
 
-    if let Some(reason) = roles::creation_blocker(desired) {
+    if let Some(reason) = cluster_role::creation_blocker(desired) {
         plan.blocker(BlockerKind::WrongRole, None, reason);
         return;
     }

@@ -28,6 +28,7 @@
 
 mod bootstrap;
 mod canary;
+mod cluster_role;
 mod data_loss;
 mod desired;
 mod hibernation;
@@ -38,7 +39,6 @@ mod moves;
 mod nodes;
 mod observed;
 mod restore;
-mod roles;
 mod rolling_update;
 pub mod scaling;
 mod settings;
@@ -48,6 +48,7 @@ pub mod volume_sets;
 mod volumes;
 
 pub use canary::rolled_out;
+pub use cluster_role::was_standby;
 pub use desired::{
     DesiredState, Placement, Places, Preflight, Replacement, Role, Size, UpdateStrategy,
 };
@@ -58,7 +59,6 @@ pub use observed::{
     PlacementState, Pod, Revision, Rule, ShardSettings, Subject, Uid, Volume, WarmClaim,
 };
 pub use observed::{ClusterRole, Mismatch, Promotion};
-pub use roles::was_standby;
 pub use settings::{Capacity, Obstacle};
 pub use steps::{Blocker, BlockerKind, Operation, OperationKind, Plan, RoleChange, Start, Step};
 
@@ -152,7 +152,7 @@ fn plan_existing_cluster(
         && !observed.awaits_restore
         && !matches!(mismatch, Some(Mismatch::Origin(_)))
     {
-        roles::plan(desired, &cluster.role, plan);
+        cluster_role::plan(desired, &cluster.role, plan);
     }
 
     bootstrap::recreate_missing(desired, observed, members, plan);

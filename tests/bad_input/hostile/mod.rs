@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_auth::keys::Scope;
+use carillon_auth::api_keys::Scope;
 use carillon_proto::v1::{self, client_frame};
 use carillon_tests::access::Access;
 use carillon_tests::harness::{Addresses, Cluster, ClusterCredentials, ClusterOptions, http_get};

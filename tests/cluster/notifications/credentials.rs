@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_auth::keys::{Scope, make};
+use carillon_auth::api_keys::{Scope, make};
 use carillon_client::{Api, BackendClient, Client, ConversationId, text};
 use carillon_proto::v1::{self, ConversationKind, notification::Kind, push_result::Outcome};
 use carillon_tests::eventually;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use carillon_auth::keys::Scope;
+use carillon_auth::api_keys::Scope;
 use carillon_client::admin_proto::{
     CancelDemotionRequest, DemotionPhase, PromoteRequest, PromotionMode,
 };

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
-use carillon_auth::keys::ApiKeys;
+use carillon_auth::api_keys::ApiKeys;
 use carillon_auth::tokens::{TokenKeys, TokenRules, Visibility};
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use std::env;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use carillon_auth::keys::{Scope, make};
+use carillon_auth::api_keys::{Scope, make};
 use carillon_crds::ImCluster;
 use carillon_tests::access::Access;
 use carillon_tests::checker::Report;

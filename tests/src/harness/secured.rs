@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use carillon_auth::keys::{Scope, make};
+use carillon_auth::api_keys::{Scope, make};
 use carillon_client::Credentials;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use rcgen::{

@@ -1,7 +1,7 @@
 use std::fs;
 
 use super::*;
-use crate::keys::make;
+use crate::api_keys::make;
 
 fn token(user: &str, device: Option<&str>) -> Caller {
     Caller::User(Token {

@@ -1,10 +1,10 @@
 //! The login at an identity provider: OpenID Connect's authorization code flow with PKCE.
 //!
 //! A begun login is only in a signed cookie, so any node can finish it. [`provider`] talks to the
-//! provider, and [`claims`] decides who a person is.
+//! provider, and [`token_claims`] decides who a person is.
 
-mod claims;
 mod provider;
+mod token_claims;
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use carillon_api::error::{Failure, Reason};
+use carillon_auth::api_keys::random_token;
 use carillon_auth::console::ConsoleSession;
-use carillon_auth::keys::random_token;
 use carillon_ports::listen::ConnectionInfo;
 use carillon_ports::security::{cookie, now_s};
 use http::{HeaderMap, Uri};
@@ -198,7 +198,7 @@ async fn authenticate(
     let (begun, cookie_name) = found.ok_or(LoginError::Expired)?;
     let code = parameter(uri, "code").ok_or(LoginError::RejectedByProvider)?;
     let claims = provider.exchange(&code, &begun).await?;
-    let session = claims::session(provider.config(), &console.config.roles, &claims)?;
+    let session = token_claims::session(provider.config(), &console.config.roles, &claims)?;
     Ok((session, begun.location, cookie_name))
 }
 

@@ -4,12 +4,12 @@
 //! state or of a setting, and with the start and end of every move; a rejected command changes
 //! nothing. The modules `registry`, `moves` and `recovery` list their own invariants.
 
+mod cluster_role;
 mod ledger;
 mod merges;
 mod moves;
 mod recovery;
 mod registry;
-mod roles;
 mod settings;
 mod splits;
 
@@ -170,12 +170,18 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
             execute(state, command, recovery::advance_reference_rebuild)
         }
         MetaCommand::FinishLedgerStep(command) => execute(state, command, ledger::finish_step),
-        MetaCommand::UpdateStandby(command) => execute(state, command, roles::update_standby),
-        MetaCommand::Promote(command) => execute(state, command, roles::promote),
-        MetaCommand::Demote(command) => execute(state, command, roles::demote),
-        MetaCommand::CancelDemotion(command) => execute(state, command, roles::cancel_demotion),
-        MetaCommand::UpdateDemotion(command) => execute(state, command, roles::update_demotion),
-        MetaCommand::RecordClaim(command) => execute(state, command, roles::record_claim),
+        MetaCommand::UpdateStandby(command) => {
+            execute(state, command, cluster_role::update_standby)
+        }
+        MetaCommand::Promote(command) => execute(state, command, cluster_role::promote),
+        MetaCommand::Demote(command) => execute(state, command, cluster_role::demote),
+        MetaCommand::CancelDemotion(command) => {
+            execute(state, command, cluster_role::cancel_demotion)
+        }
+        MetaCommand::UpdateDemotion(command) => {
+            execute(state, command, cluster_role::update_demotion)
+        }
+        MetaCommand::RecordClaim(command) => execute(state, command, cluster_role::record_claim),
         MetaCommand::FinalizeUpgrade(command) => execute(state, command, finalize_upgrade),
         MetaCommand::WithActor(command) => apply_with_actor(state, command),
     }
@@ -308,7 +314,10 @@ fn initial_state(mut command: CreateCluster) -> Result<MetaState, MetaCommandErr
         manager: None,
         canary: None,
         filters: None,
-        standby: command.restored_from.as_ref().and_then(roles::new_standby),
+        standby: command
+            .restored_from
+            .as_ref()
+            .and_then(cluster_role::new_standby),
         restored_from: command.restored_from.filter(|from| !from.is_standby),
         stores: BTreeMap::new(),
         ownership: Ownership::default(),

@@ -1,8 +1,8 @@
 //! The commands of the meta group. Each one is a struct with its own type of reply.
 
 mod cluster;
+mod cluster_role;
 mod nodes;
-mod roles;
 mod shards;
 
 use carillon_codec::{Decode, Encode, Record};
@@ -11,10 +11,10 @@ pub use self::cluster::{
     CreateCluster, FinalizeUpgrade, RecordRewind, ReplacedCluster, RestoredFrom, RotateJoinToken,
     UpdateClusterSettings,
 };
-pub use self::nodes::{JoinNode, RecordReachability, RemoveNode, SetNodeState, UpdateNode};
-pub use self::roles::{
+pub use self::cluster_role::{
     CancelDemotion, Demote, FoundClaim, Promote, RecordClaim, UpdateDemotion, UpdateStandby,
 };
+pub use self::nodes::{JoinNode, RecordReachability, RemoveNode, SetNodeState, UpdateNode};
 pub use self::shards::{
     BeginVoterChange, CancelMerge, CancelMove, CommitMerge, FinishMerge, FinishMergeCancel,
     FinishMove, FinishMoveCancel, FinishRecovery, FinishSplit, PrepareMerge, RecoverShard,

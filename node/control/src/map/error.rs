@@ -4,11 +4,11 @@ use carillon_codec::{Decode, Encode};
 use carillon_types::ids::{Epoch, NodeId, ReplicaId, ShardId};
 use thiserror::Error;
 
+use super::cluster_role::RoleError;
 use super::initial::MapError;
 use super::merges::MergeError;
 use super::moves::{MoveId, MoveStep};
 use super::registry::NodeState;
-use super::roles::RoleError;
 use super::settings::{ClusterSettingsError, Manager};
 use super::splits::SplitError;
 use super::versions::ClusterVersion;

@@ -9,10 +9,10 @@ use carillon_codec::{Decode, Encode};
 use carillon_types::ids::{LogPosition, NodeId, Replica, ReplicaId, ShardId, Slot, TimestampMs};
 use carillon_types::ledger::LedgerEntry;
 
+use super::cluster_role::PromotionMode;
 use super::merges::MergeReason;
 use super::moves::{Move, MoveId, MoveReason};
 use super::registry::NodeState;
-use super::roles::PromotionMode;
 use super::splits::SplitReason;
 use super::versions::ClusterVersion;
 

@@ -10,6 +10,7 @@ use carillon_types::standby::RoleEpoch;
 use carillon_types::tenants::Tenancy;
 
 use super::canary::Canary;
+use super::cluster_role::{Claims, Demotion, Promotion, Standby};
 use super::command::{RestoredFrom, StartMove};
 use super::error::MetaCommandError;
 use super::events::ClusterEvent;
@@ -19,7 +20,6 @@ use super::moves::{Move, MoveId, MoveReason, MoveStep};
 use super::ownership::Ownership;
 use super::recovery::Recovery;
 use super::registry::{DrainStart, JoinToken, NodeState};
-use super::roles::{Claims, Demotion, Promotion, Standby};
 use super::rules::PlacementRules;
 use super::settings::{ClusterSetting, ClusterSettings, Manager};
 use super::splits::Split;

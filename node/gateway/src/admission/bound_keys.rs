@@ -9,8 +9,8 @@
 //! Has no state.
 
 use carillon_api::error::Failure;
+use carillon_auth::api_keys::ApiKey;
 use carillon_auth::caller::{AuthorizationError, Caller};
-use carillon_auth::keys::ApiKey;
 use carillon_ports::security::denied;
 use carillon_proto::methods::Method;
 use carillon_proto::policy::Exempt;
@@ -95,7 +95,7 @@ fn names_field(
 
 #[cfg(test)]
 mod tests {
-    use carillon_auth::keys::{self, ApiKeys};
+    use carillon_auth::api_keys::{self, ApiKeys};
     use prost::Message as _;
     use serde_json::json;
 
@@ -103,8 +103,8 @@ mod tests {
 
     #[test]
     fn bound_key_must_list_each_subject() {
-        let scope = keys::Scope::parse("chat.read").expect("a scope");
-        let (secret, entry) = keys::make("shop", &[scope]).expect("a key");
+        let scope = api_keys::Scope::parse("chat.read").expect("a scope");
+        let (secret, entry) = api_keys::make("shop", &[scope]).expect("a key");
         let file = format!("{entry}\nusers = ['bot']\nconversations = ['shop']\n");
         let all = ApiKeys::parse(&file).expect("a valid file");
         let key = all.find(&secret).expect("the key");

@@ -41,7 +41,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use crate::admission::budget::{Charge, Permit};
-use crate::advice;
+use crate::error_advice;
 use crate::metrics::{DisconnectReason, GatewayMetrics, ResyncReason};
 use crate::rejections::{self, RequestIds};
 use crate::session::activity::DeviceActivity;
@@ -533,7 +533,7 @@ impl Session {
         ids: &RequestIds,
     ) {
         let result = flatten_send_result(result.and_then(typed_reply::<SendMessage>))
-            .map_err(|failure| advice::reworded(failure, "SendMessage", &ids.conversation));
+            .map_err(|failure| error_advice::reworded(failure, "SendMessage", &ids.conversation));
         if let Some(tracer) = &self.tracer {
             trace_send(tracer, context.at, &result);
         }

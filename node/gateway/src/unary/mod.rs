@@ -15,7 +15,7 @@ mod followers;
 pub(crate) mod groups;
 mod invitations;
 mod join_requests;
-mod large;
+mod large_groups;
 mod media;
 mod members;
 mod messages;
@@ -61,7 +61,7 @@ use crate::accounts::active_users::Activity;
 use crate::admission::{bound_keys, work};
 use crate::intake::filter_reports::Flagged;
 use crate::intake::{Accepted, Actor, Draft, Purpose, direct};
-use crate::{advice, tenants};
+use crate::{error_advice, tenants};
 
 /// The part of the caller's deadline that is reserved for the answer. It lets the call end with its
 /// own error instead of the transport's. It is longer than the router needs to notice a deadline.
@@ -127,7 +127,8 @@ pub(super) async fn answer(
 
         let id = request.conversation_id_mut().cloned().unwrap_or_default();
         let answer = request.run(call).await;
-        let answer = answer.map_err(|why| advice::reworded(why, method.name(), id.as_bytes()))?;
+        let answer =
+            answer.map_err(|why| error_advice::reworded(why, method.name(), id.as_bytes()))?;
         if let Some(flagged) = flagged {
             flagged.report(None);
         }

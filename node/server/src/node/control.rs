@@ -23,7 +23,7 @@ use carillon_shard::merge::MergeStepError;
 use futures_util::future::BoxFuture;
 
 use crate::node::Node;
-use crate::node::local::LocalReplicaState;
+use crate::node::local_replicas::LocalReplicaState;
 
 impl NodeControl for Node {
     fn status(&self) -> StatusResponse {

@@ -26,7 +26,7 @@ use carillon_routing::watermarks::{WatermarkError, Watermarks};
 use carillon_shard::flush::NodeLog;
 use carillon_store::{Store, StoreError, StoreOptions, WarmTier, bad_block_in};
 
-use crate::node::local::{self, LocalReplicas};
+use crate::node::local_replicas::{self, LocalReplicas};
 use crate::node::replaced::{self, KEPT, REPLACED};
 use crate::permissions::{self, OWN_DIRECTORIES};
 
@@ -225,7 +225,7 @@ async fn open_checked(
     log_options.accepts_lost_end = accepts_data_loss;
     log_options.on_fatal = Arc::new(|error| die(&format!("Raft log: {error}")));
     let log = LogEngine::open(log_options).context("Raft log")?;
-    let record = local::read(&store)?;
+    let record = local_replicas::read(&store)?;
     let watermarks = Watermarks::open(log.clone(), &store, record.version, accepts_data_loss)?;
     let watermarks = Arc::new(watermarks);
 

@@ -15,7 +15,7 @@ use carillon_shard::merge::MergeStepError;
 use carillon_shard::{Replica, flush};
 
 use crate::node::Node;
-use crate::node::local::LocalReplicaState;
+use crate::node::local_replicas::LocalReplicaState;
 
 impl Node {
     /// Makes the prepared right shard of a merge durable on this node, and makes sure that the left

@@ -16,7 +16,7 @@ use carillon_metrics::{Family, Gauge, Registry, metrics};
 use carillon_process::damage::Damage;
 use carillon_proto::admin::Severity::{Critical, Info, Warning};
 use carillon_proto::admin::{Problem, ProblemKind as Kind, ReplicaChecksum};
-use carillon_telemetry::failing::FailureStreak;
+use carillon_telemetry::failure_streak::FailureStreak;
 use carillon_webhooks::diagnosis::shown_address;
 use parking_lot::Mutex;
 use tokio::time::Instant;

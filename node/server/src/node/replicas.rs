@@ -9,7 +9,7 @@
 //! been marked as lost, and other nodes may have recreated its Raft groups.
 //!
 //! Has no state: [`Replicas`](carillon_shard::replicas::Replicas) has the running replicas, and
-//! [`LocalReplicas`](crate::node::local::LocalReplicas) the record of those on disk.
+//! [`LocalReplicas`](crate::node::local_replicas::LocalReplicas) the record of those on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,7 +37,7 @@ use carillon_store::{ShardReader, StoreError};
 use carillon_worker::{LocalReplicas as _, ShardJobs};
 
 use crate::node::data::die_of;
-use crate::node::local::{LocalReplica, LocalReplicaState};
+use crate::node::local_replicas::{LocalReplica, LocalReplicaState};
 use crate::node::{Node, RETRY_INTERVAL};
 
 /// Maximum number of voters in the meta group. It has one for each node, and an odd number from

@@ -4,7 +4,7 @@
 //! removes the merged shard.
 //!
 //! Has no state: the store has the state that a split leaves, and
-//! [`LocalReplicas`](crate::node::local::LocalReplicas) the record of replicas.
+//! [`LocalReplicas`](crate::node::local_replicas::LocalReplicas) the record of replicas.
 //!
 //! Invariants: a split is durable before it is recorded; the new replica, and the reduced slots of the
 //! old one, are recorded before either is used after the split; the replica of a shard that the cluster
@@ -20,7 +20,7 @@ use carillon_process::task;
 use carillon_raft::{AppliedRecord, Group};
 
 use crate::node::Node;
-use crate::node::local::{LocalReplica, LocalReplicaState};
+use crate::node::local_replicas::{LocalReplica, LocalReplicaState};
 
 /// Maximum number of elections that the old shard's leader starts in the new shard. The other
 /// replicas may apply the split slightly later.

@@ -18,7 +18,7 @@ use carillon_metrics::{Counter, Family, Gauge, Registry, metrics};
 use carillon_ports::security::Security;
 use carillon_process::task;
 use carillon_proto::admin::{Problem, ProblemKind, Severity};
-use carillon_telemetry::failing::FailureStreak;
+use carillon_telemetry::failure_streak::FailureStreak;
 use tokio::time::{Instant, sleep, timeout};
 
 /// The directory of the fetched keys, in the data directory.

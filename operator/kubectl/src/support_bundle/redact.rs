@@ -4,7 +4,7 @@
 //! places: in environment variables, arguments, annotations and logs. It redacts too much rather
 //! than too little.
 
-use carillon_auth::keys::SECRET_PREFIX;
+use carillon_auth::api_keys::SECRET_PREFIX;
 use serde_json::Value;
 
 /// Replacement for a secret.
@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn api_keys_and_tokens_are_redacted_by_format() {
-        let (secret, _) = carillon_auth::keys::make("demo", &[]).expect("creates an API key");
+        let (secret, _) = carillon_auth::api_keys::make("demo", &[]).expect("creates an API key");
         let token = "eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJhbGljZSJ9.c2lnbmF0dXJl";
         let said = text(&format!("alice used {secret} and {token}, then left"));
         assert_eq!(said, "alice used (redacted) and (redacted), then left");

@@ -5,23 +5,23 @@ mod audit;
 mod backup;
 mod canary;
 mod check;
+mod cluster_role;
 mod erase;
 mod help;
 mod history;
 pub mod membership;
 mod merge;
 mod observation;
-pub mod parts;
 mod placement;
 mod recover;
 mod replica_move;
-mod roles;
 pub mod rolling_restart;
 mod rules;
 mod settings;
 mod split;
 mod status;
 mod stores;
+pub mod support_bundle;
 mod tiers;
 mod top;
 
@@ -147,9 +147,9 @@ pub enum AdminCommand {
     ///
     /// The standby waits until its source is demoted, so nothing is lost. The request stays if you
     /// interrupt this command.
-    Promote(roles::PromoteArguments),
+    Promote(cluster_role::PromoteArguments),
     /// Stop all writes, so that a standby can take over
-    Demote(roles::DemoteArguments),
+    Demote(cluster_role::DemoteArguments),
     /// Finalize an upgrade (irreversible)
     FinalizeUpgrade,
     /// Check health and replica checksums
@@ -301,8 +301,10 @@ pub async fn run(
         AdminCommand::RollingRestart(arguments) => {
             rolling_restart::run(&admin, &arguments, output).await?;
         }
-        AdminCommand::Promote(arguments) => roles::promote(&admin, &arguments, output).await?,
-        AdminCommand::Demote(arguments) => roles::demote(&admin, &arguments, output).await?,
+        AdminCommand::Promote(arguments) => {
+            cluster_role::promote(&admin, &arguments, output).await?
+        }
+        AdminCommand::Demote(arguments) => cluster_role::demote(&admin, &arguments, output).await?,
         AdminCommand::FinalizeUpgrade => finalize_upgrade(&admin, output).await?,
         AdminCommand::Check => return check::run(&admin, output).await,
         AdminCommand::Top(arguments) => top::run(&admin, &arguments, output).await?,

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use carillon_auth::api_keys::{IdPatterns, Restrictions, Scope, make};
 use carillon_auth::console::ConsoleRole;
 use carillon_auth::identity::{NAME_BYTES_MAX, is_name};
-use carillon_auth::keys::{IdPatterns, Restrictions, Scope, make};
 use clap::{Args, Subcommand};
 use serde_json::json;
 

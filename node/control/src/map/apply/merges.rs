@@ -6,7 +6,7 @@
 use carillon_types::ids::{ShardId, SlotRange, TimestampMs};
 use carillon_types::merge::MergeId;
 
-use super::roles::{Boundary, check_boundary_change};
+use super::cluster_role::{Boundary, check_boundary_change};
 use crate::map::ShardDescriptor;
 use crate::map::command::{
     CancelMerge, CommitMerge, FinishMerge, FinishMergeCancel, PrepareMerge, StartMerge,

@@ -5,8 +5,8 @@
 
 use carillon_types::ids::{Replica, ReplicaId, ShardId};
 
+use super::cluster_role::{Boundary, check_boundary_change};
 use super::recovery;
-use super::roles::{Boundary, check_boundary_change};
 use crate::map::SHARDS_MAX;
 use crate::map::command::{FinishSplit, RecoverShard, StartSplit};
 use crate::map::error::MetaCommandError;

@@ -11,10 +11,10 @@ use carillon_proto::json::to_value;
 use proto::{DemotionPhase, Health, ProblemKind, Severity};
 use serde_json::{Value, json};
 
+use super::cluster_role::role_line;
 use super::membership::{merge_line, sent};
 use super::observation::{ClusterResponses, counted};
 use super::placement;
-use super::roles::role_line;
 use crate::arguments::Output;
 use crate::format;
 use crate::output::{self, Paint};

@@ -17,8 +17,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::Deserialize;
 
+pub use crate::api_keys::restrictions::{IdPatterns, Restrictions};
 use crate::console::ConsoleRole;
-pub use crate::keys::restrictions::{IdPatterns, Restrictions};
 use crate::tokens::KeyThumbprint;
 
 /// Prefix of every secret, so that leaked secrets can be recognized.

@@ -1,8 +1,8 @@
 //! Decides from a provider's claims who a person is, and which roles they have.
 
-use carillon_auth::claims::{self, Claims, claim};
 use carillon_auth::console::{ConsoleRole, ConsoleSession, Login};
 use carillon_auth::identity::NAME_BYTES_MAX;
+use carillon_auth::token_claims::{self, Claims, claim};
 use carillon_config::{OidcConfig, RoleMapping};
 use serde_json::Value;
 
@@ -11,7 +11,7 @@ use crate::oidc::LoginError;
 /// The text of a claim that identifies a person.
 fn identifier(claims: &Claims, name: &str, prefix: &str) -> Result<String, LoginError> {
     let invalid = |problem: &str| Err(LoginError::Claim(format!("the claim {name} {problem}")));
-    let text = match claims::identifier(claims, name) {
+    let text = match token_claims::identifier(claims, name) {
         Ok(text) => format!("{prefix}{text}"),
         Err(error) => return invalid(&error.to_string()),
     };

@@ -4,7 +4,7 @@ use carillon_codec::{Decode, Encode};
 use carillon_types::ids::TimestampMs;
 use carillon_types::standby::RoleEpoch;
 
-use crate::map::roles::{DemotionStep, PromotionMode, SourceCheckpoint, StandbyStep};
+use crate::map::cluster_role::{DemotionStep, PromotionMode, SourceCheckpoint, StandbyStep};
 
 /// Advances a standby, because its step is done.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]

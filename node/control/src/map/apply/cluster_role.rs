@@ -3,6 +3,10 @@
 use carillon_types::ids::{Slot, TimestampMs};
 use carillon_types::standby::RoleEpoch;
 
+use crate::map::cluster_role::{
+    Demotion, DemotionStep, Promotion, PromotionMode, RoleError, SourceCheckpoint, Standby,
+    StandbyStep,
+};
 use crate::map::command::{
     CancelDemotion, Demote, FoundClaim, Promote, RecordClaim, RestoredFrom, UpdateDemotion,
     UpdateStandby,
@@ -11,10 +15,6 @@ use crate::map::error::MetaCommandError;
 use crate::map::events::ClusterEventKind;
 use crate::map::ledger::{LedgerStep, SourceLedger};
 use crate::map::reply::MetaStateUpdated;
-use crate::map::roles::{
-    Demotion, DemotionStep, Promotion, PromotionMode, RoleError, SourceCheckpoint, Standby,
-    StandbyStep,
-};
 use crate::map::state::MetaState;
 use crate::map::versions::ClusterVersion;
 

@@ -18,10 +18,10 @@ use carillon_core::tenants::Tenancy;
 use carillon_core::{ShardId, Slot, SlotRange};
 use tokio::time::{sleep, timeout};
 
-use crate::resolver::{check_tenancy, configured_backup};
+use crate::restore_source::{check_tenancy, configured_backup};
 use crate::role_steps::{ERROR_CHARS_MAX, OutdatedStep, is_leader, run_in_shard, until_next_step};
 use crate::standby::{FailoverTimer, Follower};
-use crate::{BackupStore, NodeContext, claims, demotion, ledger};
+use crate::{BackupStore, NodeContext, demotion, ledger, primary_fence};
 
 /// Interval between checks of the archive and of the leadership, and between the first retries.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -97,8 +97,8 @@ fn record<T>(context: &NodeContext, result: &anyhow::Result<T>) -> Duration {
 pub async fn run_roles(context: NodeContext) {
     tokio::join!(
         run_steps(&context),
-        claims::watch_own(&context),
-        claims::tell_source(&context),
+        primary_fence::watch_own(&context),
+        primary_fence::tell_source(&context),
         export_lag(&context)
     );
 }

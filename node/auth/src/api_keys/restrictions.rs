@@ -117,7 +117,7 @@ impl fmt::Display for Restrictions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keys::{ApiKeys, Scope, make};
+    use crate::api_keys::{ApiKeys, Scope, make};
 
     fn parse(lines: &str) -> Result<Restrictions, String> {
         let (secret, entry) = make("bot", &[Scope::ChatWrite]).expect("random");

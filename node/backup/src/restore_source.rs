@@ -11,8 +11,8 @@ use carillon_control::map::{ClusterVersion, ReplacedCluster, RestoredFrom};
 use carillon_core::ids::TimestampMs;
 use carillon_core::tenants::Tenancy;
 
-use crate::claims::in_time;
 use crate::point_in_time::{create_backup_at, find_base};
+use crate::primary_fence::in_time;
 use crate::role_steps::Subject;
 use crate::{BackupInfo, BackupStore, ledger, time_of};
 
