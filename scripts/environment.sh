@@ -21,6 +21,12 @@ no_jitter_variable() { echo "AWS_LC_SYS_NO_JITTER_ENTROPY_$(rustc --print host-t
 
 # Runs cargo. CI makes a new clone for each run, in which scripts/build/cargo.py keeps unchanged crates.
 run_cargo() {
+    local last_clone=$CARGO_TARGET_DIR/last-clone
+    # Clones share the output, and cargo would take the older files of this one as already compiled.
+    if [[ -z ${CI:-} && -e $last_clone && $(<"$last_clone") != "$PWD" ]]; then
+        rm -rf "$CARGO_TARGET_DIR"/debug/.fingerprint/carillon-*
+    fi
+    mkdir -p "$CARGO_TARGET_DIR" && echo "$PWD" >"$last_clone"
     if [ -n "${CI:-}" ]; then
         scripts/build/cargo.py "$@"
     else

@@ -20,8 +20,8 @@ SHORT='binary(core_tests) | binary(plan) | binary(protocol) | binary(sessions)
         | test(=tiers::offloaded_messages_can_be_read_and_changed)
         | test(=backup::restore_into_different_cluster_size)
         | test(=upgrades::cluster_is_upgraded_node_by_node_and_finalized))'
-LEFT_OUT='== not run: all but seven scenarios with faults, the attacks, the unit tests outside of the core, the
-== operator, the command line and the clients in other languages. To run everything: make test-all'
+LEFT_OUT='== not run: the unit tests, the tests of Raft, the log, the store and the meta group, the other scenarios,
+== the attacks, the command line, and the clients in other languages. To run everything: make test-all'
 
 size=${1:-}
 case $size-${OPTIMIZE:-0} in

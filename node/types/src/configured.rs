@@ -28,7 +28,7 @@ pub const ATTRIBUTE_NAME_BYTES_MAX: usize = 64;
 pub enum ConversationKind {
     /// Two users, or a user's notes to themselves. Created by the first message.
     Direct = 1,
-    /// Members who can all read and write.
+    /// A conversation with members. Its rules define who may write.
     Group = 2,
     /// A group that most members only read. As in any group, the rules define who may write.
     Channel = 3,

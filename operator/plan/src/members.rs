@@ -7,12 +7,6 @@
 //! is only a guess. That guess prevents the deletion of data that may belong to the member, but never marks
 //! a node as lost. If the cluster has marked that node as lost and the Pod cannot start, the member is
 //! replaced like any lost one.
-//!
-//! A member is a name with a volume claim or a Pod. Its node is the newest one at its address: a
-//! node with damaged data joins again under a new ID, on the same volume. For a claim without a
-//! mark, that is a guess until the node is reachable. It prevents the deletion of data that may
-//! belong to the member, but never marks a node as lost. If the cluster has marked that node as
-//! lost and the Pod cannot start, the member is replaced like any lost one.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

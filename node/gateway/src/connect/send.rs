@@ -40,7 +40,7 @@ impl Reader {
             let (conversation, id) = draft.ids();
             check_agent(caller, conversation.as_bytes())?;
 
-            // Under overload, the shard prefers a stream that waits for no other send.
+            // Under overload, the router prefers a stream that waits for no other send.
             let priority = if self.session.has_sends_in_flight() {
                 SendPriority::Low
             } else {
