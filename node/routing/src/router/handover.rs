@@ -54,20 +54,25 @@ impl Router {
 
         // Each old lane hands over now, or when its operations in flight have settled.
         let mut gained = Vec::new();
-        for (from, to) in moves {
+        for of_shard in moves.chunk_by(|one, other| one.0 == other.0) {
+            let from = of_shard[0].0;
             let merged = !self.cluster.is_routed(from);
-            tracing::info!(
-                shard = from.0,
-                new_shard = to.0,
-                "slots moved to another shard"
-            );
-            gained.push(to);
+            let targets = of_shard.iter().map(|(_, to)| *to);
+            for to in targets.clone() {
+                tracing::info!(
+                    shard = from.0,
+                    new_shard = to.0,
+                    "slots moved to another shard"
+                );
+                gained.push(to);
+            }
 
             let lane = self.lane(from);
             let mut completed = CompletedOperations::new();
             {
                 let mut state = lane.state.lock();
-                state.handover_targets.push(to);
+                // The lane needs all targets at once: a handover sorts all waiting operations.
+                state.handover_targets.extend(targets);
                 state.route = None;
                 if merged {
                     // The merged shard never applies commands again. It either executed the

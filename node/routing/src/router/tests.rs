@@ -5,7 +5,7 @@ mod fixture;
 mod resends;
 
 use carillon_api::error::Failure;
-use carillon_control::map::MergeStep;
+use carillon_control::map::{MergeStep, MetaState};
 use carillon_core::command::NextVersion;
 use carillon_core::ids::SLOTS;
 use carillon_core::merge::MergeId;
@@ -198,6 +198,40 @@ async fn operations_follow_their_slots_after_split() {
     assert_eq!(fixture.outcomes.ended(), [0, 1, 2, 3, 4, 5, 6]);
     assert_eq!(fixture.outcomes.of(0), Some(Err(OperationError::Moved)));
     assert_eq!(fixture.router.outstanding(), 0);
+}
+
+/// A lagging node learns two splits of a shard at once, while operations wait and none is in flight.
+#[tokio::test]
+async fn waiting_operations_follow_their_slots_after_two_splits_at_once() {
+    let mut fixture = Fixture::new();
+    let cluster = fixture.router.cluster.clone();
+    let parts = [(ShardId(2), SLOTS / 2), (ShardId(3), SLOTS / 4)];
+    let mut meta = MetaState::clone(&cluster.meta());
+    for (shard, first) in parts {
+        let mut part = meta.map.shards[0].clone();
+        (part.shard_id, part.slots.first) = (shard, Slot(first));
+        meta.map.shards[0].slots.last = Slot(first - 1);
+        meta.map.shards.push(part);
+    }
+
+    let node = fixture.third.id;
+    for shard in [SHARD, ShardId(2), ShardId(3)] {
+        let epoch = epoch(1);
+        cluster.announced(shard, Route { node, epoch });
+    }
+    // The lane pauses as after a failed attempt, so the operations wait.
+    let later = Instant::now() + LATE;
+    fixture.router.lane(SHARD).state.lock().retry_at = Some(later);
+    for (shard, first) in parts {
+        fixture.submit_to(Slot(first), shard.0.into(), later);
+    }
+    assert!(fixture.third.arrived().is_empty());
+
+    cluster.set_meta(Arc::new(meta));
+    assert_eq!(fixture.router.reroute(), [ShardId(2), ShardId(3)]);
+    let arrived = fixture.third.arrived();
+    let arrived: Vec<_> = arrived.iter().map(|one| (one.shard, one.request)).collect();
+    assert_eq!(arrived, [(ShardId(2), 2), (ShardId(3), 3)]);
 }
 
 /// A shard is merged while its leader has operations in flight. They go to the absorbing shard in
