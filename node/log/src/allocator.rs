@@ -144,14 +144,20 @@ impl Allocator {
             self.prepare(number)?;
         }
         let (_, prepared) = self.next.take().ok_or_else(|| self.stopped_error())?;
-        if let Ok(Ok(file)) = prepared.try_recv() {
-            return Ok(AllocatedSegment {
-                file,
-                stalled: false,
-            });
-        }
-        self.hurry();
-        let file = match prepared.recv().map_err(|_| self.stopped_error())? {
+        let first = match prepared.try_recv() {
+            Ok(Ok(file)) => {
+                return Ok(AllocatedSegment {
+                    file,
+                    stalled: false,
+                });
+            }
+            Ok(failed) => failed,
+            Err(_) => {
+                self.hurry();
+                prepared.recv().map_err(|_| self.stopped_error())?
+            }
+        };
+        let file = match first {
             Err(error) if error.is_storage_full() => {
                 self.prepare(number)?;
                 self.hurry();
@@ -310,5 +316,25 @@ mod tests {
         throttle.set(true);
         assert!(filling.join().is_ok());
         assert!(begun.elapsed() < FILL_PAUSE * PAUSES / 2);
+    }
+
+    #[test]
+    fn segment_is_prepared_again_when_disk_was_full() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let mut options = LogOptions::new(dir.path());
+        options.segment_bytes = 1 << 20;
+        let poison = Arc::new(Poison::new(options.on_fatal.clone()));
+        let mut allocator = Allocator::start(&options, poison).expect("a file thread");
+
+        let (reply, prepared) = sync_channel(1);
+        let full = LogError::io("fill", dir.path())(std::io::ErrorKind::StorageFull.into());
+        assert!(reply.send(Err(full)).is_ok());
+        drop(reply);
+        let number = SegmentNumber(1);
+        allocator.next = Some((number, prepared));
+
+        let allocated = allocator.allocate(number).expect("a second attempt");
+        assert_eq!(allocated.file.number(), number);
+        assert!(allocated.stalled);
     }
 }
