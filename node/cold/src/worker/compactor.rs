@@ -12,7 +12,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use carillon_clock as clock;
+use carillon_core::CommandError;
 use carillon_core::offloading::SegmentId;
 use carillon_core::read;
 use carillon_log::failpoint;
@@ -51,10 +53,16 @@ fn created_at_ms(segment: SegmentId) -> i64 {
     i64::try_from(segment.0 >> TIME_SHIFT).unwrap_or(i64::MAX)
 }
 
+/// Whether the error says that a segment is damaged, so that a retry would fail, too.
+fn is_damage(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(ColdError::is_loss)
+        || matches!(error.downcast_ref(), Some(CommandError::SegmentLost { .. }))
+}
+
 impl Offloader {
     /// Compacts the due segments of a shard, one after the other, since their messages are in the
     /// state meanwhile. With `is_requested`, recent segments are due as well. Returns the number of
-    /// damaged segments that could not be compacted.
+    /// damaged segments that could not be compacted, or `None` if another segment needs a retry.
     ///
     /// # Errors
     /// When the object store does not answer, or rejects a write.
@@ -63,7 +71,7 @@ impl Offloader {
         replica: &Arc<dyn LocalReplica>,
         progress: &mut ShardProgress,
         is_requested: bool,
-    ) -> anyhow::Result<u32> {
+    ) -> anyhow::Result<Option<u32>> {
         let before_ms = clock::ago(self.cold.config().compact_after).0;
         let (shard, mut damaged, mut small) = (replica.shard().0, 0, Vec::new());
         let (reader, slots) = (replica.reader().clone(), replica.reader().slots());
@@ -86,9 +94,10 @@ impl Offloader {
             }
         }
 
+        let mut is_complete = true;
         for (segment, needed) in uses {
             if !replica.is_active() {
-                return Ok(damaged);
+                return Ok(None);
             }
 
             let is_old = created_at_ms(segment) < before_ms;
@@ -119,15 +128,19 @@ impl Offloader {
                     self.offload_shard(replica).await?;
                 }
                 Err(error) => {
+                    if is_damage(&error) {
+                        damaged += 1;
+                    } else {
+                        is_complete = false;
+                    }
                     let error = format!("{error:#}");
                     tracing::warn!(shard, %segment, error, "cannot compact cold tier segment; it keeps deleted messages");
-                    damaged += 1;
                 }
             }
         }
 
         self.merge_small_segments(replica, small).await?;
-        Ok(damaged)
+        Ok(is_complete.then_some(damaged))
     }
 
     /// Rewrites small segments together, if there are many of similar size. `small` has the size of the
@@ -232,11 +245,10 @@ impl Offloader {
         for (of, last) in &ranges {
             let deadline = Instant::now() + REHYDRATE_TIMEOUT;
             let back = self.context.router.rehydrate(of, *last, deadline);
-            anyhow::ensure!(
-                back.await?.is_ok(),
-                "cannot read messages through {} of {of} from the cold tier",
-                last.0
-            );
+            back.await?.with_context(|| {
+                let last = last.0;
+                format!("cannot read messages through {last} of {of} from the cold tier")
+            })?;
             failpoint::hit("cold.rehydrated");
         }
         Ok(ranges.len())
@@ -265,5 +277,23 @@ mod tests {
             assert!(all.len() <= 2 * SMALL_SEGMENTS_MIN, "{all:?}");
         }
         assert!(copied <= 3 * DAYS, "{copied}");
+    }
+
+    #[test]
+    fn store_outage_is_not_damage() {
+        let (segment, why) = (SegmentId(1), String::new);
+        let lost = anyhow::Error::from(CommandError::SegmentLost { segment });
+        assert!(is_damage(&lost.context("cannot read messages")));
+        let damaged = ColdError::Damaged {
+            segment,
+            at: 0,
+            why: why(),
+        };
+        assert!(is_damage(&damaged.into()));
+        let outage = ColdError::Store {
+            segment,
+            why: why(),
+        };
+        assert!(!is_damage(&outage.into()));
     }
 }

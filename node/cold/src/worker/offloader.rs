@@ -128,7 +128,9 @@ impl Offloader {
             let is_requested = !requests.is_empty();
             let damaged = self.compact(replica, progress, is_requested).await?;
             // The compaction ends early if this node loses the leadership. Then the requests are not done.
-            if replica.is_active() {
+            if let Some(damaged) = damaged
+                && replica.is_active()
+            {
                 compaction_requests.done(replica.shard(), &requests, damaged);
             }
         }
