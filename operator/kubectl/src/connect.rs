@@ -123,15 +123,10 @@ impl Connection {
         };
         let of = format!("imcluster {name} in namespace {}", self.namespace);
         match status.code {
-            404 if status
-                .message
-                .contains("cannot find the requested resource") =>
-            {
-                advised(
-                    "this Kubernetes cluster does not have the resource ImCluster",
-                    "install the operator; see docs/kubernetes/install-operator.md",
-                )
-            }
+            404 if is_unknown_resource(&status.message) => advised(
+                "this Kubernetes cluster does not have the resource ImCluster",
+                "install the operator; see docs/kubernetes/install-operator.md",
+            ),
             404 => advised(
                 format!("{of} does not exist"),
                 "list all with: kubectl get imcluster --all-namespaces; then select the \
@@ -175,6 +170,11 @@ impl Connection {
     }
 }
 
+/// Whether the message of a 404 says that the API server lacks the resource type, not one object.
+fn is_unknown_resource(message: &str) -> bool {
+    message.contains("could not find the requested resource") || message.contains("page not found")
+}
+
 /// Whether the error is a missing permission.
 pub(super) fn is_forbidden(error: &kube::Error) -> bool {
     match error {
@@ -213,4 +213,18 @@ pub(super) fn last_occurred_us(event: &Event) -> i64 {
 /// Converts an ImCluster to the JSON that kubectl shows.
 pub(super) fn json(cluster: &ImCluster) -> anyhow::Result<Value> {
     Ok(serde_json::to_value(cluster)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missing_resource_type_differs_from_missing_object() {
+        assert!(is_unknown_resource("404 page not found"));
+        assert!(is_unknown_resource(
+            "the server could not find the requested resource"
+        ));
+        assert!(!is_unknown_resource(r#"imclusters "chat" not found"#));
+    }
 }
