@@ -160,7 +160,11 @@ impl Backups {
         let task = async move {
             let log = |error: &_| tracing::warn!(%error, "cannot run backup schedule");
             let result = tokio::time::timeout(SCHEDULE_TIMEOUT, this.run_schedule(&schedule));
-            result.await.ok()?.inspect_err(log).ok()
+            let Ok(result) = result.await else {
+                tracing::warn!("backup schedule timed out; will retry");
+                return None;
+            };
+            result.inspect_err(log).ok()
         };
         Some(Box::pin(task.instrument(span)))
     }
