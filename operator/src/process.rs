@@ -193,7 +193,8 @@ async fn run_until_signal(options: Options) -> anyhow::Result<()> {
         &stop,
     );
 
-    let electing = tokio::spawn(election.run(stop.clone()));
+    let release = CancellationToken::new();
+    let electing = tokio::spawn(election.run(release.clone()));
     let controlling = tokio::spawn(controller.run(stop.clone()));
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
@@ -211,8 +212,9 @@ async fn run_until_signal(options: Options) -> anyhow::Result<()> {
 
     tracing::info!("stopping carillon-operator");
     stop.cancel();
-    // The controller aborts its work, and the election releases the Lease. Wait for both.
+    // The controller aborts its work before the election releases the Lease to another operator.
     controlling.await.context("the controller task panicked")?;
+    release.cancel();
     electing
         .await
         .context("the leader election task panicked")?;
