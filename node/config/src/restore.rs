@@ -51,9 +51,10 @@ impl RestoreConfig {
             let problem = "cannot be used with restore.standby: a standby replays each erasure";
             return invalid("restore.omit_ledger", problem.to_owned());
         }
-        let parts = self.backup.as_ref().map(|backup| backup.split('/'));
-        if parts.is_some_and(|parts| parts.filter(|part| !part.is_empty()).count() != 2) {
-            let problem = format!("is {:?}, must be CLUSTER/NAME", self.backup);
+        if let Some(backup) = &self.backup
+            && backup.split('/').filter(|part| !part.is_empty()).count() != 2
+        {
+            let problem = format!("is {backup:?}, must be CLUSTER/NAME");
             return invalid("restore.backup", problem);
         }
         if self.standby && self.target_time.is_some() {

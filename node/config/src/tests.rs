@@ -48,6 +48,13 @@ fn tenant_separator_must_fit_ids_that_the_app_assigns() {
 }
 
 #[test]
+fn invalid_backup_name_is_quoted_as_written() {
+    let text = format!("{MINIMAL}[restore]\nstore = 'file:///backups'\nbackup = 'x'");
+    let error = load(&text).expect_err("no cluster").to_string();
+    assert!(error.contains(r#"is "x", must be CLUSTER/NAME"#), "{error}");
+}
+
+#[test]
 fn default_number_of_shards_depends_on_nodes_and_cores() {
     let mut config = load(MINIMAL).expect("valid");
     for (nodes, cores, shards) in [
