@@ -192,14 +192,15 @@ async fn create(
         bytes_per_s_max: arguments.rate * 1_000_000,
     };
 
-    // An attempt with progress resets the count, so that a long backup survives many interruptions.
+    // An attempt that gets further than all earlier ones resets the count, so that a long backup
+    // survives many interruptions.
     let (mut tries, mut furthest) = (0, 0);
     let done = loop {
+        let before = furthest;
         match attempt(admin, &mut request, &bar, &mut furthest).await {
             Ok(done) => break done,
             Err(error) if is_temporary(&error) && tries < TRIES_MAX => {
-                tries = if furthest > 0 { 1 } else { tries + 1 };
-                furthest = 0;
+                tries = if furthest > before { 1 } else { tries + 1 };
                 bar.set_message(format!("{error}; will retry"));
                 sleep(RETRY_INTERVAL).await;
             }
