@@ -189,7 +189,11 @@ impl Listener for Pump {
     }
 
     fn failed(&self, user: usize, _request_id: u64, reason: &str) {
-        self.window().failed.add(reason, 1);
+        let mut window = self.window();
+        if window.to > 0 {
+            window.failed.add(reason, 1);
+        }
+        drop(window);
         self.next(user);
     }
 
