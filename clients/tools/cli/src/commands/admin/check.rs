@@ -102,6 +102,7 @@ async fn compare(
                 "shard {}: not compared, because it has no quorum",
                 shard.shard_id
             ));
+            bar.inc(1);
             continue;
         }
         let request = proto::ChecksumShardRequest {
