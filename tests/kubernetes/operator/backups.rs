@@ -9,7 +9,8 @@ use carillon_crds::backup::{BackupPhase, ImBackupStatus};
 use carillon_crds::{ImBackup, ImBackupSchedule, ImCluster};
 use carillon_e2e::chat::{ChatCluster, NAME, READY_LIMIT, message, reason};
 use carillon_e2e::{Bed, Cluster, Order, turn, until, until_gone};
-use carillon_proto::v1::BanUserRequest;
+use carillon_proto::v1::user::Restriction;
+use carillon_proto::v1::{BanUserRequest, GetUsersRequest, User};
 use carillon_tests::harness::skip;
 use carillon_tests::{eventually, rpc};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -248,11 +249,18 @@ async fn ban_spammer(chat: &ChatCluster, endpoint: &str, prefix: &str) -> anyhow
 }
 
 async fn check_spammer_is_banned(chat: &ChatCluster) -> anyhow::Result<()> {
-    let spam = rpc::send_request(&rpc::direct_id(SPAMMER, ANN), "spam", rpc::text("spam"));
-    let mut client = client(chat).await?;
-    let sent = client.send_message(rpc::as_user(SPAMMER, spam)).await;
-    let status = sent.err().context("the restore has undone the ban")?;
-    ensure!(status.message().contains("banned"), "{status}");
+    let target = chat.access().await?.target(&chat.address().await?)?;
+    let user_ids = vec![SPAMMER.to_owned()];
+    let found = target
+        .backend()
+        .get_users(GetUsersRequest { user_ids })
+        .await?;
+    let users = found.into_inner().users;
+    let is_banned = |user: &User| matches!(user.restriction, Some(Restriction::Ban(_)));
+    ensure!(
+        users.iter().any(is_banned),
+        "the restore has undone the ban: {users:?}"
+    );
     Ok(())
 }
 
