@@ -42,7 +42,7 @@ BUGS = {
     ),
     "no-deduplication": Bug(
         "power::writes_survive_power_cuts",
-        "node/core/src/apply/sending.rs",
+        "node/core/src/timeline/apply/sending.rs",
         "= dedup.get(view) {",
         "= dedup.get(view).filter(|_| !BUG) {",
     ),

@@ -218,6 +218,9 @@ USE = re.compile(r"\buse\s+([^;]+);")
 REFERENCE = re.compile(r"\b(?:crate|super)(?:::\w+)+")
 # A second name for the items of an ancestor, which would hide their use from this script.
 ALIAS = re.compile(r"\buse\s+(?:crate|super(?:::super)*)(?:::\*|\s+as\b|::\{[^;{]*(?<!:)(?:\*|self\s+as\b))")
+# The core has a folder for each subject, and subjects refer to each other. Its modules are judged by their
+# role instead: the name of a subject's child, and the module in the crate's root under which it counts.
+ROLES = {"records": "records", "commands": "command", "read": "read", "apply": "apply"}
 FIELD = re.compile(r"\s*(?:pub(?:\([^)]*\))?\s+)?\w+\s*:(?!:)")
 ITEM = re.compile(
     r"\bpub(?:\([^)]*\))?\s+(?:async\s+|unsafe\s+|const\s+)*"
@@ -253,6 +256,7 @@ class Modules:
     def __init__(self, root):
         self.text = {}  # the code of a module, without comments, strings and child modules
         self.file = {}
+        self.public = set()  # the modules that are declared with `pub`
         self.imports = {}  # of a module: local name, path, offset
         self.globs = defaultdict(list)
         self.read_file((), root, root.parent)
@@ -285,6 +289,8 @@ class Modules:
         for declared in list(MODULE.finditer(text)):
             name, start = declared["name"], declared.start()
             child = (*module, name)
+            if re.search(r"\bpub\b", declared[0]):
+                self.public.add(child)
             if declared["end"] == "{":
                 end = end_of_item(text, declared.start("name"))
                 inner = blank(blank(text, 0, declared.end()), end - 1, len(text))
@@ -335,21 +341,34 @@ class Modules:
         for found in REFERENCE.finditer(code):
             yield self.definer(self.absolute(module, found[0].split("::"))), found.start()
 
-    def siblings(self):
+    def by_role(self, module):
+        """The place of a module in a tree that is sorted by role, not by subject.
+
+        `threads::apply::rows` is a child of `apply` there, beside the rules of all other subjects. Each
+        other public child of a subject, such as `users::settings`, is in the root, beside `users`.
+        """
+        if len(module) > 1 and module[1] in ROLES:
+            return (ROLES[module[1]], "::".join(module))
+        if len(module) > 1 and module[:2] in self.public and module[0] not in ROLES.values():
+            return ("::".join(module[:2]), *module[2:])
+        return module
+
+    def siblings(self, by_role):
         """For each parent module: its children, with the other children that each one uses, and where.
 
         A module counts as one with its own children. So a parent and its children may use each other,
         as when they share the `impl` blocks of one type.
         """
         graphs = defaultdict(lambda: defaultdict(dict))
-        for module in self.text:
-            for target, offset in self.references(module):
+        for source in self.text:
+            for used, offset in self.references(source):
+                module, target = map(self.by_role, (source, used)) if by_role else (source, used)
                 same = 0
                 while same < min(len(module), len(target)) and module[same] == target[same]:
                     same += 1
                 if same < len(module) and same < len(target):
-                    line = self.text[module].count("\n", 0, offset) + 1
-                    place = f"{self.file[module]}:{line}"
+                    line = self.text[source].count("\n", 0, offset) + 1
+                    place = f"{self.file[source]}:{line}"
                     graphs[module[:same]][module[same]].setdefault(target[same], place)
         return graphs
 
@@ -385,7 +404,7 @@ def shortest_cycle(graph, start):
     return None
 
 
-def check_modules(root):
+def check_modules(root, by_role=False):
     """The import cycles of a crate: of each group of modules that all use each other, the shortest one."""
     errors = []
     modules = Modules(root)
@@ -396,7 +415,7 @@ def check_modules(root):
                 f"error: {modules.file[module]}:{line}: this import can hide a cycle\n"
                 "  do:  import each name, through crate:: or super::"
             )
-    for parent, graph in sorted(modules.siblings().items()):
+    for parent, graph in sorted(modules.siblings(by_role).items()):
         left = {module for module in graph if module in reachable(graph, module)}
         while left:
             start = min(left)
@@ -419,7 +438,8 @@ def check_modules(root):
 
 def check_all_modules(crates):
     roots = [Path(crate) / "src" / name for crate in sorted(crates) for name in ("lib.rs", "main.rs")]
-    return [error for root in roots if root.exists() for error in check_modules(root)]
+    roots = [root for root in roots if root.exists()]
+    return [error for root in roots for error in check_modules(root, by_role=root.is_relative_to(RULES))]
 
 
 # Reads of messages
@@ -452,6 +472,17 @@ def check_readers(sources):
 
 
 # Tests of this script
+
+
+def expect_cycle(files, cycle, by_role=False):
+    """Checks that a crate with these files has one error with the text `cycle`, or none if that is None."""
+    with tempfile.TemporaryDirectory() as directory:
+        for name, text in files.items():
+            file = Path(directory) / "src" / name
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(text)
+        errors = check_modules(Path(directory) / "src" / "lib.rs", by_role)
+    assert len(errors) == (cycle is not None) and (cycle or "") in "".join(errors), (files, errors)
 
 
 def self_test():
@@ -502,13 +533,29 @@ def self_test():
         ),
         ({"b.rs": "mod inner { mod x { use super::y; } mod y { use super::x; } }"}, "b.rs:1: x uses y"),
     ]:
-        with tempfile.TemporaryDirectory() as directory:
-            for name, text in (acyclic | changed).items():
-                file = Path(directory) / "src" / name
-                file.parent.mkdir(parents=True, exist_ok=True)
-                file.write_text(text)
-            errors = check_modules(Path(directory) / "src" / "lib.rs")
-        assert len(errors) == (cycle is not None) and (cycle or "") in "".join(errors), (changed, errors)
+        expect_cycle(acyclic | changed, cycle)
+
+    # Two subjects that use each other, without a cycle between roles or files.
+    roles = "pub(crate) mod apply;\npub(crate) mod read;\npub mod values;\n"
+    subjects = {
+        "lib.rs": "mod a;\nmod b;\n",
+        "a/mod.rs": roles,
+        "a/apply.rs": "use crate::b::{apply, read};",
+        "a/read.rs": "",
+        "a/values.rs": "use crate::b::B;",
+        "b/mod.rs": roles,
+        "b/apply.rs": "use crate::a::read;",
+        "b/read.rs": "use crate::a::values;",
+        "b/values.rs": "",
+    }
+    for changed, cycle in [
+        ({}, None),
+        ({"a/read.rs": "use crate::a::apply;"}, "read.rs:1: read uses apply"),
+        ({"b/apply.rs": "use crate::a::apply;"}, "apply.rs:1: b::apply uses a::apply"),
+        ({"b/mod.rs": roles + "use crate::a::values;"}, "mod.rs:4: b uses a::values"),
+        ({"a/values.rs": "use crate::a::read;"}, "values.rs:1: a::values uses read"),
+    ]:
+        expect_cycle(subjects | changed, cycle, by_role=True)
     print("scripts/check/layers.py finds mistakes")
 
 

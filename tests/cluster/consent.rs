@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use carillon_auth::api_keys::Scope;
 use carillon_client::{Api, Client, ClientError, ConversationId, Event, proto as v1, text};
-use carillon_core::consent::RECENT_GROUPS_MAX;
+use carillon_core::contacts::consent::RECENT_GROUPS_MAX;
 use carillon_tests::harness::{Cluster, ClusterCredentials, ClusterOptions};
 use carillon_tests::{eventually, rpc};
 use futures_util::future::try_join_all;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use carillon_api::error::{Failure, Reason};
 use carillon_api::pages::PageToken;
-use carillon_core::audit::{AuditId, AuditTarget};
+use carillon_core::moderation::audit::{AuditId, AuditTarget};
 use carillon_core::{Page, SlotRange, TimestampMs};
 use carillon_proto::admin::{AuditRecord, ListAuditRecordsRequest, ListAuditRecordsResponse};
 use carillon_routing::query;

@@ -12,7 +12,7 @@ use carillon_clock as clock;
 use carillon_cold::worker::referred_to;
 use carillon_config::address;
 use carillon_control::map::{OwnershipChange, UpdateOwnership};
-use carillon_core::offloading::SegmentId;
+use carillon_core::tiers::SegmentId;
 use carillon_objects::{DeletionError, UPLOAD_BYTES_PER_S};
 use carillon_peer::NodeControl;
 use carillon_process::task;

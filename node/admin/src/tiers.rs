@@ -7,7 +7,7 @@ use std::time::Duration;
 use carillon_api::error::{Failure, Reason};
 use carillon_cold::{ColdTier, worker};
 use carillon_core::ConversationId;
-use carillon_core::offloading::SegmentId;
+use carillon_core::tiers::SegmentId;
 use carillon_proto::admin::{
     AbandonSegmentRequest, AbandonSegmentResponse, GetTiersRequest, GetTiersResponse, LostRange,
     OffloadConversationRequest, OffloadConversationResponse, ShardTiers,

@@ -1,21 +1,21 @@
 //! Converts core records to protobuf messages.
 
 use bytes::{Buf, BufMut, Bytes};
-use carillon_core::consent::Who;
+use carillon_core::contacts::consent::Who;
 use carillon_core::contacts::{BlockMode, ContactState};
-use carillon_core::conversation_state::ConversationState;
+use carillon_core::groups::settings::{GroupPermission, HistoryVisibility, JoinRule, Role};
 use carillon_core::ids::MessageId;
-use carillon_core::push::{Address, Outcome, PushResult};
+use carillon_core::inbox::conversation_state::ConversationState;
+use carillon_core::notifications::push::{Address, Outcome, PushResult};
 use carillon_core::records::{
     ContactRecord, ConversationKind, Deletion, EditRecord, Expires, MemberRecord, MessageRecord,
     PushTargetRecord, ScheduledRecord, SupportRecord, ThreadSummary, UserRecord,
 };
 use carillon_core::reply::ConversationSummary;
-use carillon_core::settings::{GroupPermission, HistoryVisibility, JoinRule, Role};
 use carillon_core::support::SupportState;
-use carillon_core::system_message::lacks_actor;
-use carillon_core::user_settings::{NotificationLevel, NotificationSetting, UserSettings};
+use carillon_core::timeline::system_message::lacks_actor;
 use carillon_core::users::Account;
+use carillon_core::users::settings::{NotificationLevel, NotificationSetting, UserSettings};
 use carillon_core::{ClientMessageId, ConversationId, ReadView, Seq, TimestampMs, UserId, read};
 use carillon_proto::twin;
 use carillon_proto::v1::message::Body;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use carillon_core::TimestampMs;
 use carillon_core::apply::DEDUP_WINDOW_MIN_MS;
+use carillon_core::jobs::timers::{EXPIRY_SECONDS_MAX, Expiry};
 use carillon_core::text::{ParseTextError, Text};
-use carillon_core::timers::{EXPIRY_SECONDS_MAX, Expiry};
 pub use carillon_proto::limits::*;
 use carillon_proto::v1;
 
@@ -21,9 +21,9 @@ const _: () = {
 };
 
 /// Maximum size of `Hello.platform`, in bytes.
-pub const PLATFORM_BYTES_MAX: usize = carillon_core::devices::PLATFORM_BYTES_MAX;
+pub const PLATFORM_BYTES_MAX: usize = carillon_core::users::devices::PLATFORM_BYTES_MAX;
 /// Maximum size of `Hello.client`, in bytes.
-pub const CLIENT_BYTES_MAX: usize = carillon_core::devices::CLIENT_BYTES_MAX;
+pub const CLIENT_BYTES_MAX: usize = carillon_core::users::devices::CLIENT_BYTES_MAX;
 /// Minimum time between two stored cursors of a stream.
 pub const CURSOR_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of topics that one subscription query adds, and that it ends. Also of the users

@@ -2,7 +2,7 @@
 
 use carillon_clock::time_zones::minute_of_day;
 use carillon_core::TimestampMs;
-use carillon_core::user_settings::UserSettings;
+use carillon_core::users::settings::UserSettings;
 
 /// Whether a point in time is within a user's quiet hours, in the user's time zone.
 pub fn is_quiet(settings: &UserSettings, at: TimestampMs) -> bool {

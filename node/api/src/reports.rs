@@ -3,8 +3,8 @@
 //! A report is about a user, a conversation or messages. It has a statement of each reporter, and
 //! copies of the reported messages.
 
+use carillon_core::moderation::reports::{ReportId, ReportReason, Resolution};
 use carillon_core::records::{ReportRecord, ReportedMessageRecord, StatementRecord};
-use carillon_core::reports::{ReportId, ReportReason, Resolution};
 use carillon_core::{ConversationId, ReadView, Seq, UserId, read};
 use carillon_proto::{twin, v1};
 use prost::Message as _;

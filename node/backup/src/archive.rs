@@ -14,7 +14,7 @@ use carillon_backup_format::{Chunk, Cutter, entry_key, hash_of};
 use carillon_clock::now;
 use carillon_core::command::offloaded;
 use carillon_core::ids::ShardId;
-use carillon_core::offloading::SegmentId;
+use carillon_core::tiers::SegmentId;
 use carillon_log::failpoint;
 use carillon_metrics::{Gauge, Registry, metrics};
 use carillon_proto::internal::{ArchivedSegment, BackupArchived, ShardLogIndex, TakeCheckpoint};

@@ -26,9 +26,9 @@ use carillon_backup_format::{
 use carillon_clock::ago;
 use carillon_cold::ColdTier;
 use carillon_core::keys::SlotKeys;
-use carillon_core::offloading::SegmentId;
 use carillon_core::read;
 use carillon_core::records::ERASURE_SLOT;
+use carillon_core::tiers::SegmentId;
 use carillon_log::failpoint;
 use carillon_proto::internal::{BackupCopy, BackupProgress};
 use carillon_store::{ShardSnapshot, StoreError, contain};

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 
 use carillon_cold::ColdTier;
-use carillon_core::offloading::SegmentId;
+use carillon_core::tiers::SegmentId;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::path::Path;
 

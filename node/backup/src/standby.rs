@@ -27,8 +27,8 @@ use carillon_control::map::{
 };
 use carillon_core::command::RoleStep;
 use carillon_core::keys::SlotKeys;
-use carillon_core::offloading::SegmentId;
 use carillon_core::records::{FILTERS_SLOT, Record as _, RoleEpoch, SourcePosition, SourceShard};
+use carillon_core::tiers::SegmentId;
 use carillon_core::{ShardId, Slot, SlotRange, TimestampMs};
 use carillon_log::failpoint;
 use carillon_proto::internal::{CopySourceFileRequest, SourceDelta, SourceFileKind};

@@ -1,6 +1,6 @@
 //! The cold tier: old messages in segments in an object store.
 //!
-//! The replicated state of a shard lists its blocks in the cold tier (`carillon_core::offloading`).
+//! The replicated state of a shard lists its blocks in the cold tier (`carillon_core::tiers`).
 //! This crate reads blocks for clients that request old messages, and writes segments
 //! ([`upload`]). The [`worker`] selects the messages to offload, compacts segments
 //! ([`CompactionRequests`]), checks them ([`lost`]), and deletes unreferenced ones.
@@ -23,8 +23,8 @@ use std::time::Duration;
 use anyhow::Context as _;
 use carillon_cold_format::{Block, Part};
 use carillon_config::ColdConfig;
-use carillon_core::offloading::{MessageRangeValue, OffloadedRange, SegmentId, SegmentLocation};
 use carillon_core::records::{EditRecord, MessageRecord, Record as _};
+use carillon_core::tiers::{MessageRangeValue, OffloadedRange, SegmentId, SegmentLocation};
 use carillon_metrics::{Counter, Registry, metrics};
 use carillon_objects as objects;
 use carillon_routing::identity::Identity;

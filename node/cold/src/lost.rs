@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use carillon_config::address;
-use carillon_core::offloading::SegmentId;
+use carillon_core::tiers::SegmentId;
 use carillon_telemetry::failure_streak::FailureStreak;
 use futures_util::StreamExt as _;
 use object_store::{ObjectMeta, ObjectStoreExt as _};

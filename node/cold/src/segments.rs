@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use carillon_cold_format::{Index, SegmentError, Trailer};
 use carillon_config::ColdConfig;
-use carillon_core::offloading::SegmentId;
+use carillon_core::tiers::SegmentId;
 use carillon_objects::{Markers, MetaWatch};
 use futures_util::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;

@@ -17,10 +17,8 @@ use carillon_clock as clock;
 use carillon_cold_format::{Index, Part, Writer};
 use carillon_config::ColdConfig;
 use carillon_core::command::Offload;
-use carillon_core::offloading::{
-    MESSAGE_RANGE_ENTRIES_MIN, MessageRange, SegmentId, SegmentLocation,
-};
 use carillon_core::read::{self, OffloadCriteria};
+use carillon_core::tiers::{MESSAGE_RANGE_ENTRIES_MIN, MessageRange, SegmentId, SegmentLocation};
 use carillon_core::{ConversationId, Seq};
 use carillon_log::failpoint;
 use carillon_objects::UPLOAD_BYTES_PER_S;

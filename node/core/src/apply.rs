@@ -12,98 +12,35 @@
 //! A record that does not decode makes `apply` panic, which stops the replica. The state is damaged,
 //! and continuing would spread the damage.
 
-mod annotations;
-mod attempts;
-mod audit;
-mod budget;
-mod contacts;
-mod conversation_state;
-mod dead_letters;
-mod dedup;
-mod deliveries;
-mod devices;
-mod ended_groups;
-mod erasure;
-mod expiry;
-mod file_uses;
-mod files;
-mod filters;
-mod followers;
-mod following;
-mod grants;
-mod group_count;
-mod group_moderation;
-mod group_rules;
-mod groups;
-mod idempotency;
-mod importing;
-mod inbox;
-mod invitations;
-mod jobs;
-mod joining;
-mod large;
-mod ledger;
-mod ledger_restore;
-mod members;
-mod messages;
-mod names;
-mod notifications;
-mod numbered;
-mod offloading;
-mod open_group;
-mod push;
-mod push_deletion;
-mod readers;
-mod reports;
-mod retention;
-mod revisions;
-mod rewind;
-mod roles;
-mod schedule;
-mod sending;
-mod shards;
-mod support;
-mod texts;
-mod thread_rows;
-mod thread_timers;
-mod thread_triggers;
-mod threads;
-mod timeline;
-mod timers;
-mod trimming;
-mod unread;
-mod users;
-mod webhooks;
-
 use bytes::BytesMut;
 pub use carillon_types::configured::DEDUP_WINDOW_MS;
 
-use crate::annotations::Revision;
 use crate::batch_context::BatchContext;
 use crate::command::{Command, TypedCommand, with_command};
-use crate::conversation_state::ConversationState;
 use crate::error::CommandError;
+use crate::groups::settings::GroupSize;
 use crate::ids::{
     ConversationId, DeviceId, InboxSeq, MessageId, Replica, Seq, ShardId, Slot, SlotRange,
     TimestampMs, UserId,
 };
+use crate::inbox::conversation_state::ConversationState;
 use crate::jobs::Wakeup;
 use crate::keys::{Key, SlotKeys, wakeup_of};
 use crate::merge::{MergeId, MergeState};
+use crate::moderation::reports::ReportId;
 use crate::records::{
     ContactRecord, MessageRecord, Record, RoleRecord, ShardClock, ShardRole, UserRecord,
 };
 use crate::reply::Reply;
-use crate::reports::ReportId;
-use crate::settings::GroupSize;
+use crate::timeline::annotations::Revision;
 use crate::version::ClusterVersion;
 use crate::view::View;
 use crate::webhooks::EventId;
 
-pub use self::inbox::EXPIRED_TOGETHER;
-pub(crate) use self::sending::{check_send, check_sender};
-pub use self::unread::received;
-pub(crate) use self::unread::{InboxPlace, inbox_place};
+pub use crate::inbox::apply::entries::EXPIRED_TOGETHER;
+pub use crate::inbox::apply::unread::received;
+pub(crate) use crate::inbox::apply::unread::{InboxPlace, inbox_place};
+pub(crate) use crate::timeline::apply::sending::{check_send, check_sender};
 
 /// The maximum number of members of a group.
 pub const MEMBERS_MAX: u32 = 100_000;
@@ -114,7 +51,7 @@ pub const MEMBERS_CHANGED_MAX: u32 = 500;
 pub const BANS_MAX: u32 = 10_000;
 /// The minimum of that time in all conversations. No entry is trimmed before.
 pub const DEDUP_WINDOW_MIN_MS: i64 = DAY_MS;
-const DAY_MS: i64 = 24 * 60 * 60 * 1000;
+pub(crate) const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 /// The maximum number of entries whose dedup records one command deletes.
 pub const DEDUP_PRUNE_ENTRIES_MAX: usize = 256;
 /// The maximum number of earlier membership periods with undelivered entries
@@ -126,24 +63,24 @@ pub const HIDDEN_MAX: usize = 100;
 
 /// The shard and the batch to which a command belongs.
 pub struct ApplyContext<'a> {
-    shard: ShardId,
-    slots: SlotRange,
-    at: TimestampMs,
-    clock: &'a mut ShardClock,
-    merge_state: MergeState,
+    pub(crate) shard: ShardId,
+    pub(crate) slots: SlotRange,
+    pub(crate) at: TimestampMs,
+    pub(crate) clock: &'a mut ShardClock,
+    pub(crate) merge_state: MergeState,
     /// The shard's role, once it was read.
-    role: Option<RoleRecord>,
+    pub(crate) role: Option<RoleRecord>,
     /// Whether a standby replays the batch for a shard of its source.
-    is_replayed: bool,
-    with_deliveries: bool,
-    batch: BatchContext,
+    pub(crate) is_replayed: bool,
+    pub(crate) with_deliveries: bool,
+    pub(crate) batch: BatchContext,
     /// The jobs that were set in this context.
     wakeups: Vec<Wakeup>,
     /// The result of [`Self::version`] for the command that is being applied.
     version: Option<MessageId>,
     /// The side effect of the command that is being applied.
-    side_effect: Option<SideEffect>,
-    scratch: BytesMut,
+    pub(crate) side_effect: Option<SideEffect>,
+    pub(crate) scratch: BytesMut,
 }
 
 impl<'a> ApplyContext<'a> {
@@ -212,13 +149,13 @@ impl<'a> ApplyContext<'a> {
     }
 
     /// A number that is unique in the cluster, and the same during one command.
-    fn version(&mut self) -> MessageId {
+    pub(crate) fn version(&mut self) -> MessageId {
         let (clock, shard, at) = (&mut *self.clock, self.shard, self.at);
         *self.version.get_or_insert_with(|| clock.stamp(shard, at).1)
     }
 
     /// The key of the role of the shard that begins with `first`.
-    fn role_key(&self, first: Slot) -> Key<RoleRecord> {
+    pub(crate) fn role_key(&self, first: Slot) -> Key<RoleRecord> {
         if self.is_replayed {
             SlotKeys(first).source_role()
         } else {
@@ -228,7 +165,7 @@ impl<'a> ApplyContext<'a> {
 
     /// The shard's role.
     #[inline]
-    fn role(&mut self, view: &impl View) -> RoleRecord {
+    pub(crate) fn role(&mut self, view: &impl View) -> RoleRecord {
         if let Some(role) = self.role {
             return role;
         }
@@ -237,13 +174,18 @@ impl<'a> ApplyContext<'a> {
     }
 
     /// Writes the key of a job, and reports it to the leader.
-    fn set_job(&mut self, view: &mut impl View, key: &Key<()>) {
+    pub(crate) fn set_job(&mut self, view: &mut impl View, key: &Key<()>) {
         view.put(key, b"");
         self.wakeups.extend(wakeup_of(key));
     }
 
     /// Reports a new timeline entry as the command's side effect. A command stores two at most.
-    fn report_stored(&mut self, conversation: ConversationId, seq: Seq, message: MessageRecord) {
+    pub(crate) fn report_stored(
+        &mut self,
+        conversation: ConversationId,
+        seq: Seq,
+        message: MessageRecord,
+    ) {
         self.side_effect = Some(match self.side_effect.take() {
             Some(SideEffect::Stored { message: first, .. }) => {
                 SideEffect::StoredAfterSystemMessage {
@@ -263,7 +205,7 @@ impl<'a> ApplyContext<'a> {
 
     /// Encodes `record` and stores it under `key`.
     #[inline]
-    fn save<R: Record>(&mut self, view: &mut impl View, key: &Key<R>, record: &R) {
+    pub(crate) fn save<R: Record>(&mut self, view: &mut impl View, key: &Key<R>, record: &R) {
         self.scratch.clear();
         record.encode(&mut self.scratch);
         view.put(key, &self.scratch);
@@ -280,7 +222,7 @@ pub struct Effects {
 }
 
 impl Effects {
-    fn reply(reply: Reply) -> Effects {
+    pub(crate) fn reply(reply: Reply) -> Effects {
         Effects {
             reply,
             side_effect: None,
@@ -541,6 +483,6 @@ pub(crate) trait Apply: TypedCommand + Sized {
 }
 
 /// The number of users, at most `u32::MAX`.
-fn count(users: usize) -> u32 {
+pub(crate) fn count(users: usize) -> u32 {
     u32::try_from(users).unwrap_or(u32::MAX)
 }

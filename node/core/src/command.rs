@@ -7,80 +7,81 @@
 //! tag, and the old one stays readable. The table says from which cluster version on a command may
 //! be written.
 
-mod audit;
 mod batch;
 mod borrowed;
-mod feeds;
-mod files;
-mod filters;
-mod groups;
-mod idempotency;
-mod ledger;
-mod messages;
-mod moderation;
 mod numbered;
-mod push;
-mod roles;
-mod shards;
-mod users;
 
 use bytes::{Bytes, BytesMut};
 use carillon_codec::{Decode, DecodeError, Encode, Reader};
 
-pub use self::audit::StoreAuditRecord;
 pub use self::batch::{
     BATCH_HEADER_BYTES_MAX, BatchReader, cluster_version_of, encode_batch, encode_batch_header,
     is_exclusive_batch, offloaded, push_command, pushed_bytes,
 };
 pub use self::borrowed::{DeliverRef, SendMessageRef};
-pub use self::feeds::{ChangeFollowers, UpdateFollow};
-pub use self::files::ChangeFile;
-pub use self::filters::SaveFilters;
-pub use self::groups::{
-    AddMembers, ChangeGroup, ChangeSupport, CreateGroup, DeclineInvitation, EndGrants, JoinGroup,
-    ModerateGroup, RejectJoinRequests, RemoveMembers, SetInviteCode,
-};
-pub use self::idempotency::CloseIdempotencyKey;
-pub use self::ledger::{ApplyLedgerEntry, FinishLedgerEntry};
-pub use self::messages::{
-    AnnotateMessage, BeginThread, ChangeMessage, EraseMessage, EraseTexts, HideMessages,
-    ImportAnnotation, ImportMessage, ImportedEdits, SendMessage, UpdateReceipt,
-};
-pub use self::moderation::{CreateReport, EraseFromReport, ModerateMessage, ResolveReport};
 pub use self::numbered::Numbered;
-pub use self::push::{
+pub use crate::contacts::commands::{ChangeRelation, UpdateBlocker, UpdateContact};
+pub use crate::erasure::commands::{EraseConsentRecords, RecordErasure};
+pub use crate::erasure::commands::{EraseMessage, EraseTexts};
+use crate::feeds::FollowersChange;
+pub use crate::feeds::commands::{ChangeFollowers, UpdateFollow};
+use crate::files::FileChange;
+pub use crate::files::commands::ChangeFile;
+pub use crate::groups::commands::ReserveMembership;
+pub use crate::groups::commands::{
+    AddMembers, ChangeGroup, CreateGroup, DeclineInvitation, EndGrants, JoinGroup,
+    RejectJoinRequests, RemoveMembers, SetInviteCode,
+};
+use crate::groups::settings::GroupChange;
+use crate::ids::{ConversationId, Slot, SlotRange, UserId};
+pub use crate::inbox::commands::{
+    AckCursor, MarkRead, NotifyHidden, RewindInbox, UpdateConversationState,
+};
+pub use crate::inbox::commands::{Deliver, DeliverRun};
+use crate::inbox::conversation_state::ConversationState;
+pub use crate::jobs::commands::RunTimer;
+use crate::jobs::timers::Timer;
+pub use crate::moderation::commands::ModerateGroup;
+pub use crate::moderation::commands::SaveFilters;
+pub use crate::moderation::commands::StoreAuditRecord;
+pub use crate::moderation::commands::{
+    CreateReport, EraseFromReport, ModerateMessage, ResolveReport,
+};
+use crate::moderation::reports::Resolution;
+pub use crate::notifications::commands::{
     AdvanceJob, BeginNotifications, ChangePushTarget, ClaimPushToken, CompleteNotifications,
     NotifyMembers, ReleasePushToken, SendNotification, SetPushTarget,
 };
-pub use self::roles::{RoleStep, RunRoleStep};
-pub use self::shards::{
-    AdvanceOutbox, AdvanceWebhooks, ChangeDeadLetter, Checksum, CommitMerge, Deliver, DeliverRun,
-    MoveOffloadTimer, NextVersion, Offload, PrepareMerge, Rehydrate, RollbackMerge, RunTimer,
-    Split,
-};
-pub use self::users::{
-    AckCursor, ChangeAccount, ChangeProfile, ChangeRelation, ChangeSchedule, ChangeUserSettings,
-    CountInvitations, DeleteDevice, EraseConsentRecords, MarkRead, NotifyHidden, RecordErasure,
-    ReserveMembership, RewindInbox, SpendBudget, UpdateBlocker, UpdateContact,
-    UpdateConversationState, UpdateDevice,
-};
-use crate::conversation_state::ConversationState;
-use crate::devices::{ConcurrentDevices, DeviceEvent};
-use crate::feeds::FollowersChange;
-use crate::files::FileChange;
-use crate::ids::{ConversationId, Slot, SlotRange, UserId};
-use crate::numbering::CommandId;
 use crate::records::{ContactRecord, ScheduledRecord, SupportRecord, UserRecord};
 use crate::reply::{
     GroupChanged, GroupCreated, ItemsAccepted, MessageChanged, MessageSent, MessagesHidden,
     PushTargetSet, ReadMarked, RelationChanged, Reply, RoleProgress, TokenClaimed,
 };
-use crate::reports::Resolution;
-use crate::settings::GroupChange;
-use crate::timers::Timer;
-use crate::user_settings::UserSettings;
+pub use crate::retries::commands::CloseIdempotencyKey;
+use crate::retries::numbering::CommandId;
+pub use crate::schedule::commands::ChangeSchedule;
+pub use crate::shards::commands::{
+    Checksum, CommitMerge, NextVersion, PrepareMerge, RollbackMerge, Split,
+};
+pub use crate::shards::commands::{RoleStep, RunRoleStep};
+pub use crate::support::commands::ChangeSupport;
+pub use crate::threads::commands::BeginThread;
+pub use crate::tiers::commands::{MoveOffloadTimer, Offload, Rehydrate};
+pub use crate::timeline::commands::AdvanceOutbox;
+pub use crate::timeline::commands::{
+    AnnotateMessage, ChangeMessage, HideMessages, ImportAnnotation, ImportMessage, ImportedEdits,
+    SendMessage, UpdateReceipt,
+};
 use crate::users::AccountChange;
+pub use crate::users::commands::{ApplyLedgerEntry, FinishLedgerEntry};
+pub use crate::users::commands::{
+    ChangeAccount, ChangeProfile, ChangeUserSettings, CountInvitations, DeleteDevice, SpendBudget,
+    UpdateDevice,
+};
+use crate::users::devices::{ConcurrentDevices, DeviceEvent};
+use crate::users::settings::UserSettings;
 use crate::version::ClusterVersion;
+pub use crate::webhooks::commands::{AdvanceWebhooks, ChangeDeadLetter};
 
 /// A command with its own type of reply.
 pub trait TypedCommand: Encode {

@@ -5,8 +5,8 @@ use thiserror::Error;
 
 use crate::files::MediaId;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
-use crate::numbering::CommandId;
-use crate::offloading::SegmentId;
+use crate::retries::numbering::CommandId;
+use crate::tiers::SegmentId;
 use crate::users::{Account, BanReason, ProfileField};
 
 /// Why a command was rejected. Clients get the text, and a reason for programs.

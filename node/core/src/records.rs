@@ -5,77 +5,57 @@
 //! of a newer cluster version ([`crate::version`]) may write it. So every node of the cluster can
 //! read all records.
 
-mod annotations;
-mod audit;
-mod budget;
-mod consent;
-mod contacts;
-mod conversation;
-mod devices;
-mod erasure;
-mod feeds;
-mod files;
-mod idempotency;
-mod inbox;
-mod invitations;
-mod joining;
-mod ledger;
-mod notifications;
-mod offloading;
-mod push;
-mod reports;
-mod roles;
-mod schedule;
-mod support;
-mod threads;
-mod users;
-mod webhooks;
-
 pub use carillon_codec::Record;
 use carillon_codec::{Decode, Encode};
 pub use carillon_types::configured::ConversationKind;
 pub use carillon_types::filters::{FILTERS_SLOT, FiltersRecord};
 pub use carillon_types::standby::{RoleEpoch, SourcePosition};
 
-pub use self::annotations::{AnnotationRecord, MessageAnnotations, OwnReactions, RevisionRecord};
-pub use self::audit::AuditRecord;
-pub use self::budget::{BudgetRecord, ContactedRecord, RecentGroup};
-pub use self::consent::{BlockedUsers, BlockerRecord};
-pub use self::contacts::{ContactRecord, Relation, Side};
-pub use self::conversation::{
-    AuthorRecord, ChangedMessage, ConversationHead, ConversationInfo, DedupRecord, Deletion,
-    EDITS_MAX, EditRecord, Expires, LastMessage, MemberRecord, MembershipPeriod, MessageChanges,
-    MessageRecord, OutboxRecord, OwnerRecord, ReaderRecord,
+pub use crate::contacts::records::blocks::{BlockedUsers, BlockerRecord};
+pub use crate::contacts::records::relations::{ContactRecord, Relation, Side};
+pub use crate::erasure::records::{ERASURE_SLOT, ErasureRecord};
+pub use crate::feeds::records::{FollowCounts, FollowRecord, FollowState};
+pub use crate::files::records::{FileRecord, FileState, ReferenceRecord};
+pub use crate::groups::records::invitations::{
+    DepartureRecord, InvitationRecord, InviteCodeRecord, Offer, RecentInviter,
 };
-pub use self::devices::DeviceRecord;
-pub use self::erasure::{ERASURE_SLOT, ErasureRecord};
-pub use self::feeds::{FollowCounts, FollowRecord, FollowState};
-pub use self::files::{FileRecord, FileState, ReferenceRecord};
-pub use self::idempotency::ExpiredSteps;
-pub use self::inbox::{
+pub use crate::groups::records::joining::JoinRecord;
+use crate::ids::{MESSAGE_ID_EPOCH_MS, MessageId, ShardId, TimestampMs};
+pub use crate::inbox::records::{
     ALL_TIMELINE_ONLY, ConversationPreferences, ConversationRow, CursorRecord, DRAFT_BYTES_MAX,
     Draft, DraftRecord, InboxEntry, InboxHead, InboxRecord, SEQ_BLOCK, SKIP_STRIDES, SeqBlock,
     Skips,
 };
-pub use self::invitations::{
-    DepartureRecord, InvitationRecord, InviteCodeRecord, Offer, RecentInviter,
+pub use crate::moderation::records::audit::AuditRecord;
+pub use crate::moderation::records::reports::{
+    ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord,
 };
-pub use self::joining::JoinRecord;
-pub use self::ledger::LedgerPosition;
-pub use self::notifications::{Attempt, MembersMarker, NotificationRecord, TargetProgress};
-pub use self::offloading::{OffloadedRangeRecord, SegmentUse};
-pub use self::push::{PushDevices, PushTargetRecord, TokenOwners};
-pub use self::reports::{ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord};
-pub use self::roles::{RoleRecord, ShardRole, SourceShard};
-pub use self::schedule::ScheduledRecord;
-pub use self::support::SupportRecord;
-pub use self::threads::{JoinedThread, ThreadRecord, ThreadSummary};
-pub use self::users::{GroupCount, UserRecord};
-pub use self::webhooks::{DeadLetterRecord, WebhookRecord};
-use crate::ids::{MESSAGE_ID_EPOCH_MS, MessageId, ShardId, TimestampMs};
-use crate::numbering::LastCommands;
-use crate::user_settings::UserSettings;
+pub use crate::notifications::records::pending::{
+    Attempt, MembersMarker, NotificationRecord, TargetProgress,
+};
+pub use crate::notifications::records::push::{PushDevices, PushTargetRecord, TokenOwners};
+use crate::retries::numbering::LastCommands;
+pub use crate::retries::records::ExpiredSteps;
+pub use crate::schedule::records::ScheduledRecord;
+pub use crate::shards::records::{RoleRecord, ShardRole, SourceShard};
+pub use crate::support::records::SupportRecord;
+pub use crate::threads::records::{JoinedThread, ThreadRecord, ThreadSummary};
+pub use crate::tiers::records::{OffloadedRangeRecord, SegmentUse};
+pub use crate::timeline::records::annotations::{
+    AnnotationRecord, MessageAnnotations, OwnReactions, RevisionRecord,
+};
+pub use crate::timeline::records::conversation::{
+    AuthorRecord, ChangedMessage, ConversationHead, ConversationInfo, DedupRecord, Deletion,
+    EDITS_MAX, EditRecord, Expires, LastMessage, MemberRecord, MembershipPeriod, MessageChanges,
+    MessageRecord, OutboxRecord, OwnerRecord, ReaderRecord,
+};
+pub use crate::users::records::accounts::{GroupCount, UserRecord};
+pub use crate::users::records::budget::{BudgetRecord, ContactedRecord, RecentGroup};
+pub use crate::users::records::devices::DeviceRecord;
+pub use crate::users::records::ledger::LedgerPosition;
+use crate::users::settings::UserSettings;
 use crate::version::ClusterVersion;
+pub use crate::webhooks::records::{DeadLetterRecord, WebhookRecord};
 
 /// A value of the state.
 pub trait Stored: Record {

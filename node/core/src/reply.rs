@@ -3,19 +3,19 @@
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode, Record};
 
-use crate::annotations::Revision;
 use crate::contacts::ContactStatus;
-use crate::conversation_state::ConversationState;
 use crate::error::CommandError;
+use crate::groups::settings::{GroupRules, Profile};
 use crate::ids::{ConversationId, ConversationName, MessageId, Seq, TimestampMs, UserId};
-use crate::push::TokenOwner;
+use crate::inbox::conversation_state::ConversationState;
+use crate::moderation::reports::Resolution;
+use crate::notifications::push::TokenOwner;
 use crate::records::{
     BlockedUsers, ContactRecord, ConversationHead, ConversationInfo, ConversationKind,
     ScheduledRecord, ShardClock, Stored, SupportRecord, UserRecord,
 };
-use crate::reports::Resolution;
-use crate::settings::{GroupRules, Profile};
-use crate::user_settings::UserSettings;
+use crate::timeline::annotations::Revision;
+use crate::users::settings::UserSettings;
 
 /// A summary of a conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
@@ -281,7 +281,7 @@ pub enum Reply {
     /// See [`ItemsAccepted`].
     #[codec(tag = 24)]
     ItemsAccepted(ItemsAccepted),
-    /// Nothing changed: the shard has applied this [numbered](crate::numbering) command before, or
+    /// Nothing changed: the shard has applied this [numbered](crate::retries::numbering) command before, or
     /// cannot exclude that. The leader answers with the first reply instead, if it has that.
     #[codec(tag = 25)]
     Skipped,
@@ -291,7 +291,7 @@ impl Record for Reply {
     const NAME: &'static str = "reply";
 }
 
-/// A [step](crate::idempotency) that its slot has answered.
+/// A [step](crate::retries::idempotency) that its slot has answered.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct StepRecord {
     /// The reply to its later attempts. It has no text of a user, so an erasure need not find it.

@@ -1,7 +1,7 @@
 //! Finds the due timers of a whole state. The model test uses this, too.
 
+use carillon_core::jobs::timers::Timer;
 use carillon_core::jobs::{Job, Priority};
-use carillon_core::timers::Timer;
 use carillon_core::{ReadView, Slot, SlotRange, TimestampMs, read};
 
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -1,5 +1,5 @@
 //! The header `Idempotency-Key`, with which a change takes effect once although its client repeats it.
-//! `carillon_core::idempotency` describes what the shards do with it.
+//! `carillon_core::retries::idempotency` describes what the shards do with it.
 //!
 //! Has no state.
 
@@ -12,7 +12,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use carillon_api::error::{Failure, Reason};
 use carillon_auth::caller::Caller;
 use carillon_core::command::CloseIdempotencyKey;
-use carillon_core::idempotency::IdempotencyKey;
+use carillon_core::retries::idempotency::IdempotencyKey;
 use carillon_core::tenants::Tenancy;
 use carillon_core::version::ClusterVersion;
 use carillon_core::{CommandError, ConversationId, RequestId, Slot, TimestampMs, UserId};

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use carillon_api::convert::conversation_state;
 use carillon_api::error::Failure;
 use carillon_core::command::{MarkRead, UpdateReceipt};
-use carillon_core::conversation_state::ReadMarker;
+use carillon_core::inbox::conversation_state::ReadMarker;
 use carillon_core::reply::ReadMarked;
 use carillon_core::{CommandError, ConversationId, Seq, UserId};
 use carillon_proto::v1::{self, ephemeral_event};

@@ -22,7 +22,7 @@ use carillon_auth::tokens::{Token, TokenError};
 use carillon_clock as clock;
 use carillon_clock::grid;
 use carillon_config::Config;
-use carillon_core::credential::{Credential, TrustedKeys};
+use carillon_core::users::credential::{Credential, TrustedKeys};
 use carillon_core::{ConversationId, TimestampMs, UserId};
 use carillon_proto::methods::Method;
 use carillon_telemetry::failure_streak::FailureStreak;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use carillon_core::TimestampMs;
-use carillon_core::push::{self, PushResult, RESULT_MESSAGE_BYTES_MAX};
+use carillon_core::notifications::push::{self, PushResult, RESULT_MESSAGE_BYTES_MAX};
 use carillon_core::text::Text;
 use carillon_proto::v1::push_result::Outcome;
 

@@ -14,7 +14,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use carillon_clock as clock;
-use carillon_core::push::Destination;
+use carillon_core::notifications::push::Destination;
 use carillon_proto::json;
 use carillon_proto::v1::{self, notification::Kind};
 use prost_reflect::{DynamicMessage, MessageDescriptor};

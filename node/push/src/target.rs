@@ -5,7 +5,7 @@ use std::fmt;
 use aws_lc_rs::agreement::{ECDH_P256, ParsedPublicKey, UnparsedPublicKey};
 use bytes::Bytes;
 use carillon_config::push::AllowedHosts;
-use carillon_core::push::{Address, Destination, TargetKeys, Token};
+use carillon_core::notifications::push::{Address, Destination, TargetKeys, Token};
 use carillon_core::text::Text;
 use carillon_proto::v1::{self, set_push_target_request::Transport};
 

@@ -5,9 +5,9 @@
 //! with [`CommandError::FirstMessage`]. So all later messages cost one command. The first reply to
 //! an offloaded root takes the same way, because only the cold tier knows the root's sender.
 
-use carillon_core::budget::Expense;
 use carillon_core::command::{BeginThread, SendMessage, SendMessageRef, SpendBudget};
-use carillon_core::consent::Who;
+use carillon_core::contacts::consent::Who;
+use carillon_core::users::budget::Expense;
 use carillon_core::{CommandError, ConversationId, Seq, UserId};
 use carillon_proto::v1;
 use tokio::time::Instant;

@@ -12,7 +12,7 @@ use carillon_api::error::Failure;
 use carillon_core::command::{
     ChangePushTarget, ClaimPushToken, ReleasePushToken, RoutedCommand, SetPushTarget,
 };
-use carillon_core::push::{PushTargetChange, TOKEN_OWNERS_MAX, TokenOwner};
+use carillon_core::notifications::push::{PushTargetChange, TOKEN_OWNERS_MAX, TokenOwner};
 use carillon_core::records::PushTargetRecord;
 use carillon_core::tenants::Tenant;
 use carillon_core::{CommandError, DeviceId, UserId};

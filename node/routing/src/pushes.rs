@@ -21,8 +21,8 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use carillon_codec::{Decode, Encode};
-use carillon_core::annotations::Revision;
 use carillon_core::ids::{ConversationId, Seq, ShardId, UserId};
+use carillon_core::timeline::annotations::Revision;
 use carillon_raft::Link;
 
 use crate::frames::{PUSH, close_full};

@@ -17,21 +17,21 @@ use bytes::Bytes;
 use carillon_api::error::Failure;
 use carillon_api::pages::{PageRequest, PageToken};
 use carillon_codec::{Decode, Encode};
-use carillon_core::annotations::Revision;
-use carillon_core::audit::{AuditId, AuditTarget};
-use carillon_core::consent::{Admission, Who};
-use carillon_core::credential::Credential;
+use carillon_core::contacts::consent::{Admission, Who};
 use carillon_core::explanation::{Explanation, Question};
 use carillon_core::files::{Audience, Holder, MediaId};
+use carillon_core::moderation::audit::{AuditId, AuditTarget};
+use carillon_core::moderation::reports::ReportId;
 use carillon_core::notifications::{SourceQuery, SummaryQuery};
-use carillon_core::offloading::SegmentId;
 use carillon_core::read::{
     self, LargeGroupSummaries, LargeGroupSummary, PageStart, RowCursor, RowFilter,
 };
 use carillon_core::records::{FileRecord, FiltersRecord, InviteCodeRecord, PushTargetRecord};
-use carillon_core::reports::ReportId;
 use carillon_core::tenants::Tenancy;
-use carillon_core::user_settings::UserSettings;
+use carillon_core::tiers::SegmentId;
+use carillon_core::timeline::annotations::Revision;
+use carillon_core::users::credential::Credential;
+use carillon_core::users::settings::UserSettings;
 use carillon_core::version::ClusterVersion;
 use carillon_core::webhooks::EventId;
 use carillon_core::{

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode, Record};
-use carillon_core::offloading::SegmentId;
 use carillon_core::slots::SLOTS;
+use carillon_core::tiers::SegmentId;
 use carillon_core::{Slot, SlotRange, TimestampMs};
 
 use crate::coverage::Coverage;

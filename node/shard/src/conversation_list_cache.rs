@@ -227,7 +227,7 @@ mod tests {
         };
         let mut page = bytes::BytesMut::new();
         let entry = InboxEntry::ConversationState(group(3));
-        carillon_core::inbox::encode(&mut page, head.last, &entry);
+        carillon_core::inbox::pages::encode(&mut page, head.last, &entry);
         view.put(&keys.inbox().key(0), &page);
         view.put(&keys.inbox_head(), &head.encoded());
         assert_eq!(count(&view), 1, "the inbox has the change");

@@ -1,7 +1,7 @@
 //! Finds the watchers of a conversation who get its ephemeral events, such as typing.
 
 use carillon_clock::now;
-use carillon_core::permissions::Action;
+use carillon_core::groups::permissions::Action;
 use carillon_core::read::{self, Reader};
 use carillon_core::records::Side;
 use carillon_core::{ConversationId, NodeId, UserId};

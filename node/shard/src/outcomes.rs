@@ -11,9 +11,9 @@
 use std::sync::Arc;
 
 use carillon_core::error::CommandError;
-use carillon_core::numbering::CommandId;
 use carillon_core::records::Record as _;
 use carillon_core::reply::Reply;
+use carillon_core::retries::numbering::CommandId;
 use carillon_telemetry::metrics::NodeMetrics;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -91,7 +91,7 @@ impl Outcomes {
 
 #[cfg(test)]
 mod tests {
-    use carillon_core::numbering::{CommandNumber, RouterId};
+    use carillon_core::retries::numbering::{CommandNumber, RouterId};
 
     use super::*;
 

@@ -11,14 +11,14 @@ use carillon_api::convert::{
 };
 use carillon_api::limits::DEVICE_REPORT_INTERVAL;
 use carillon_clock::now;
-use carillon_core::annotations::Revision;
 use carillon_core::apply::{Delivery, SideEffect};
+use carillon_core::groups::settings::GroupSize;
 use carillon_core::ids::{ConversationId, NodeId, Seq, TimestampMs, UserId};
 use carillon_core::read;
 use carillon_core::read::Reader;
 use carillon_core::records::{MessageRecord, UserRecord};
-use carillon_core::settings::GroupSize;
-use carillon_core::system_message::{self, AffectedUsers};
+use carillon_core::timeline::annotations::Revision;
+use carillon_core::timeline::system_message::{self, AffectedUsers};
 use carillon_proto::v1;
 use carillon_routing::pushes::{
     EntryKind, FeedTopic, Push, RemainingMembers, RevisionUpdate, Target, Targets, TimelineUpdate,

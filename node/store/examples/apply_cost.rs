@@ -33,17 +33,17 @@ use carillon_core::command::{
     AdvanceOutbox, BatchReader, CreateGroup, DeliverRef, RunTimer, SendMessageRef,
     TypedCommand as _, encode_batch,
 };
-use carillon_core::consent::Who;
-use carillon_core::delivery::DeliveryInfo;
+use carillon_core::contacts::consent::Who;
 use carillon_core::ids::{
     ClientMessageId, ConversationId, ConversationName, Seq, ShardId, Slot, SlotRange, TimestampMs,
     UserId,
 };
+use carillon_core::jobs::timers::Timer;
 use carillon_core::jobs::{Job, JobSchedule, Priority};
 use carillon_core::read;
 use carillon_core::records::ConversationKind;
 use carillon_core::reply::{MessageSent, Reply};
-use carillon_core::timers::Timer;
+use carillon_core::timeline::delivery::DeliveryInfo;
 use carillon_store::{ShardStore, Store, StoreOptions};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};

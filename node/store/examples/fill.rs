@@ -17,17 +17,17 @@ use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{
     AdvanceOutbox, Command, CreateGroup, Deliver, MarkRead, RunTimer, SendMessage,
 };
-use carillon_core::consent::Who;
-use carillon_core::conversation_state::ReadMarker;
-use carillon_core::delivery::DeliveryInfo;
+use carillon_core::contacts::consent::Who;
 use carillon_core::ids::{
     ClientMessageId, ConversationId, ConversationName, Seq, ShardId, Slot, SlotRange, TimestampMs,
     UserId,
 };
+use carillon_core::inbox::conversation_state::ReadMarker;
 use carillon_core::jobs::{Job, Priority};
 use carillon_core::memory::MemoryView;
 use carillon_core::records::{ConversationKind, ShardClock};
 use carillon_core::reply::Reply;
+use carillon_core::timeline::delivery::DeliveryInfo;
 use carillon_core::{View as _, read};
 use carillon_store::{ShardStore, Store, StoreOptions};
 use parking_lot::Mutex;

@@ -4,8 +4,8 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use carillon_api::webhook_entry::with_changed_message;
+use carillon_core::moderation::reports::ReportId;
 use carillon_core::records::MessageRecord;
-use carillon_core::reports::ReportId;
 use carillon_core::view::ReadView;
 use carillon_core::webhooks::{EventId, REPORT_CREATED_SEQ, TimelineId};
 use carillon_core::{ConversationId, InboxSeq, Seq, UserId};

@@ -238,7 +238,7 @@ impl Drop for Claim {
 mod tests {
     use bytes::Bytes;
     use carillon_core::memory::MemoryView;
-    use carillon_core::push::TokenHash;
+    use carillon_core::notifications::push::TokenHash;
     use carillon_core::view::ScanCallback;
     use carillon_core::{MessageId, View as _};
     use futures_util::FutureExt as _;

@@ -1,6 +1,6 @@
 //! Tells the worker for webhooks of new entries and leaderships.
 
-use carillon_core::reports::ReportId;
+use carillon_core::moderation::reports::ReportId;
 use carillon_core::webhooks::{EventId, WebhookPolicy};
 use carillon_core::{ConversationId, ShardId, UserId};
 

@@ -1,7 +1,7 @@
 //! What clients send to the gateway.
 
 use bytes::Bytes;
-use carillon_core::delivery::Mentions;
+use carillon_core::timeline::delivery::Mentions;
 use carillon_gateway::fuzzing as gateway;
 use carillon_proto::json::{self, CONTRACT, descriptor};
 use carillon_proto::v1;

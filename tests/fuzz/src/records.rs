@@ -12,12 +12,13 @@ use carillon_core::explanation::{Explanation, Question};
 use carillon_core::jobs::Priority;
 use carillon_core::keys::{self, ConversationKeys, SlotKeys, UserKeys};
 use carillon_core::notifications::{SourceQuery, SummaryQuery};
-use carillon_core::numbering::LastCommands;
 use carillon_core::read::LargeGroupSummary;
 use carillon_core::records::*;
 use carillon_core::reply::StepRecord;
-use carillon_core::user_settings::UserSettings;
-use carillon_core::{Command, ConversationId, Reply, Slot, TimestampMs, UserId, system_message};
+use carillon_core::retries::numbering::LastCommands;
+use carillon_core::timeline::system_message;
+use carillon_core::users::settings::UserSettings;
+use carillon_core::{Command, ConversationId, Reply, Slot, TimestampMs, UserId};
 
 use crate::input::{from_hex, named, repository_file, split_name};
 

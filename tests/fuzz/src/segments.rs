@@ -1,7 +1,7 @@
 //! Segments of the cold tier, behind their checksums.
 
 use carillon_cold_format::{Block, Entry, Index, Part, Trailer, Writer, check};
-use carillon_core::offloading::BlockSize;
+use carillon_core::tiers::BlockSize;
 use carillon_core::{ConversationId, Seq};
 
 use crate::input::{compressed, named, split_name};

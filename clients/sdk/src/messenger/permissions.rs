@@ -1,4 +1,4 @@
-//! What a user may do. It follows `node/core/src/permissions.rs`.
+//! What a user may do. It follows `node/core/src/groups/permissions.rs`.
 
 use std::time::SystemTime;
 

@@ -35,7 +35,7 @@ use std::io::{self, BufRead, Seek};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 
-use carillon_core::annotations::REACTIONS_MAX;
+use carillon_core::timeline::annotations::REACTIONS_MAX;
 use carillon_proto::v1;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -13,13 +13,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use carillon_core::ConversationId;
-use carillon_core::annotations::{PINS_MAX, Reaction};
 use carillon_core::apply::MEMBERS_MAX;
-use carillon_core::ids::NAME_BYTES_MAX;
-use carillon_core::records::EDITS_MAX;
-use carillon_core::settings::{
+use carillon_core::groups::settings::{
     ANNOUNCEMENT_BYTES_MAX, ATTRIBUTE_NAME_BYTES_MAX, ATTRIBUTES_BYTES_MAX, AVATAR_URL_BYTES_MAX,
 };
+use carillon_core::ids::NAME_BYTES_MAX;
+use carillon_core::records::EDITS_MAX;
+use carillon_core::timeline::annotations::{PINS_MAX, Reaction};
 use carillon_core::users::USER_NAME_BYTES_MAX;
 use carillon_proto::v1;
 use prost::Message as _;

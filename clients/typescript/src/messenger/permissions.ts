@@ -1,4 +1,4 @@
-// Decides what a user may do. It follows node/core/src/permissions.rs, and a test compares it with a node.
+// Decides what a user may do. It follows node/core/src/groups/permissions.rs, and a test compares it with a node.
 import type { TimelineItem } from "../api.ts";
 import type { Content, Conversation, GroupPermission, Member, MemberRole } from "../contract.ts";
 import { reservableAttribute, type Reservable } from "./reservations.ts";

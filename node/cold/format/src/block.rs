@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use carillon_codec::{DecodeError, Reader, put_bytes, put_varint};
-use carillon_core::offloading::BlockSize;
+use carillon_core::tiers::BlockSize;
 use carillon_core::{ConversationId, Seq};
 
 use crate::{BLOCK_BYTES_MAX, SegmentError, checksum};

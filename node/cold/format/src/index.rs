@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use carillon_codec::{DecodeError, Reader, put_bytes, put_varint};
-use carillon_core::offloading::BlockSize;
+use carillon_core::tiers::BlockSize;
 use carillon_core::{ConversationId, Seq};
 
 use crate::block::read_seq_after;

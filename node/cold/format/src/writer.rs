@@ -1,7 +1,7 @@
 //! Creates the bytes of a segment.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use carillon_core::offloading::BlockSize;
+use carillon_core::tiers::BlockSize;
 use carillon_core::{ConversationId, Seq};
 
 use crate::block::{BlockBuilder, Part};

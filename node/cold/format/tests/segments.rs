@@ -5,8 +5,8 @@ use carillon_cold_format::{
     AppendError, BLOCK_BYTES, Block, Entry, Index, Part, SegmentError, Trailer, VALUE_BYTES_MAX,
     Writer,
 };
-use carillon_core::annotations::Revision;
 use carillon_core::records::{EditRecord, MessageChanges, MessageRecord, Record as _};
+use carillon_core::timeline::annotations::Revision;
 use carillon_core::{ClientMessageId, ConversationId, MessageId, Seq, TimestampMs, UserId};
 use proptest::prelude::*;
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use carillon_api::error::Failure;
 use carillon_clock as clock;
-use carillon_core::offloading::SegmentId;
+use carillon_core::tiers::SegmentId;
 use carillon_core::{Slot, SlotRange, TimestampMs};
 use carillon_log::failpoint;
 use carillon_objects::MetaWatch;

@@ -11,8 +11,8 @@ use carillon_codec::{DecodeError, Reader, put_bytes, varint_length};
 use super::{Command, Numbered, Offload, TypedCommand as _, is_exclusive};
 use crate::batch_context::BatchContext;
 use crate::ids::TimestampMs;
-use crate::offloading::SegmentId;
 use crate::tenants::Tenancy;
+use crate::tiers::SegmentId;
 use crate::version::ClusterVersion;
 use crate::webhooks::WebhookPolicy;
 

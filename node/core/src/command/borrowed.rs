@@ -4,11 +4,11 @@ use bytes::{Bytes, BytesMut};
 use carillon_codec::Encode;
 
 use super::{Deliver, RoutedCommand, SendMessage, TypedCommand};
-use crate::consent::Who;
-use crate::delivery::DeliveryInfo;
+use crate::contacts::consent::Who;
 use crate::ids::{ClientMessageId, ConversationId, Seq, Slot, TimestampMs, UserId};
+use crate::jobs::timers::Expiry;
 use crate::reply::MessageSent;
-use crate::timers::Expiry;
+use crate::timeline::delivery::DeliveryInfo;
 
 /// The fields of a [`SendMessage`], in the same order.
 #[derive(Clone, Copy, Debug, Encode)]

@@ -1,10 +1,10 @@
-//! A command with the number that its router has given it: see [`crate::numbering`].
+//! A command with the number that its router has given it: see [`crate::retries::numbering`].
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use carillon_codec::{Decode, Encode, Reader};
 
 use super::Command;
-use crate::numbering::CommandAttempt;
+use crate::retries::numbering::CommandAttempt;
 
 /// The maximum length of the tag and the attempt, in bytes.
 const PREFIX_BYTES_MAX: usize = 60;

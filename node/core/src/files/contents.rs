@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 
-use super::{FileName, MediaId, SCHEME};
+use crate::files::{FileName, MediaId, SCHEME};
 
 /// What a content states about a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

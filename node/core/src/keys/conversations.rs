@@ -3,8 +3,9 @@
 use bytes::Bytes;
 
 use super::{Key, KeyRange, Keys, ParsePart, Part, RawKey, SharedErasure, Table};
-use crate::annotations::{Reaction, Revision};
+use crate::groups::settings::GroupText;
 use crate::ids::{ClientMessageId, ConversationId, MessageId, Seq, TimestampMs, UserId};
+use crate::jobs::timers::Timer;
 use crate::records::{
     AnnotationRecord, AuthorRecord, ConversationHead, ConversationInfo, DedupRecord,
     DepartureRecord, EditRecord, InvitationRecord, InviteCodeRecord, JoinRecord, JoinedThread,
@@ -12,11 +13,10 @@ use crate::records::{
     OutboxRecord, OwnReactions, OwnerRecord, ReaderRecord, Relation, RevisionRecord, SeqBlock,
     SupportRecord, ThreadRecord, WebhookRecord,
 };
-use crate::settings::GroupText;
 use crate::slots::{POSTS_PREFIX, THREAD_PREFIX};
 use crate::support::SupportState;
 use crate::text::Text;
-use crate::timers::Timer;
+use crate::timeline::annotations::{Reaction, Revision};
 
 /// The keys of one conversation.
 pub type ConversationKeys<'a> = Keys<'a, ConversationId>;

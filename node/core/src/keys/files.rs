@@ -3,7 +3,7 @@
 use super::{Key, ParsePart, Part, RawKey};
 use crate::files::{FileTimer, FileUse, Holder};
 use crate::ids::TimestampMs;
-use crate::timers::Timer;
+use crate::jobs::timers::Timer;
 
 impl FileTimer {
     /// The key of this timer.

@@ -3,14 +3,14 @@
 use bytes::Bytes;
 
 use super::RawKey;
-use crate::annotations::{Reaction, Revision};
 use crate::files::MediaId;
 use crate::ids::{
     ClientMessageId, ConversationId, DeviceId, InboxSeq, MessageId, NotificationId, Seq,
     TimestampMs, UserId,
 };
-use crate::offloading::SegmentId;
-use crate::push::TokenHash;
+use crate::notifications::push::TokenHash;
+use crate::tiers::SegmentId;
+use crate::timeline::annotations::{Reaction, Revision};
 
 /// A value in a key. The bytes sort like the values.
 pub trait Part {

@@ -2,8 +2,8 @@
 
 use std::ops::Deref;
 
-use crate::annotations::REACTION_BYTES_MAX;
 use crate::ids::{CONVERSATION_ID_BYTES_MAX, Slot, USER_ID_BYTES_MAX};
+use crate::timeline::annotations::REACTION_BYTES_MAX;
 
 /// The maximum length of a key, in bytes: that of a reaction.
 pub const KEY_BYTES_MAX: usize =

@@ -5,25 +5,25 @@ use bytes::{Bytes, BytesMut};
 use carillon_codec::Reader;
 
 use super::{Key, KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
-use crate::audit::AuditId;
 use crate::files::{FileUse, Holder, MediaId};
-use crate::idempotency::{IdempotencyKey, Step};
 use crate::ids::{ConversationId, MessageId, SLOTS, Seq, Slot, TimestampMs, UserId};
+use crate::jobs::timers::Timer;
 use crate::jobs::{Due, Job, Priority};
 use crate::ledger::LedgerEntry;
+use crate::moderation::audit::AuditId;
+use crate::moderation::reports::{ReportId, ReportState};
 use crate::names::{Term, UserList};
-use crate::numbering::LastCommands;
-use crate::offloading::SegmentId;
-use crate::push::TokenHash;
+use crate::notifications::push::TokenHash;
 use crate::records::{
     AuditRecord, ConversationKind, DeadLetterRecord, ErasureRecord, ExpiredSteps, FileRecord,
     FiltersRecord, ReferenceRecord, ReportRecord, ReportedMessageRecord, ReporterRecord,
     RoleRecord, SegmentUse, SourceShard, StatementRecord, TokenOwners, WebhookRecord,
 };
 use crate::reply::StepRecord;
-use crate::reports::{ReportId, ReportState};
+use crate::retries::idempotency::{IdempotencyKey, Step};
+use crate::retries::numbering::LastCommands;
 use crate::tenants::Tenant;
-use crate::timers::Timer;
+use crate::tiers::SegmentId;
 use crate::webhooks::{EventId, OF_CONVERSATION, OF_INBOX, OF_REPORT, TimelineId};
 
 /// The keys of one slot.

@@ -7,17 +7,17 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use super::*;
-use crate::annotations::{REACTION_BYTES_MAX, Reaction, Revision};
 use crate::files::FileTimer;
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, MessageId, Seq, UserId};
+use crate::jobs::timers::Timer;
 use crate::jobs::{Due, Job, Priority};
+use crate::moderation::reports::{ReportId, ReportState};
 use crate::names::{Term, UserList};
 use crate::notifications::Subject;
-use crate::push::TokenHash;
-use crate::reports::{ReportId, ReportState};
+use crate::notifications::push::TokenHash;
 use crate::support::SupportState;
 use crate::tenants::Tenancy;
-use crate::timers::Timer;
+use crate::timeline::annotations::{REACTION_BYTES_MAX, Reaction, Revision};
 use crate::webhooks::{EventId, TimelineId};
 
 fn user(id: &str) -> UserId {
@@ -101,7 +101,7 @@ fn conversation_keys_keep_their_stored_bytes() {
         "\x02#\x09team",
     );
     check(
-        &slot.segment_uses().key(crate::offloading::SegmentId(7)),
+        &slot.segment_uses().key(crate::tiers::SegmentId(7)),
         127,
         "#\0#\x07",
     );

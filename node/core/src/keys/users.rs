@@ -6,6 +6,7 @@ use super::{Key, Keys, ParsePart, Part, RawKey, Table};
 use crate::ids::{
     ClientMessageId, ConversationId, DeviceId, InboxSeq, MessageId, TimestampMs, UserId,
 };
+use crate::jobs::timers::Timer;
 use crate::notifications::Subject;
 use crate::records::{
     BlockedUsers, BlockerRecord, BudgetRecord, ContactRecord, ContactedRecord, ConversationRow,
@@ -13,8 +14,7 @@ use crate::records::{
     LedgerPosition, NotificationRecord, PushDevices, PushTargetRecord, ScheduledRecord, SeqBlock,
     UserRecord, WebhookRecord,
 };
-use crate::timers::Timer;
-use crate::user_settings::UserSettings;
+use crate::users::settings::UserSettings;
 
 /// The keys of one user.
 pub type UserKeys<'a> = Keys<'a, UserId>;
@@ -44,7 +44,7 @@ crate::kinds! {
 
     /// The open page and the expiry of the inbox.
     INBOX_HEAD = 16: inbox_head() -> Key<InboxHead>, cached: true, erase: Keep;
-    /// The [pages](crate::inbox) of the inbox, by their number.
+    /// The [pages](crate::inbox::pages) of the inbox, by their number.
     INBOX = 17: inbox() -> Table<u64, Bytes>, erase: Keep;
     /// The rows of the conversation list.
     CONVERSATION_ROW = 18: rows() -> Table<ConversationId, ConversationRow>,

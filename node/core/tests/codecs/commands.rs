@@ -1,23 +1,24 @@
 //! Generators of commands, and of the changes that they contain.
 
-use carillon_core::annotations::Annotation;
 use carillon_core::command::*;
-use carillon_core::consent::Who;
+use carillon_core::contacts::consent::Who;
 use carillon_core::contacts::{ContactChange, RelationChange};
-use carillon_core::conversation_state::{ConversationStateChange, HideHistory, ReadMarker};
-use carillon_core::credential::Credential;
-use carillon_core::delivery::{ContactLink, DeliveryInfo, Mentions};
-use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
+use carillon_core::groups::settings::{GroupChange, GroupSize, SettingsChange};
+use carillon_core::inbox::conversation_state::{ConversationStateChange, HideHistory, ReadMarker};
+use carillon_core::jobs::timers::Timer;
 use carillon_core::merge::MergeId;
+use carillon_core::moderation::reports::ReportId;
 use carillon_core::notifications::CustomContent;
-use carillon_core::offloading::{BlockSize, MessageRangeValue, SegmentId, SegmentLocation};
-use carillon_core::push::{Address, Destination, TargetKeys, TokenHash};
+use carillon_core::notifications::push::{Address, Destination, TargetKeys, TokenHash};
 use carillon_core::records::{ConversationKind, FiltersRecord};
-use carillon_core::reports::ReportId;
-use carillon_core::settings::{GroupChange, GroupSize, SettingsChange};
+use carillon_core::schedule::ScheduleChange;
 use carillon_core::support::SupportChange;
-use carillon_core::timers::{ScheduleChange, Timer};
-use carillon_core::user_settings::UserSettingsChange;
+use carillon_core::tiers::{BlockSize, MessageRangeValue, SegmentId, SegmentLocation};
+use carillon_core::timeline::annotations::Annotation;
+use carillon_core::timeline::delivery::{ContactLink, DeliveryInfo, Mentions};
+use carillon_core::users::credential::Credential;
+use carillon_core::users::devices::{ConcurrentDevices, DeviceEvent};
+use carillon_core::users::settings::UserSettingsChange;
 use carillon_core::users::{AccountChange, ProfileChange, ProfileField};
 use carillon_core::webhooks::{DeadLetterChange, EventId, TimelineId, WebhookPosition};
 use carillon_core::{

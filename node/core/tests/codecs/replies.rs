@@ -1,11 +1,11 @@
 //! Generators of replies and errors.
 
-use carillon_core::annotations::Revision;
 use carillon_core::records::ConversationKind;
 use carillon_core::reply::{
     ConversationSummary, GroupChanged, GroupCreated, MessageChanged, MessageSent, MessagesHidden,
     ReadMarked, RelationChanged,
 };
+use carillon_core::timeline::annotations::Revision;
 use carillon_core::{CommandError, MessageId, Reply, Seq, TimestampMs};
 use proptest::prelude::*;
 

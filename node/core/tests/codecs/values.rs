@@ -1,22 +1,23 @@
 //! Generators of ids, texts, settings and records.
 
 use bytes::Bytes;
-use carillon_core::annotations::Reaction;
 use carillon_core::contacts::{BlockMode, ContactState, ContactStatus, Tag};
-use carillon_core::conversation_state::ConversationState;
-use carillon_core::credential::Credential;
+use carillon_core::groups::settings::{
+    Attributes, GroupPermission, GroupRules, HistoryVisibility, JoinRule, LARGE_GROUP_THRESHOLD,
+    Profile, Retention, Role,
+};
+use carillon_core::inbox::conversation_state::ConversationState;
+use carillon_core::jobs::timers::Expiry;
 use carillon_core::records::{
     ContactRecord, ConversationPreferences, ConversationRow, Draft, DraftRecord, LastMessage,
     ScheduledRecord, SupportRecord, UserRecord,
 };
-use carillon_core::settings::{
-    Attributes, GroupPermission, GroupRules, HistoryVisibility, JoinRule, LARGE_GROUP_THRESHOLD,
-    Profile, Retention, Role,
-};
+use carillon_core::schedule::ScheduledMessage;
 use carillon_core::support::{Rating, STARS_MAX, SupportState};
 use carillon_core::text::Text;
-use carillon_core::timers::{Expiry, ScheduledMessage};
-use carillon_core::user_settings::{
+use carillon_core::timeline::annotations::Reaction;
+use carillon_core::users::credential::Credential;
+use carillon_core::users::settings::{
     NotificationLevel, NotificationSetting, QuietHours, UserSettings,
 };
 use carillon_core::users::{Account, ProfileField, Status};

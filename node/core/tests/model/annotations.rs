@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use carillon_core::annotations::{Annotation, Reaction, Revision};
 use carillon_core::command::{AnnotateMessage, UpdateReceipt};
 use carillon_core::records::Expires;
+use carillon_core::timeline::annotations::{Annotation, Reaction, Revision};
 use carillon_core::{
     CommandError, ConversationId, Reply, Seq, SideEffect, TimestampMs, UserId, read,
 };

@@ -1,12 +1,12 @@
 //! Checks after each step, and at the end of a run.
 
 use carillon_core::command::encode_batch;
+use carillon_core::groups::settings::Role;
 use carillon_core::keys::UserKeys;
 use carillon_core::memory::MemoryView;
 use carillon_core::read::unrestricted::messages_page;
 use carillon_core::read::{self, Direction, MessagesQuery, inbox_page};
 use carillon_core::records::{InboxEntry, Record, ShardClock};
-use carillon_core::settings::Role;
 use carillon_core::{ApplyContext, BatchReader, InboxSeq, Seq, SlotRange, apply};
 
 use crate::model::driver::{Driver, SHARD, user};

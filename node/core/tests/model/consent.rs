@@ -3,23 +3,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use carillon_core::budget::Expense;
 use carillon_core::command::{
     AddMembers, AdvanceOutbox, ChangeGroup, ChangeUserSettings, CreateGroup, DeclineInvitation,
     Deliver, JoinGroup, RemoveMembers, SetInviteCode, SpendBudget, UpdateContact,
 };
-use carillon_core::consent::{
+use carillon_core::contacts::consent::{
     Admission, BUDGET_PERIOD_MS, Consent, InviteCode, REPEAT_PERIOD_MS, Who,
 };
 use carillon_core::contacts::{BlockMode, ContactChange, ContactState, ContactStatus};
-use carillon_core::credential::Credential;
-use carillon_core::delivery::DeliveryInfo;
-use carillon_core::joining::JOIN_INTERVAL_MS;
+use carillon_core::groups::joining::JOIN_INTERVAL_MS;
+use carillon_core::groups::settings::{GroupChange, Role, SettingsChange};
 use carillon_core::memory::MemoryView;
 use carillon_core::read;
 use carillon_core::records::{ConversationKind, ShardClock};
-use carillon_core::settings::{GroupChange, Role, SettingsChange};
-use carillon_core::user_settings::UserSettingsChange;
+use carillon_core::timeline::delivery::DeliveryInfo;
+use carillon_core::users::budget::Expense;
+use carillon_core::users::credential::Credential;
+use carillon_core::users::settings::UserSettingsChange;
 use carillon_core::*;
 use proptest::prelude::*;
 

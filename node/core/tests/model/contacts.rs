@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_core::command::{ChangeRelation, UpdateContact};
-use carillon_core::consent::REPEAT_PERIOD_MS;
+use carillon_core::contacts::consent::REPEAT_PERIOD_MS;
 use carillon_core::contacts::{
     BlockMode, ContactChange, ContactState, ContactStatus, RelationChange,
 };

@@ -3,14 +3,14 @@
 use carillon_core::command::{
     ChangeUserSettings, HideMessages, NotifyHidden, UpdateConversationState,
 };
-use carillon_core::conversation_state::{
+use carillon_core::inbox::conversation_state::{
     ConversationState, ConversationStateChange, HideHistory, ReadMarker,
 };
 use carillon_core::read;
 use carillon_core::records::Draft;
 use carillon_core::reply::MessagesHidden;
 use carillon_core::text::Text;
-use carillon_core::user_settings::{NotificationLevel, NotificationSetting, UserSettingsChange};
+use carillon_core::users::settings::{NotificationLevel, NotificationSetting, UserSettingsChange};
 use carillon_core::{
     CommandError, ConversationId, InboxSeq, Reply, Seq, SideEffect, TimestampMs, UserId,
 };

@@ -9,15 +9,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use carillon_core::command::{AckCursor, Deliver, SendMessage};
-use carillon_core::consent::Who;
 use carillon_core::contacts::ContactStatus;
-use carillon_core::delivery::Mentions;
+use carillon_core::contacts::consent::Who;
+use carillon_core::groups::settings::GroupPermission;
+use carillon_core::jobs::timers::Expiry;
 use carillon_core::memory::MemoryView;
 use carillon_core::read::{self, UserRows};
 use carillon_core::records::{Expires, Record as _, ShardClock};
 use carillon_core::reply::MessageSent;
-use carillon_core::settings::GroupPermission;
-use carillon_core::timers::Expiry;
+use carillon_core::timeline::delivery::Mentions;
 use carillon_core::{
     ApplyContext, ClientMessageId, Command, CommandError, ConversationId, DeviceId, Effects,
     InboxSeq, MESSAGE_ID_EPOCH_MS, ReadView as _, Reply, Seq, ShardId, SideEffect, SlotRange,

@@ -13,11 +13,11 @@ use carillon_core::command::{
 };
 use carillon_core::contacts::{BlockMode, ContactChange, ContactState, ContactStatus};
 use carillon_core::feeds::FollowersChange;
+use carillon_core::groups::settings::{HistoryVisibility, JoinRule, SettingsChange};
 use carillon_core::keys::{self, ConversationKeys, UserKeys};
 use carillon_core::memory::MemoryView;
 use carillon_core::read::{self, FeedQuery};
 use carillon_core::records::{BlockerRecord, ConversationKind, FollowState, ShardClock};
-use carillon_core::settings::{HistoryVisibility, JoinRule, SettingsChange};
 use carillon_core::users::AccountChange;
 use carillon_core::{
     ApplyContext, ClientMessageId, Command, ConversationId, ConversationName, MESSAGE_ID_EPOCH_MS,

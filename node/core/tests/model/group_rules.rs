@@ -8,16 +8,16 @@ use carillon_core::command::{
     AddMembers, AdvanceOutbox, ChangeGroup, CreateGroup, EndGrants, JoinGroup, ModerateGroup,
     RemoveMembers, SendMessage, SetInviteCode,
 };
-use carillon_core::consent::{Consent, InviteCode};
-use carillon_core::credential::Credential;
-use carillon_core::joining::{JOIN_INTERVAL_MS, REJOIN_AFTER_MS};
-use carillon_core::memory::MemoryView;
-use carillon_core::partials::PartialAudience;
-use carillon_core::read;
-use carillon_core::records::{ConversationKind, ShardClock};
-use carillon_core::settings::{
+use carillon_core::contacts::consent::{Consent, InviteCode};
+use carillon_core::groups::joining::{JOIN_INTERVAL_MS, REJOIN_AFTER_MS};
+use carillon_core::groups::settings::{
     GroupChange, GroupModeration, GroupPermission, GroupRules, JoinRule, Role, SettingsChange,
 };
+use carillon_core::memory::MemoryView;
+use carillon_core::read;
+use carillon_core::records::{ConversationKind, ShardClock};
+use carillon_core::timeline::partials::PartialAudience;
+use carillon_core::users::credential::Credential;
 use carillon_core::*;
 use proptest::prelude::*;
 
@@ -193,7 +193,10 @@ impl Model {
         for seq in (end.0 + 1..=self.end().0).map(Seq) {
             let entry = read::unrestricted::message(&self.view, &group(), seq)
                 .expect("the entry is stored");
-            assert!(system_message::lacks_actor(&entry.content), "{entry:?}");
+            assert!(
+                timeline::system_message::lacks_actor(&entry.content),
+                "{entry:?}"
+            );
         }
         reply
     }

@@ -1,10 +1,10 @@
 //! Roles, mutes, settings and deletion of groups, in the core and in the model.
 
 use carillon_core::command::ChangeGroup;
-use carillon_core::reply::GroupChanged;
-use carillon_core::settings::{
+use carillon_core::groups::settings::{
     GroupChange, GroupPermission, HistoryVisibility, Role, SettingsChange,
 };
+use carillon_core::reply::GroupChanged;
 use carillon_core::{CommandError, ConversationId, Effects, Reply, TimestampMs, UserId};
 
 use crate::model::driver::Driver;

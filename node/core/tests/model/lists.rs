@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use carillon_core::conversation_state::ConversationState;
+use carillon_core::inbox::conversation_state::ConversationState;
 use carillon_core::read::{self, LargeGroupSummaries, RowFilter, RowsQuery, UserRows, page_of};
 use carillon_core::{ConversationId, InboxSeq, Seq, UserId};
 

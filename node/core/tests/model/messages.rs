@@ -1,11 +1,11 @@
 //! Edits and deletions of messages, in the core and in the model.
 
 use bytes::Bytes;
-use carillon_core::annotations::Revision;
 use carillon_core::command::{ChangeMessage, EraseMessage, ModerateMessage};
 use carillon_core::records::EDITS_MAX;
 use carillon_core::reply::MessageChanged;
-use carillon_core::system_message::without_request_text;
+use carillon_core::timeline::annotations::Revision;
+use carillon_core::timeline::system_message::without_request_text;
 use carillon_core::{CommandError, ConversationId, Effects, Reply, Seq, UserId};
 
 use crate::model::driver::Driver;

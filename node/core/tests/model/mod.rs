@@ -30,7 +30,7 @@ mod timers;
 use std::ops::Range;
 
 use carillon_core::contacts::BlockMode;
-use carillon_core::user_settings::NotificationLevel;
+use carillon_core::users::settings::NotificationLevel;
 use contacts::Relate;
 use conversation_state::{Choice, PreferenceChange};
 use driver::{Driver, Op, SENDER};

@@ -14,12 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use carillon_core::command::{
     BeginNotifications, Command, CompleteNotifications, HideMessages, NotifyHidden,
 };
-use carillon_core::decision::Decision;
-use carillon_core::delivery::Mentions;
 use carillon_core::jobs::Job;
+use carillon_core::notifications::decision::Decision;
 use carillon_core::notifications::{RETENTION_MS, Subject};
 use carillon_core::records::ConversationKind;
-use carillon_core::user_settings::NotificationLevel;
+use carillon_core::timeline::delivery::Mentions;
+use carillon_core::users::settings::NotificationLevel;
 use carillon_core::{DeviceId, Reply, Seq, TimestampMs, UserId, keys, read};
 use proptest::prelude::*;
 use proptest::sample::{Index, select};

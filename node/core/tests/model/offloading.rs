@@ -2,10 +2,10 @@
 
 use carillon_core::command::{Offload, Rehydrate};
 use carillon_core::memory::MemoryView;
-use carillon_core::offloading::{
+use carillon_core::read::{self, OffloadCriteria, RehydratedRanges, TieredView};
+use carillon_core::tiers::{
     BlockSize, MessageRangeValue, OffloadedRange, SegmentId, SegmentLocation,
 };
-use carillon_core::read::{self, OffloadCriteria, RehydratedRanges, TieredView};
 use carillon_core::{ConversationId, Reply, Seq, TimestampMs};
 
 use crate::model::driver::Driver;

@@ -7,12 +7,12 @@ mod rows;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use carillon_core::annotations::Reaction;
 use carillon_core::contacts::ContactState;
-use carillon_core::delivery::Mentions;
+use carillon_core::groups::settings::{GroupPermission, Retention};
 use carillon_core::records::{Draft, Expires, SupportRecord};
-use carillon_core::settings::{GroupPermission, Retention};
-use carillon_core::user_settings::{NotificationLevel, NotificationSetting};
+use carillon_core::timeline::annotations::Reaction;
+use carillon_core::timeline::delivery::Mentions;
+use carillon_core::users::settings::{NotificationLevel, NotificationSetting};
 use carillon_core::{
     ClientMessageId, ConversationId, MessageId, RequestId, Seq, TimestampMs, UserId,
 };

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use carillon_core::annotations::Revision;
 use carillon_core::read::{self, PageLimit, PageQuery, PageStart, TimelinePage};
 use carillon_core::records::MessageRecord;
-use carillon_core::system_message::without_request_text;
+use carillon_core::timeline::annotations::Revision;
+use carillon_core::timeline::system_message::without_request_text;
 use carillon_core::{ConversationId, Seq, UserId};
 
 use crate::model::driver::{Driver, user};

@@ -7,13 +7,15 @@ use carillon_core::command::{
     AddMembers, AdvanceOutbox, ChangeGroup, ChangeMessage, CreateGroup, Deliver, HideMessages,
     RemoveMembers, RunTimer, SendMessage, UpdateConversationState, UpdateReceipt,
 };
-use carillon_core::consent::Who;
-use carillon_core::conversation_state::{ConversationStateChange, ReadMarker};
-use carillon_core::delivery::DeliveryInfo;
+use carillon_core::contacts::consent::Who;
+use carillon_core::groups::settings::{
+    GroupChange, GroupPermission, HistoryVisibility, SettingsChange,
+};
+use carillon_core::inbox::conversation_state::{ConversationStateChange, ReadMarker};
 use carillon_core::read::{self, LargeGroupSummaries};
 use carillon_core::records::ConversationKind;
 use carillon_core::reply::{GroupChanged, MessageChanged, MessageSent};
-use carillon_core::settings::{GroupChange, GroupPermission, HistoryVisibility, SettingsChange};
+use carillon_core::timeline::delivery::DeliveryInfo;
 use carillon_core::{
     ClientMessageId, Command, CommandError, ConversationId, ConversationName, Reply, RequestId,
     Seq, TimestampMs, UserId,

@@ -7,22 +7,22 @@ mod world;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use carillon_core::annotations::{Annotation, Reaction};
 use carillon_core::command::{
     AddMembers, AnnotateMessage, ChangeAccount, ChangeFollowers, ChangeGroup, ChangeMessage,
     ChangeRelation, CreateGroup, HideMessages, JoinGroup, ModerateMessage, RemoveMembers,
     SendMessage, UpdateBlocker, UpdateContact,
 };
-use carillon_core::consent::Who;
+use carillon_core::contacts::consent::Who;
 use carillon_core::contacts::{
     BlockMode, ContactChange, ContactState, ContactStatus, RelationChange,
 };
 use carillon_core::feeds::FollowersChange;
-use carillon_core::records::{BlockerRecord, ConversationKind};
-use carillon_core::settings::{
+use carillon_core::groups::settings::{
     GroupChange, GroupPermission, HistoryVisibility, JoinRule, SettingsChange,
 };
+use carillon_core::records::{BlockerRecord, ConversationKind};
 use carillon_core::threads::ROW_KEPT_MS;
+use carillon_core::timeline::annotations::{Annotation, Reaction};
 use carillon_core::users::AccountChange;
 use carillon_core::{
     ClientMessageId, Command, ConversationId, ConversationName, MessageId, Reply, RequestId, Seq,

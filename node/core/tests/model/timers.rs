@@ -1,10 +1,10 @@
 //! Timers, in the core and in the model: disappearing messages, retention and inbox expiry.
 
 use carillon_core::command::RunTimer;
+use carillon_core::groups::settings::{GroupChange, Retention, SettingsChange};
+use carillon_core::jobs::timers::Timer;
 use carillon_core::records::Expires;
-use carillon_core::settings::{GroupChange, Retention, SettingsChange};
-use carillon_core::system_message;
-use carillon_core::timers::Timer;
+use carillon_core::timeline::system_message;
 use carillon_core::{
     CommandError, ConversationId, Effects, InboxSeq, Reply, Seq, TimestampMs, UserId, read,
 };

@@ -1,9 +1,9 @@
 //! Reactions and pins: their cost, and their records after deletion, erasure and retention.
 
-use carillon_core::annotations::{Annotation, OWN_REACTIONS_MAX, Reaction};
 use carillon_core::apply::MEMBERS_CHANGED_MAX;
 use carillon_core::command::{AnnotateMessage, EraseMessage};
-use carillon_core::settings::SettingsChange;
+use carillon_core::groups::settings::SettingsChange;
+use carillon_core::timeline::annotations::{Annotation, OWN_REACTIONS_MAX, Reaction};
 use carillon_core::*;
 
 use crate::rules::chat::{Chat, changed, conversation, rejected, unchanged, user};

@@ -1,7 +1,7 @@
 //! The audit log: versions, retention, filters and pages.
 
-use carillon_core::audit::{AuditId, AuditTarget, AuditedCall};
 use carillon_core::command::{RunTimer, StoreAuditRecord};
+use carillon_core::moderation::audit::{AuditId, AuditTarget, AuditedCall};
 use carillon_core::read::{self, AUDIT_SCANNED_MAX, AuditQuery};
 use carillon_core::records::AuditRecord;
 use carillon_core::text::Text;

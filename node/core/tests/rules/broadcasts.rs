@@ -1,7 +1,7 @@
 //! Broadcasts: all users may read them, and users who do not read them have no records.
 
 use carillon_core::command::{ChangeMessage, UpdateConversationState};
-use carillon_core::conversation_state::{ConversationStateChange, ReadMarker};
+use carillon_core::inbox::conversation_state::{ConversationStateChange, ReadMarker};
 use carillon_core::read;
 use carillon_core::records::ConversationKind;
 use carillon_core::*;

@@ -3,14 +3,14 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
-use carillon_core::annotations::Revision;
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{
     AddMembers, AdvanceOutbox, ChangeGroup, CreateGroup, Deliver, RemoveMembers, SendMessage,
     UpdateConversationState,
 };
-use carillon_core::consent::Who;
-use carillon_core::conversation_state::{ConversationStateChange, ReadMarker};
+use carillon_core::contacts::consent::Who;
+use carillon_core::groups::settings::{GroupChange, SettingsChange};
+use carillon_core::inbox::conversation_state::{ConversationStateChange, ReadMarker};
 use carillon_core::memory::MemoryView;
 use carillon_core::read::{
     self, LargeGroupSummaries, RowCursor, RowFilter, RowsPage, RowsQuery, inbox_page,
@@ -18,8 +18,8 @@ use carillon_core::read::{
 };
 use carillon_core::records::{ConversationKind, InboxEntry, ShardClock};
 use carillon_core::reply::{MessageChanged, MessageSent};
-use carillon_core::settings::{GroupChange, SettingsChange};
 use carillon_core::tenants::Tenancy;
+use carillon_core::timeline::annotations::Revision;
 use carillon_core::version::ClusterVersion;
 use carillon_core::view::{ReadView, ScanCallback};
 use carillon_core::webhooks::WebhookPolicy;

@@ -1,19 +1,19 @@
 //! First messages, repeated requests and invitations, and the records of blocks. The model test has
 //! the other rules of consent.
 
-use carillon_core::budget::Expense;
 use carillon_core::command::{
     AddMembers, ChangeAccount, ChangeRelation, CountInvitations, DeclineInvitation, EndGrants,
     EraseConsentRecords, JoinGroup, SendMessage, SpendBudget, UpdateBlocker,
 };
-use carillon_core::consent::{
+use carillon_core::contacts::consent::{
     Consent, INVITATIONS_MAX, RECENT_GROUPS_MAX, RECENT_INVITERS_MAX, Who,
 };
 use carillon_core::contacts::{BlockMode, RelationChange};
-use carillon_core::credential::Credential;
+use carillon_core::groups::settings::{JoinRule, SettingsChange};
 use carillon_core::records::{BlockerRecord, Side};
-use carillon_core::settings::{JoinRule, SettingsChange};
 use carillon_core::users::AccountChange;
+use carillon_core::users::budget::Expense;
+use carillon_core::users::credential::Credential;
 use carillon_core::{CommandError, MessageId, Reply, SlotRange, TimestampMs, UserId, read};
 
 use crate::rules::chat::{Chat, START, conversation, hello, rejected, user, users};

@@ -1,14 +1,14 @@
 //! Contacts and blocks.
 
 use bytes::Bytes;
-use carillon_core::annotations::{Annotation, Reaction};
 use carillon_core::command::{
     AnnotateMessage, ChangeMessage, ChangeRelation, SendMessage, UpdateContact,
 };
-use carillon_core::consent::{REPEAT_PERIOD_MS, Who};
+use carillon_core::contacts::consent::{REPEAT_PERIOD_MS, Who};
 use carillon_core::contacts::{BlockMode, ContactChange, ContactState, RelationChange, TAGS_MAX};
 use carillon_core::reply::{MessageChanged, RelationChanged};
 use carillon_core::text::Text;
+use carillon_core::timeline::annotations::{Annotation, Reaction};
 use carillon_core::{read, *};
 
 use crate::rules::chat::{Chat, conversation, hello, rejected, user};

@@ -1,8 +1,8 @@
 //! Devices: connections, the limit of concurrent devices, and removal.
 
 use carillon_core::command::{AckCursor, DeleteDevice, UpdateDevice};
-use carillon_core::devices::{ConcurrentDevices, DEVICES_MAX, DeviceEvent};
 use carillon_core::text::Text;
+use carillon_core::users::devices::{ConcurrentDevices, DEVICES_MAX, DeviceEvent};
 use carillon_core::{read, *};
 
 use crate::rules::chat::{Chat, user};

@@ -1,7 +1,7 @@
 //! Drafts of messages.
 
 use carillon_core::command::UpdateConversationState;
-use carillon_core::conversation_state::ConversationStateChange;
+use carillon_core::inbox::conversation_state::ConversationStateChange;
 use carillon_core::keys::UserKeys;
 use carillon_core::records::Draft;
 use carillon_core::text::Text;

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use carillon_core::command::{ChangeGroup, ChangeMessage, HideMessages, ModerateMessage};
+use carillon_core::groups::settings::{GroupChange, SettingsChange};
+use carillon_core::jobs::timers::Expiry;
 use carillon_core::keys::ConversationKeys;
-use carillon_core::settings::{GroupChange, SettingsChange};
-use carillon_core::timers::Expiry;
 use carillon_core::*;
 
 use crate::rules::chat::{Chat, conversation, user};

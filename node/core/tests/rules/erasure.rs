@@ -2,8 +2,8 @@
 
 use carillon_core::command::{ChangeGroup, ChangeRelation, ChangeSupport, CreateGroup, EraseTexts};
 use carillon_core::contacts::RelationChange;
+use carillon_core::groups::settings::{GroupChange, Role, SettingsChange};
 use carillon_core::records::ConversationKind;
-use carillon_core::settings::{GroupChange, Role, SettingsChange};
 use carillon_core::support::{Rating, SupportChange};
 use carillon_core::text::Text;
 use carillon_core::*;

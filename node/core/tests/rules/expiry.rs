@@ -2,8 +2,8 @@
 
 use carillon_core::apply::EXPIRED_TOGETHER;
 use carillon_core::command::{AdvanceWebhooks, Deliver, DeliverRun, RunTimer};
-use carillon_core::delivery::{DeliveryInfo, Mentions};
 use carillon_core::read::inbox_page;
+use carillon_core::timeline::delivery::{DeliveryInfo, Mentions};
 use carillon_core::webhooks::{TimelineId, WebhookPolicy, WebhookPosition};
 use carillon_core::*;
 

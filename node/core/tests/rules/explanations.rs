@@ -3,15 +3,15 @@
 use carillon_codec::{Encode as _, Reader};
 use carillon_core::apply::EXPIRED_TOGETHER;
 use carillon_core::command::{ChangeGroup, HideMessages};
-use carillon_core::consent::Who;
+use carillon_core::contacts::consent::Who;
 use carillon_core::contacts::{BlockMode, RelationChange};
-use carillon_core::explain;
+use carillon_core::explanation::explain;
 use carillon_core::explanation::{
     Cause, Explanation, MessageKey, Outcome, Question, SendAttempt, Stage,
 };
+use carillon_core::groups::settings::GroupChange;
 use carillon_core::records::ConversationKind;
-use carillon_core::settings::GroupChange;
-use carillon_core::user_settings::NotificationLevel;
+use carillon_core::users::settings::NotificationLevel;
 use carillon_core::*;
 
 use crate::rules::chat::{Chat, conversation, user, users};

@@ -7,19 +7,20 @@ use carillon_core::command::{
     ChangeAccount, ChangeFile, ChangeGroup, ChangeMessage, ChangeProfile, ChangeSchedule,
     CreateReport, EraseFromReport, ResolveReport, RunTimer, SendMessage,
 };
-use carillon_core::credential::Credential;
 use carillon_core::files::{
     FIRST_CHECK_MS, FileChange, FileInfo, FileName, FileTimer, Holder, MediaId, SECOND_PURGE_MS,
 };
+use carillon_core::groups::settings::{AvatarUrl, GroupChange, SettingsChange};
+use carillon_core::jobs::timers::{Expiry, Timer};
 use carillon_core::keys::{FILE, FILE_AUDIENCE, kind_of};
-use carillon_core::records::FileState;
-use carillon_core::reports::{
+use carillon_core::moderation::reports::{
     ProfileCopy, RESOLVED_RETENTION_MS, ReportDecision, ReportReason, ReportState, ReportSubject,
     Statement,
 };
-use carillon_core::settings::{AvatarUrl, GroupChange, SettingsChange};
+use carillon_core::records::FileState;
+use carillon_core::schedule::{ScheduleChange, ScheduledMessage};
 use carillon_core::text::Text;
-use carillon_core::timers::{Expiry, ScheduleChange, ScheduledMessage, Timer};
+use carillon_core::users::credential::Credential;
 use carillon_core::users::{AccountChange, ProfileChange};
 use carillon_core::*;
 

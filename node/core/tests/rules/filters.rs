@@ -1,11 +1,11 @@
 //! Changes of the filters, and the budget of their reports.
 
 use carillon_core::Reply;
-use carillon_core::budget::Expense;
 use carillon_core::command::{SaveFilters, SpendBudget};
+use carillon_core::moderation::reports::ReportSubject;
 use carillon_core::records::FiltersRecord;
 use carillon_core::reply::ItemsAccepted;
-use carillon_core::reports::ReportSubject;
+use carillon_core::users::budget::Expense;
 
 use crate::rules::chat::{Chat, user};
 

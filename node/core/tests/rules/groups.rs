@@ -1,11 +1,11 @@
 //! Roles, settings, mutes and deletion of groups.
 
 use carillon_core::command::ChangeGroup;
-use carillon_core::read;
-use carillon_core::reply::GroupChanged;
-use carillon_core::settings::{
+use carillon_core::groups::settings::{
     ATTRIBUTES_BYTES_MAX, GroupChange, GroupPermission, HistoryVisibility, Role, SettingsChange,
 };
+use carillon_core::read;
+use carillon_core::reply::GroupChanged;
 use carillon_core::text::Text;
 use carillon_core::*;
 

@@ -6,11 +6,11 @@ use carillon_core::command::{
     ChangeGroup, CloseIdempotencyKey, ModerateMessage, Numbered, UpdateConversationState,
     required_version,
 };
-use carillon_core::idempotency::{IdempotencyKey, KEY_LIFETIME_MS};
+use carillon_core::groups::settings::{GroupChange, Role};
 use carillon_core::keys::SlotKeys;
-use carillon_core::numbering::{CommandAttempt, CommandId, CommandNumber, RouterId};
-use carillon_core::settings::{GroupChange, Role};
-use carillon_core::steps::Steps;
+use carillon_core::retries::idempotency::{IdempotencyKey, KEY_LIFETIME_MS};
+use carillon_core::retries::numbering::{CommandAttempt, CommandId, CommandNumber, RouterId};
+use carillon_core::retries::steps::Steps;
 use carillon_core::version::ClusterVersion;
 use carillon_core::*;
 

@@ -1,16 +1,16 @@
 //! Imports: edits, expiry, reactions and pins, and changes of a group while messages arrive.
 
 use bytes::Bytes;
-use carillon_core::annotations::{Annotation, Reaction};
 use carillon_core::command::{
     ChangeRelation, EraseMessage, ImportAnnotation, ImportMessage, ImportedEdits,
     UpdateConversationState,
 };
 use carillon_core::contacts::{BlockMode, RelationChange};
-use carillon_core::conversation_state::ConversationStateChange;
+use carillon_core::inbox::conversation_state::ConversationStateChange;
+use carillon_core::jobs::timers::Expiry;
 use carillon_core::keys::{ConversationKeys, UserKeys};
 use carillon_core::records::{EditRecord, Expires};
-use carillon_core::timers::Expiry;
+use carillon_core::timeline::annotations::{Annotation, Reaction};
 use carillon_core::*;
 
 use crate::rules::chat::{Chat, START, changed, conversation, rejected, unchanged, user, users};

@@ -1,11 +1,11 @@
 //! Users who join groups or send join requests, and channels.
 
 use carillon_core::command::{ChangeGroup, CreateGroup, JoinGroup, RejectJoinRequests};
-use carillon_core::joining::{JOIN_INTERVAL_MS, JOIN_REQUEST_TTL_MS, REJOIN_AFTER_MS};
+use carillon_core::groups::joining::{JOIN_INTERVAL_MS, JOIN_REQUEST_TTL_MS, REJOIN_AFTER_MS};
+use carillon_core::groups::settings::{GroupChange, GroupPermission, JoinRule, SettingsChange};
 use carillon_core::read;
 use carillon_core::records::ConversationKind;
 use carillon_core::reply::{GroupChanged, GroupCreated};
-use carillon_core::settings::{GroupChange, GroupPermission, JoinRule, SettingsChange};
 use carillon_core::text::Text;
 use carillon_core::*;
 

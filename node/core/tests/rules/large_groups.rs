@@ -4,11 +4,11 @@ use carillon_core::apply::MEMBERS_CHANGED_MAX;
 use carillon_core::command::{
     ChangeGroup, ChangeMessage, HideMessages, NotifyHidden, UpdateConversationState,
 };
-use carillon_core::conversation_state::{ConversationStateChange, HideHistory};
+use carillon_core::groups::settings::{GroupChange, LARGE_GROUP_THRESHOLD, Role, SettingsChange};
+use carillon_core::inbox::conversation_state::{ConversationStateChange, HideHistory};
 use carillon_core::read::{self, LargeGroupSummary, recipients};
 use carillon_core::reply::GroupChanged;
-use carillon_core::settings::{GroupChange, LARGE_GROUP_THRESHOLD, Role, SettingsChange};
-use carillon_core::user_settings::{NotificationLevel, NotificationSetting};
+use carillon_core::users::settings::{NotificationLevel, NotificationSetting};
 use carillon_core::*;
 
 use crate::rules::chat::{Chat, conversation, rejected, user, users};

@@ -2,10 +2,10 @@
 //! date.
 
 use carillon_core::command::{ApplyLedgerEntry, ChangeAccount, FinishLedgerEntry, UpdateDevice};
-use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
 use carillon_core::jobs::{Job, Priority};
 use carillon_core::ledger::LedgerEntry;
 use carillon_core::text::Text;
+use carillon_core::users::devices::{ConcurrentDevices, DeviceEvent};
 use carillon_core::users::{Account, AccountChange};
 use carillon_core::version::ClusterVersion;
 use carillon_core::*;

@@ -1,7 +1,7 @@
 //! The limits of a user's conversations, which other users cannot use up.
 
 use carillon_core::command::{ReserveMembership, UpdateConversationState};
-use carillon_core::conversation_state::ConversationStateChange;
+use carillon_core::inbox::conversation_state::ConversationStateChange;
 use carillon_core::keys::UserKeys;
 use carillon_core::view::View as _;
 use carillon_core::{CommandError, Reply, read};

@@ -159,7 +159,7 @@ fn oldest_member_becomes_owner_when_owner_leaves() {
         let members = read::members_page(&chat.view, &conversation("team"), None, 10).items;
         let owners = members
             .into_iter()
-            .filter(|(_, member)| member.role == settings::Role::Owner);
+            .filter(|(_, member)| member.role == groups::settings::Role::Owner);
         owners.map(|(user, _)| user.to_string()).collect()
     };
     assert_eq!(

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use carillon_core::command::{ChangeGroup, ChangeMessage, EraseMessage};
+use carillon_core::groups::settings::{GroupChange, HistoryVisibility, Role, SettingsChange};
 use carillon_core::read;
 use carillon_core::read::unrestricted::edit_records;
 use carillon_core::records::EDITS_MAX;
-use carillon_core::settings::{GroupChange, HistoryVisibility, Role, SettingsChange};
 use carillon_core::*;
 
 use crate::rules::chat::{Chat, changed, conversation, rejected, unchanged, user, users};

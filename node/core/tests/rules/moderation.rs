@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use carillon_core::annotations::{Annotation, Reaction};
 use carillon_core::command::{
     AnnotateMessage, ChangeMessage, ChangeRelation, JoinGroup, ModerateMessage,
 };
 use carillon_core::contacts::RelationChange;
+use carillon_core::groups::settings::{JoinRule, SettingsChange};
 use carillon_core::keys::SlotKeys;
-use carillon_core::settings::{JoinRule, SettingsChange};
 use carillon_core::text::Text;
+use carillon_core::timeline::annotations::{Annotation, Reaction};
 use carillon_core::{Reply, Seq, SlotRange, read};
 
 use crate::rules::chat::{Chat, conversation, user};

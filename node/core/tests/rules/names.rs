@@ -6,13 +6,13 @@ use carillon_core::command::{
     ChangeAccount, ChangeGroup, ChangeProfile, ChangeRelation, RewindInbox, UpdateContact,
 };
 use carillon_core::contacts::{BlockMode, ContactChange, RelationChange};
+use carillon_core::groups::settings::{GroupChange, JoinRule, SettingsChange};
 use carillon_core::keys::{GROUP_TERM, USER_TERM, kind_of};
 use carillon_core::names::{NameQuery, UserList, user_terms};
 use carillon_core::read::{self, NameSearch, Searcher};
-use carillon_core::settings::{GroupChange, JoinRule, SettingsChange};
 use carillon_core::tenants::{Tenancy, Tenant};
 use carillon_core::text::Text;
-use carillon_core::user_settings::UserSettingsChange;
+use carillon_core::users::settings::UserSettingsChange;
 use carillon_core::users::{AccountChange, ProfileChange};
 use carillon_core::{ConversationName, Reply, Seq, SlotRange, UserId};
 use proptest::prelude::*;

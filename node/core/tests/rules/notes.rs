@@ -1,10 +1,10 @@
 //! Notes to oneself: a direct conversation with only one member.
 
 use carillon_core::command::{ChangeRelation, SendMessage};
-use carillon_core::consent::Who;
+use carillon_core::contacts::consent::Who;
 use carillon_core::contacts::{BlockMode, RelationChange};
+use carillon_core::jobs::timers::Expiry;
 use carillon_core::records::Expires;
-use carillon_core::timers::Expiry;
 use carillon_core::*;
 
 use crate::rules::chat::{Chat, conversation, hello, rejected, user};

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use carillon_core::command::{
     ChangeUserSettings, CreateGroup, SendMessage, UpdateConversationState,
 };
-use carillon_core::conversation_state::ConversationStateChange;
+use carillon_core::groups::settings::SettingsChange;
+use carillon_core::inbox::conversation_state::ConversationStateChange;
 use carillon_core::records::ConversationKind;
-use carillon_core::settings::SettingsChange;
 use carillon_core::text::Text;
-use carillon_core::user_settings::{
+use carillon_core::users::settings::{
     NotificationLevel, NotificationSetting, QuietHours, UserSettings, UserSettingsChange,
 };
 use carillon_core::*;

@@ -5,12 +5,12 @@ use carillon_core::command::{
     AdvanceWebhooks, ChangeGroup, CompleteNotifications, Numbered, Offload, TypedCommand as _,
     UpdateReceipt, encode_batch, is_bulk, is_deferrable, offloaded,
 };
+use carillon_core::groups::settings::{GroupChange, Role};
 use carillon_core::keys::SlotKeys;
-use carillon_core::numbering::{
+use carillon_core::retries::numbering::{
     CommandAttempt, CommandId, CommandNumber, NUMBER_KEPT_MS, ROUTERS_KEPT_MAX, RouterId,
 };
-use carillon_core::offloading::{SegmentId, SegmentLocation};
-use carillon_core::settings::{GroupChange, Role};
+use carillon_core::tiers::{SegmentId, SegmentLocation};
 use carillon_core::*;
 
 use crate::rules::chat::{Chat, START, conversation, rejected, user};

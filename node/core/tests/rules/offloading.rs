@@ -4,16 +4,16 @@ use bytes::Bytes;
 use carillon_core::command::{
     ChangeGroup, ChangeMessage, ImportMessage, Offload, Rehydrate, RunTimer, SendMessage,
 };
+use carillon_core::groups::settings::{GroupChange, SettingsChange};
+use carillon_core::jobs::timers::{Expiry, Timer};
 use carillon_core::notifications::{NotificationKind, SourceQuery};
-use carillon_core::offloading::{
-    BlockSize, MESSAGE_RANGE_BYTES_MAX, MESSAGE_RANGE_ENTRIES, MESSAGE_RANGE_ENTRIES_MIN,
-    MessageRange, OffloadedRange, SegmentId, SegmentLocation,
-};
 use carillon_core::read::{
     self, Direction, MessagesQuery, OffloadCriteria, OffloadTimer, RehydratedRanges, TieredView,
 };
-use carillon_core::settings::{GroupChange, SettingsChange};
-use carillon_core::timers::{Expiry, Timer};
+use carillon_core::tiers::{
+    BlockSize, MESSAGE_RANGE_BYTES_MAX, MESSAGE_RANGE_ENTRIES, MESSAGE_RANGE_ENTRIES_MIN,
+    MessageRange, OffloadedRange, SegmentId, SegmentLocation,
+};
 use carillon_core::view::ReadView;
 use carillon_core::*;
 

@@ -1,7 +1,7 @@
 //! Compares the table of group permissions in docs/chat/groups.md with the code.
 
-use carillon_core::permissions::{Action, allows};
-use carillon_core::settings::{GroupPermission, GroupRules, Role};
+use carillon_core::groups::permissions::{Action, allows};
+use carillon_core::groups::settings::{GroupPermission, GroupRules, Role};
 
 const PAGE: &str = include_str!("../../../../docs/chat/groups.md");
 

@@ -6,14 +6,14 @@ use carillon_core::command::{
     UpdateContact, required_version,
 };
 use carillon_core::contacts::{BlockMode, ContactChange, ContactState, ContactStatus};
-use carillon_core::credential::Credential;
 use carillon_core::feeds::FollowersChange;
+use carillon_core::groups::settings::{GroupPermission, JoinRule};
 use carillon_core::jobs::Priority;
+use carillon_core::notifications::push::{Address, Destination, PushTargetChange};
 use carillon_core::notifications::{NotificationKind, Subject};
-use carillon_core::push::{Address, Destination, PushTargetChange};
 use carillon_core::read::FeedQuery;
-use carillon_core::settings::{GroupPermission, JoinRule};
 use carillon_core::text::Text;
+use carillon_core::users::credential::Credential;
 use carillon_core::version::ClusterVersion;
 use carillon_core::*;
 

@@ -1,9 +1,9 @@
 //! The cost of notifications. The model has their rules.
 
 use carillon_core::command::Deliver;
-use carillon_core::delivery::DeliveryInfo;
 use carillon_core::jobs::Priority;
 use carillon_core::records::ConversationKind;
+use carillon_core::timeline::delivery::DeliveryInfo;
 use carillon_core::{SLOTS, Seq, TimestampMs, read};
 
 use crate::rules::chat::{Chat, conversation, read_through, user, users};

@@ -3,11 +3,11 @@
 use carillon_core::command::{
     AckCursor, Command, MarkRead, UpdateDevice, UpdateReceipt, is_deferrable,
 };
-use carillon_core::conversation_state::ReadMarker;
-use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
+use carillon_core::inbox::conversation_state::ReadMarker;
+use carillon_core::jobs::timers::Expiry;
 use carillon_core::records::Expires;
-use carillon_core::timers::Expiry;
-use carillon_core::user_settings::UserSettingsChange;
+use carillon_core::users::devices::{ConcurrentDevices, DeviceEvent};
+use carillon_core::users::settings::UserSettingsChange;
 use carillon_core::*;
 
 use crate::rules::chat::{Chat, conversation, user};

@@ -2,19 +2,19 @@
 
 use bytes::Bytes;
 use carillon_core::apply::received;
-use carillon_core::budget::Expense;
 use carillon_core::command::{
     AdvanceWebhooks, ChangeMessage, CreateReport, EraseFromReport, ResolveReport, RunTimer,
     SpendBudget,
 };
-use carillon_core::consent::BUDGET_PERIOD_MS;
-use carillon_core::records::ReportRecord;
-use carillon_core::reports::{
+use carillon_core::contacts::consent::BUDGET_PERIOD_MS;
+use carillon_core::moderation::reports::{
     FILTER_STATEMENTS_MAX, ProfileCopy, REPORT_EDITS_BYTES_MAX, RESOLVED_RETENTION_MS,
     ReportDecision, ReportId, ReportReason, ReportState, ReportSubject, Reporter, STATEMENTS_MAX,
     Statement,
 };
+use carillon_core::records::ReportRecord;
 use carillon_core::text::Text;
+use carillon_core::users::budget::Expense;
 use carillon_core::webhooks::{TimelineId, WebhookPosition};
 use carillon_core::{
     CommandError, MessageId, Reply, RequestId, Seq, SlotRange, TimestampMs, keys, read,

@@ -1,8 +1,8 @@
 //! Revisions: the changes that a device can ask for, and pages that cost the same after many.
 
-use carillon_core::annotations::{CHANGED_MESSAGES_MAX, Revision};
 use carillon_core::read::{PageLimit, PageQuery, PageStart};
 use carillon_core::records::SEQ_BLOCK;
+use carillon_core::timeline::annotations::{CHANGED_MESSAGES_MAX, Revision};
 use carillon_core::*;
 
 use crate::rules::annotations::reaction;

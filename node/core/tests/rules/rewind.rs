@@ -1,8 +1,8 @@
 //! An inbox that got entries which their conversation has lost.
 
 use carillon_core::command::{Deliver, NotifyHidden, RewindInbox};
-use carillon_core::delivery::{DeliveryInfo, Mentions};
 use carillon_core::records::InboxEntry;
+use carillon_core::timeline::delivery::{DeliveryInfo, Mentions};
 use carillon_core::*;
 
 use crate::rules::chat::{Chat, conversation, user};

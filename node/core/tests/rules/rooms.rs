@@ -2,10 +2,12 @@
 
 use carillon_core::apply::{BANS_MAX, MEMBERS_CHANGED_MAX};
 use carillon_core::command::{ChangeGroup, CreateGroup, HideMessages, JoinGroup};
+use carillon_core::groups::settings::{
+    GroupChange, GroupPermission, JoinRule, Role, SettingsChange,
+};
 use carillon_core::read;
 use carillon_core::records::ConversationKind;
 use carillon_core::reply::{GroupChanged, GroupCreated, MessagesHidden};
-use carillon_core::settings::{GroupChange, GroupPermission, JoinRule, Role, SettingsChange};
 use carillon_core::text::Text;
 use carillon_core::*;
 

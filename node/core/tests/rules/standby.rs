@@ -7,6 +7,7 @@ use carillon_core::command::{
     CommitMerge, MoveOffloadTimer, PrepareMerge, RoleStep, RunRoleStep, RunTimer, Split,
     encode_batch,
 };
+use carillon_core::jobs::timers::Timer;
 use carillon_core::keys::{ROLE, SlotKeys, kind_of};
 use carillon_core::memory::MemoryView;
 use carillon_core::merge::{MergeId, MergeState};
@@ -14,7 +15,6 @@ use carillon_core::records::{
     ConversationKind, Record as _, RoleEpoch, ShardClock, SourcePosition, SourceShard,
 };
 use carillon_core::reply::RoleProgress;
-use carillon_core::timers::Timer;
 use carillon_core::*;
 
 use crate::baseline;

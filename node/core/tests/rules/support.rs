@@ -1,14 +1,14 @@
 //! Support conversations: waiting customers, assignment to agents, closing, rating and reopening.
 
-use carillon_core::annotations::Annotation;
 use carillon_core::command::{
     AnnotateMessage, ChangeGroup, ChangeMessage, ChangeSupport, CreateGroup,
 };
+use carillon_core::groups::settings::GroupChange;
 use carillon_core::read;
 use carillon_core::records::{ConversationKind, SupportRecord};
-use carillon_core::settings::GroupChange;
 use carillon_core::support::{Rating, SupportChange, SupportState};
 use carillon_core::text::Text;
+use carillon_core::timeline::annotations::Annotation;
 use carillon_core::*;
 
 use crate::rules::chat::{Chat, conversation, rejected, user, users};

@@ -1,9 +1,9 @@
 //! The end of threads, of their memberships and of their rows.
 
 use carillon_core::command::{ChangeGroup, HideMessages, UpdateConversationState};
-use carillon_core::conversation_state::{ConversationStateChange, HideHistory};
-use carillon_core::settings::{GroupChange, SettingsChange};
-use carillon_core::user_settings::{NotificationLevel, NotificationSetting};
+use carillon_core::groups::settings::{GroupChange, SettingsChange};
+use carillon_core::inbox::conversation_state::{ConversationStateChange, HideHistory};
+use carillon_core::users::settings::{NotificationLevel, NotificationSetting};
 use carillon_core::*;
 
 use crate::rules::chat::{Chat, conversation, user, users};

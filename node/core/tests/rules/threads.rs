@@ -6,11 +6,13 @@ use carillon_core::command::{
     JoinGroup, RunTimer, SendMessage,
 };
 use carillon_core::contacts::{BlockMode, RelationChange};
+use carillon_core::groups::settings::{
+    GroupChange, GroupPermission, HistoryVisibility, SettingsChange,
+};
 use carillon_core::read::Reader;
 use carillon_core::records::{ConversationKind, ThreadSummary};
-use carillon_core::settings::{GroupChange, GroupPermission, HistoryVisibility, SettingsChange};
 use carillon_core::threads::THREAD_MEMBERS_MAX;
-use carillon_core::user_settings::NotificationLevel;
+use carillon_core::users::settings::NotificationLevel;
 use carillon_core::version::ClusterVersion;
 use carillon_core::*;
 
@@ -508,7 +510,7 @@ fn import_makes_members_and_a_summary_but_no_rows() {
         conversation: conversation(THREAD),
         seq: Seq(1),
         user: user("former"),
-        annotation: annotations::Annotation::Pin,
+        annotation: timeline::annotations::Annotation::Pin,
         at: START,
     };
     assert!(matches!(chat.apply(pin).reply, Reply::MessageChanged(_)));

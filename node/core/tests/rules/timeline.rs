@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use carillon_core::apply::DEDUP_WINDOW_MS;
 use carillon_core::command::{AdvanceOutbox, ChangeGroup, Checksum, ImportMessage, SendMessage};
+use carillon_core::groups::settings::{GroupChange, SettingsChange};
 use carillon_core::reply::MessageSent;
-use carillon_core::settings::{GroupChange, SettingsChange};
 use carillon_core::*;
 
 use crate::due::all_due_timers;

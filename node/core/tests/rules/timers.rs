@@ -3,14 +3,13 @@
 use bytes::Bytes;
 use carillon_core::apply::DEDUP_PRUNE_ENTRIES_MAX;
 use carillon_core::command::{ChangeGroup, ChangeSchedule, RunTimer, SendMessage, UpdateReceipt};
-use carillon_core::credential::Credential;
+use carillon_core::groups::settings::{GroupChange, SettingsChange};
+use carillon_core::jobs::timers::{AWAITING_READERS_MAX, Expiry, Timer};
 use carillon_core::keys::UserKeys;
 use carillon_core::read;
 use carillon_core::records::{Expires, ScheduledRecord};
-use carillon_core::settings::{GroupChange, SettingsChange};
-use carillon_core::timers::{
-    AWAITING_READERS_MAX, Expiry, SCHEDULED_MAX, ScheduleChange, ScheduledMessage, Timer,
-};
+use carillon_core::schedule::{SCHEDULED_MAX, ScheduleChange, ScheduledMessage};
+use carillon_core::users::credential::Credential;
 use carillon_core::*;
 
 use crate::due::{DueTimers, due_timers};

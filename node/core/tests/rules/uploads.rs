@@ -1,8 +1,8 @@
 //! The budget of uploads.
 
-use carillon_core::budget::Expense;
 use carillon_core::command::SpendBudget;
-use carillon_core::consent::BUDGET_PERIOD_MS;
+use carillon_core::contacts::consent::BUDGET_PERIOD_MS;
+use carillon_core::users::budget::Expense;
 use carillon_core::{CommandError, Reply, TimestampMs};
 
 use crate::rules::chat::{Chat, rejected, user};

@@ -4,13 +4,13 @@ use bytes::Bytes;
 use carillon_core::command::{
     ChangeAccount, ChangeProfile, ChangeSchedule, UpdateConversationState, UpdateDevice,
 };
-use carillon_core::conversation_state::ConversationStateChange;
-use carillon_core::credential::Credential;
-use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
+use carillon_core::inbox::conversation_state::ConversationStateChange;
 use carillon_core::records::{Draft, UserRecord};
+use carillon_core::schedule::{ScheduleChange, ScheduledMessage};
 use carillon_core::text::Text;
-use carillon_core::timers::{ScheduleChange, ScheduledMessage};
-use carillon_core::user_settings::{UserSettings, UserSettingsChange};
+use carillon_core::users::credential::Credential;
+use carillon_core::users::devices::{ConcurrentDevices, DeviceEvent};
+use carillon_core::users::settings::{UserSettings, UserSettingsChange};
 use carillon_core::users::{Account, AccountChange, ProfileChange, ProfileField, Status};
 use carillon_core::{read, *};
 

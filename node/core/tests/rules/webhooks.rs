@@ -3,8 +3,8 @@
 
 use carillon_core::command::{AckCursor, AdvanceWebhooks, ChangeAccount, ChangeMessage};
 use carillon_core::read::{self, MissedMessagesPage};
-use carillon_core::user_settings::NotificationLevel;
 use carillon_core::users::AccountChange;
+use carillon_core::users::settings::NotificationLevel;
 use carillon_core::webhooks::{TimelineId, WebhookPolicy, WebhookPosition};
 use carillon_core::*;
 

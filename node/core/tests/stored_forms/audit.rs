@@ -1,10 +1,10 @@
 //! The values, records and commands of the audit log.
 
-use carillon_core::audit::{AuditTarget, AuditedCall};
 use carillon_core::command::{Command, StoreAuditRecord};
 use carillon_core::ids::{NodeId, ShardId, Slot, TimestampMs};
+use carillon_core::jobs::timers::Timer;
+use carillon_core::moderation::audit::{AuditTarget, AuditedCall};
 use carillon_core::records::AuditRecord;
-use carillon_core::timers::Timer;
 
 use crate::stored_forms::fixture::Forms;
 use crate::stored_forms::{id, text};

@@ -1,23 +1,24 @@
 //! The enums and settings that are parts of commands and records.
 
-use carillon_core::annotations::{Annotation, Reaction};
 use carillon_core::contacts::{
     BlockMode, ContactChange, ContactState, ContactStatus, RelationChange,
 };
-use carillon_core::credential::Credential;
-use carillon_core::delivery::Mentions;
-use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
 use carillon_core::error::CommandError;
 use carillon_core::files::{FileTimer, MediaId};
-use carillon_core::ids::{InboxSeq, MessageId, NodeId, Seq, TimestampMs};
-use carillon_core::records::{ConversationKind, Expires};
-use carillon_core::settings::{
+use carillon_core::groups::settings::{
     GroupChange, GroupModeration, GroupPermission, GroupRules, GroupSize, HistoryVisibility,
     JoinRule, Retention, Role, SettingsChange,
 };
+use carillon_core::ids::{InboxSeq, MessageId, NodeId, Seq, TimestampMs};
+use carillon_core::jobs::timers::{Expiry, Timer};
+use carillon_core::records::{ConversationKind, Expires};
+use carillon_core::schedule::{ScheduleChange, ScheduledMessage};
 use carillon_core::support::{Rating, SupportChange, SupportState};
-use carillon_core::timers::{Expiry, ScheduleChange, ScheduledMessage, Timer};
-use carillon_core::user_settings::{NotificationLevel, NotificationSetting};
+use carillon_core::timeline::annotations::{Annotation, Reaction};
+use carillon_core::timeline::delivery::Mentions;
+use carillon_core::users::credential::Credential;
+use carillon_core::users::devices::{ConcurrentDevices, DeviceEvent};
+use carillon_core::users::settings::{NotificationLevel, NotificationSetting};
 use carillon_core::users::{Account, AccountChange, ProfileField};
 use carillon_core::webhooks::{DeadLetterChange, TimelineId};
 

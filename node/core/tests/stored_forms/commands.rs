@@ -1,28 +1,29 @@
 //! All commands.
 
-use carillon_core::annotations::Annotation;
-use carillon_core::budget::Expense;
 use carillon_core::command::*;
-use carillon_core::consent::{Consent, InvitationChange, RecordOwner, Who};
+use carillon_core::contacts::consent::{Consent, InvitationChange, RecordOwner, Who};
 use carillon_core::contacts::{ContactChange, RelationChange};
-use carillon_core::conversation_state::{ConversationStateChange, HideHistory, ReadMarker};
-use carillon_core::credential::Credential;
-use carillon_core::delivery::{ContactLink, DeliveryInfo, Mentions};
-use carillon_core::devices::DeviceEvent;
+use carillon_core::groups::settings::{GroupChange, GroupModeration, GroupSize};
 use carillon_core::ids::{
     InboxSeq, MessageId, NodeId, Replica, ReplicaId, Seq, ShardId, Slot, SlotRange, TimestampMs,
 };
+use carillon_core::inbox::conversation_state::{ConversationStateChange, HideHistory, ReadMarker};
+use carillon_core::jobs::timers::{Expiry, Timer};
 use carillon_core::merge::MergeId;
-use carillon_core::numbering::{CommandAttempt, CommandId, CommandNumber, RouterId};
-use carillon_core::offloading::MessageRangeValue;
 use carillon_core::records::{
     BlockerRecord, ConversationKind, Draft, ErasureRecord, FiltersRecord, LastMessage, RoleEpoch,
     SourcePosition,
 };
-use carillon_core::settings::{GroupChange, GroupModeration, GroupSize};
+use carillon_core::retries::numbering::{CommandAttempt, CommandId, CommandNumber, RouterId};
+use carillon_core::schedule::ScheduleChange;
 use carillon_core::support::SupportChange;
-use carillon_core::timers::{Expiry, ScheduleChange, Timer};
-use carillon_core::user_settings::{QuietHours, UserSettingsChange};
+use carillon_core::tiers::MessageRangeValue;
+use carillon_core::timeline::annotations::Annotation;
+use carillon_core::timeline::delivery::{ContactLink, DeliveryInfo, Mentions};
+use carillon_core::users::budget::Expense;
+use carillon_core::users::credential::Credential;
+use carillon_core::users::devices::DeviceEvent;
+use carillon_core::users::settings::{QuietHours, UserSettingsChange};
 use carillon_core::users::{AccountChange, ProfileChange, ProfileField, Status};
 use carillon_core::webhooks::{DeadLetterChange, EventId, TimelineId, WebhookPosition};
 

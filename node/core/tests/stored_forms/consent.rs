@@ -1,14 +1,14 @@
 //! The values and records of consent.
 
-use carillon_core::budget::Expense;
-use carillon_core::consent::{InvitationChange, RecordOwner, Who};
-use carillon_core::credential::Credential;
+use carillon_core::contacts::consent::{InvitationChange, RecordOwner, Who};
 use carillon_core::ids::{Seq, TimestampMs};
 use carillon_core::records::{
     AuthorRecord, BlockedUsers, BudgetRecord, ContactedRecord, ConversationRow, DepartureRecord,
     GroupCount, InvitationRecord, InviteCodeRecord, Offer, OwnerRecord, RecentGroup, RecentInviter,
 };
-use carillon_core::user_settings::UserSettings;
+use carillon_core::users::budget::Expense;
+use carillon_core::users::credential::Credential;
+use carillon_core::users::settings::UserSettings;
 
 use crate::stored_forms::fixture::Forms;
 use crate::stored_forms::{id, text};

@@ -2,9 +2,9 @@
 
 use carillon_core::command::{ChangeFollowers, Command, UpdateFollow};
 use carillon_core::feeds::{FeedDelivery, FollowersChange};
+use carillon_core::groups::settings::JoinRule;
 use carillon_core::ids::MessageId;
 use carillon_core::records::{FollowCounts, FollowRecord, FollowState};
-use carillon_core::settings::JoinRule;
 
 use crate::stored_forms::fixture::Forms;
 use crate::stored_forms::id;

@@ -1,11 +1,11 @@
 //! The commands and the records of idempotency keys.
 
 use carillon_core::command::{CloseIdempotencyKey, Command};
-use carillon_core::idempotency::{IdempotencyKey, Step};
 use carillon_core::ids::{Slot, TimestampMs};
-use carillon_core::numbering::{CommandAttempt, CommandId, CommandNumber, RouterId};
 use carillon_core::records::ExpiredSteps;
 use carillon_core::reply::{Reply, StepRecord};
+use carillon_core::retries::idempotency::{IdempotencyKey, Step};
+use carillon_core::retries::numbering::{CommandAttempt, CommandId, CommandNumber, RouterId};
 
 use crate::stored_forms::fixture::Forms;
 

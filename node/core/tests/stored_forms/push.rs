@@ -1,19 +1,19 @@
 //! The commands and records of push targets and notifications.
 
 use carillon_core::command::*;
-use carillon_core::credential::Credential;
 use carillon_core::explanation::{Cause, Explanation, MessageKey, Question, Stage, Step};
 use carillon_core::ids::{MessageId, Seq, Slot, TimestampMs};
+use carillon_core::jobs::timers::Timer;
 use carillon_core::jobs::{Due, DueJob, Job, Priority};
+use carillon_core::notifications::push::*;
 use carillon_core::notifications::*;
-use carillon_core::push::*;
 use carillon_core::read::LargeGroupSummary;
 use carillon_core::records::{
     Attempt, LastMessage, MembersMarker, NotificationRecord, PushDevices, PushTargetRecord,
     TargetProgress, TokenOwners,
 };
-use carillon_core::timers::Timer;
-use carillon_core::user_settings::NotificationLevel;
+use carillon_core::users::credential::Credential;
+use carillon_core::users::settings::NotificationLevel;
 
 use crate::stored_forms::fixture::Forms;
 use crate::stored_forms::{id, text};

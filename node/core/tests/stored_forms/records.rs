@@ -1,17 +1,17 @@
 //! All records of the state.
 
-use carillon_core::annotations::{Reaction, Revision};
 use carillon_core::contacts::{BlockMode, ContactState};
 use carillon_core::error::CommandError;
+use carillon_core::groups::settings::{Profile, Role};
 use carillon_core::ids::{InboxSeq, MessageId, NodeId, Seq, ShardId, SlotRange, TimestampMs};
 use carillon_core::merge::{MergeId, MergeState};
-use carillon_core::numbering::{CommandId, CommandNumber, LastCommands, RouterId};
-use carillon_core::offloading::{BlockSize, SegmentId, SegmentLocation};
 use carillon_core::records::OwnReactions;
 use carillon_core::records::*;
-use carillon_core::settings::{Profile, Role};
+use carillon_core::retries::numbering::{CommandId, CommandNumber, LastCommands, RouterId};
 use carillon_core::support::SupportState;
-use carillon_core::user_settings::{QuietHours, UserSettings};
+use carillon_core::tiers::{BlockSize, SegmentId, SegmentLocation};
+use carillon_core::timeline::annotations::{Reaction, Revision};
+use carillon_core::users::settings::{QuietHours, UserSettings};
 use carillon_core::users::{Account, ProfileField, Status};
 use carillon_core::version::ClusterVersion;
 

@@ -1,18 +1,18 @@
 //! All replies to commands, and the errors in them.
 
-use carillon_core::annotations::Revision;
 use carillon_core::contacts::{BlockMode, ContactState, ContactStatus};
-use carillon_core::conversation_state::ConversationState;
 use carillon_core::error::CommandError;
 use carillon_core::files::MediaId;
 use carillon_core::ids::{MessageId, Seq, TimestampMs};
-use carillon_core::offloading::SegmentId;
+use carillon_core::inbox::conversation_state::ConversationState;
 use carillon_core::records::{ConversationKind, ConversationRow};
 use carillon_core::reply::{
     ConversationSummary, GroupChanged, GroupCreated, ItemsAccepted, MessageChanged, MessageSent,
     MessagesHidden, PushTargetSet, ReadMarked, RelationChanged, Reply, RoleProgress, TokenClaimed,
 };
-use carillon_core::user_settings::UserSettings;
+use carillon_core::tiers::SegmentId;
+use carillon_core::timeline::annotations::Revision;
+use carillon_core::users::settings::UserSettings;
 
 use crate::stored_forms::changes::RULES;
 use crate::stored_forms::fixture::Forms;

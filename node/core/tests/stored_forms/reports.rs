@@ -1,17 +1,17 @@
 //! The commands, values and records of reports and moderators.
 
-use carillon_core::budget::Expense;
 use carillon_core::command::{
     Command, CreateReport, EraseFromReport, ModerateMessage, ResolveReport,
 };
 use carillon_core::ids::{MessageId, Seq, Slot, TimestampMs};
-use carillon_core::records::{
-    EditRecord, MessageRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord,
-};
-use carillon_core::reports::{
+use carillon_core::moderation::reports::{
     ProfileCopy, ReportDecision, ReportId, ReportReason, ReportSubject, Reporter, Resolution,
     Statement,
 };
+use carillon_core::records::{
+    EditRecord, MessageRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord,
+};
+use carillon_core::users::budget::Expense;
 
 use crate::stored_forms::fixture::Forms;
 use crate::stored_forms::{id, text};

@@ -2,12 +2,12 @@
 
 use carillon_core::command::{BeginThread, Command};
 use carillon_core::feeds::FollowersChange;
+use carillon_core::groups::settings::{GroupPermission, GroupRules, SettingsChange};
 use carillon_core::ids::{Seq, TimestampMs};
 use carillon_core::records::{
     ConversationHead, ConversationRow, JoinedThread, MessageAnnotations, ThreadRecord,
     ThreadSummary,
 };
-use carillon_core::settings::{GroupPermission, GroupRules, SettingsChange};
 
 use crate::stored_forms::changes::RULES;
 use crate::stored_forms::fixture::Forms;

@@ -22,7 +22,7 @@ use carillon_api::limits::{USERS_MAX, text, time};
 use carillon_auth::caller::Caller;
 use carillon_clock::now;
 use carillon_core::command::ChangeAccount;
-use carillon_core::settings::Attributes;
+use carillon_core::groups::settings::Attributes;
 use carillon_core::users::{AccountChange, ProfileChange, Status};
 use carillon_core::{NodeId, UserId, UserTag};
 use carillon_proto::v1;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use carillon_config::consent::ConsentRules;
 use carillon_config::rate_limits::RateLimits;
 use carillon_config::reports::ReportRules;
-use carillon_core::devices::ConcurrentDevices;
 use carillon_core::tenants::Tenancy;
 use carillon_core::users::ProfileField;
+use carillon_core::users::devices::ConcurrentDevices;
 
 /// Limits that an operator may change.
 #[derive(Debug, Clone)]

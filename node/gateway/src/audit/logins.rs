@@ -3,7 +3,7 @@
 
 use carillon_api::error::Failure;
 use carillon_auth::console::{ConsoleRole, ConsoleSession};
-use carillon_core::audit::{AuditName, AuditTarget, AuditText, AuditedCall};
+use carillon_core::moderation::audit::{AuditName, AuditTarget, AuditText, AuditedCall};
 use carillon_ports::listen::ConnectionInfo;
 use tokio::time::Instant;
 

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use carillon_core::audit::{AUDIT_TEXT_BYTES_MAX, AuditTarget};
 use carillon_core::files::MediaId;
+use carillon_core::moderation::audit::{AUDIT_TEXT_BYTES_MAX, AuditTarget};
 use carillon_core::{ConversationId, NodeId, ShardId, UserId};
 use carillon_proto::methods::Method;
 use prost_reflect::{DynamicMessage, FieldDescriptor, ReflectMessage as _, Value};

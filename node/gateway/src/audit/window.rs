@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_core::TimestampMs;
-use carillon_core::audit::{AuditId, AuditName, AuditTarget, AuditText, AuditedCall};
+use carillon_core::moderation::audit::{AuditId, AuditName, AuditTarget, AuditText, AuditedCall};
 use carillon_core::records::AuditRecord;
 use carillon_proto::backoff::Backoff;
 use carillon_proto::json::JAVASCRIPT_INTEGER_MAX;

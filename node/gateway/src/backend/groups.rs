@@ -3,7 +3,7 @@
 use carillon_api::convert::conversation;
 use carillon_api::error::{Failure, Reason};
 use carillon_core::command::ModerateGroup;
-use carillon_core::settings::GroupModeration;
+use carillon_core::groups::settings::GroupModeration;
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1::{self, moderate_group_request::Action};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use carillon_api::error::{Failure, Reason};
 use carillon_api::pages::INSPECTED_MEMBERS;
 use carillon_clock::now;
-use carillon_core::consent::Who;
+use carillon_core::contacts::consent::Who;
 use carillon_core::explanation::{
     Cause, Explanation, MessageKey, Outcome, Question, SendAttempt, Stage, Step,
 };

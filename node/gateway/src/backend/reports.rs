@@ -10,7 +10,7 @@ use carillon_api::limits::{PAGE_BYTES_MAX, text};
 use carillon_api::reports::resolution;
 use carillon_core::command::ResolveReport;
 use carillon_core::error::CommandError;
-use carillon_core::reports::{ModeratorName, ReportDecision, ReportId};
+use carillon_core::moderation::reports::{ModeratorName, ReportDecision, ReportId};
 use carillon_core::{ConversationId, MessageId, SlotRange, UserId};
 use carillon_proto::v1;
 use carillon_routing::query;

@@ -25,7 +25,7 @@ use carillon_api::limits;
 use carillon_api::limits::{DEVICE_REPORT_INTERVAL, FRAME_BYTES_MAX, HEARTBEATS_MISSED_MAX};
 use carillon_auth::caller::Caller;
 use carillon_clock::{grid, now};
-use carillon_core::devices::DeviceEvent;
+use carillon_core::users::devices::DeviceEvent;
 use carillon_core::{ConversationId, NodeId, ShardId};
 use carillon_proto::v1;
 use carillon_proto::v1::recent_error::Kind;

@@ -9,10 +9,10 @@
 use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
 use carillon_config::consent::ConsentRules;
-use carillon_core::budget::Expense;
 use carillon_core::command::{CountInvitations, ReserveMembership, SpendBudget};
-use carillon_core::consent::{Admission, Consent};
+use carillon_core::contacts::consent::{Admission, Consent};
 use carillon_core::records::ConversationKind;
+use carillon_core::users::budget::Expense;
 use carillon_core::version::ClusterVersion;
 use carillon_core::{ConversationId, UserId};
 use carillon_ports::security::credential_of;

@@ -14,9 +14,10 @@ use carillon_config::consent::ConsentRules;
 use carillon_core::command::{
     ChangeMessage, ChangeSchedule, ImportMessage, ImportedEdits, SendMessageRef,
 };
-use carillon_core::consent::Who;
+use carillon_core::contacts::consent::Who;
 use carillon_core::files::Holder;
-use carillon_core::timers::{Expiry, SCHEDULE_AHEAD_MS_MAX, ScheduleChange, ScheduledMessage};
+use carillon_core::jobs::timers::Expiry;
+use carillon_core::schedule::{SCHEDULE_AHEAD_MS_MAX, ScheduleChange, ScheduledMessage};
 use carillon_core::{ClientMessageId, ConversationId, Seq, TimestampMs};
 use carillon_ports::security::credential_of;
 use carillon_proto::v1;

@@ -1,7 +1,7 @@
 //! One form for each emoji, because keyboards and systems write the same one differently.
 
 use carillon_api::error::{Failure, Reason};
-use carillon_core::annotations::Reaction;
+use carillon_core::timeline::annotations::Reaction;
 use icu_properties::CodePointSetData;
 use icu_properties::props::{Emoji, EmojiComponent, EmojiModifier, EmojiPresentation};
 

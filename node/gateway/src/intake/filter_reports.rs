@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
-use carillon_core::budget::Expense;
 use carillon_core::command::{CreateReport, SpendBudget};
-use carillon_core::reports::{ReportComment, ReportReason, ReportSubject, Statement};
+use carillon_core::moderation::reports::{ReportComment, ReportReason, ReportSubject, Statement};
+use carillon_core::users::budget::Expense;
 use carillon_core::{ConversationId, Reply, Seq, UserId};
 use carillon_proto::v1;
 use carillon_proto::v1::filter::Pattern;

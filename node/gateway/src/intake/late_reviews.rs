@@ -9,7 +9,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use carillon_core::reports::ReportComment;
+use carillon_core::moderation::reports::ReportComment;
 use carillon_core::{ConversationId, Seq, UserId};
 use carillon_proto::v1;
 use carillon_webhooks::review::{Review, ReviewOutcome};

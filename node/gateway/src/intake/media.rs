@@ -11,7 +11,7 @@ use carillon_core::UserId;
 use carillon_core::files::{
     CONTENT_FILES_MAX, FileName, Holder, MediaId, NamedFile, may_name_files, named_files,
 };
-use carillon_core::settings::AvatarUrl;
+use carillon_core::groups::settings::AvatarUrl;
 use carillon_media::{Media, ReferencedFile};
 
 use crate::intake::file_access::Uploaders;

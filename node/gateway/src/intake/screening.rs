@@ -11,7 +11,7 @@ use carillon_api::limits::CONTENT_BYTES_MAX;
 use carillon_auth::caller::Caller;
 use carillon_config::ReviewKind;
 use carillon_core::contacts::REQUEST_MESSAGE_BYTES_MAX;
-use carillon_core::settings::{
+use carillon_core::groups::settings::{
     ANNOUNCEMENT_BYTES_MAX, ATTRIBUTE_NAME_BYTES_MAX, ATTRIBUTES_BYTES_MAX, AVATAR_URL_BYTES_MAX,
 };
 use carillon_core::support::COMMENT_BYTES_MAX;

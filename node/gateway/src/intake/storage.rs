@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use carillon_api::error::Failure;
 use carillon_config::rate_limits::method_key;
-use carillon_core::budget::Expense;
 use carillon_core::command::SpendBudget;
+use carillon_core::users::budget::Expense;
 use carillon_proto::methods::Method;
 use carillon_proto::policy::Quota;
 use tokio::time::Instant;

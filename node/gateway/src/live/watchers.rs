@@ -22,8 +22,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use carillon_api::limits::UNCROWDED_WATCHERS_MAX;
-use carillon_core::annotations::Revision;
 use carillon_core::ids::SlotRange;
+use carillon_core::timeline::annotations::Revision;
 use carillon_core::{ConversationId, UserId};
 use carillon_process::task;
 use carillon_proto::v1::MessagesUpdated;

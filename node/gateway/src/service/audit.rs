@@ -6,7 +6,7 @@ use std::task::{Poll, ready};
 use carillon_api::error::{self, Failure};
 use carillon_api::rpc::Answer;
 use carillon_auth::caller::{Access, AuthorizationError, Caller};
-use carillon_core::audit::AuditTarget;
+use carillon_core::moderation::audit::AuditTarget;
 use carillon_ports::security::denied;
 use carillon_proto::errors::code_name;
 use carillon_proto::methods::{BACKEND, CHAT, MODERATION, Method};

@@ -3,8 +3,8 @@
 
 use carillon_api::error::Failure;
 use carillon_api::pages::RECEIPTS;
-use carillon_core::annotations::Annotation;
 use carillon_core::command::AnnotateMessage;
+use carillon_core::timeline::annotations::Annotation;
 use carillon_core::{ConversationId, Seq, UserId};
 use carillon_proto::v1;
 use carillon_proto::v1::annotation_change::Change;

@@ -5,8 +5,10 @@ use carillon_api::error::{Failure, Reason};
 use carillon_config::consent::ConsentRules;
 use carillon_core::command::CreateGroup;
 use carillon_core::files::Holder;
+use carillon_core::groups::settings::{
+    GroupPermission, HistoryVisibility, JoinRule, SettingsChange,
+};
 use carillon_core::records::ConversationKind;
-use carillon_core::settings::{GroupPermission, HistoryVisibility, JoinRule, SettingsChange};
 use carillon_core::tenants::Tenant;
 use carillon_core::{ConversationId, ConversationName, RequestId, UserId};
 use carillon_proto::{twin, v1};

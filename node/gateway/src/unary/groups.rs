@@ -7,7 +7,7 @@ use carillon_api::limits::{BAN_SECONDS_MAX, MUTE_SECONDS_MAX, SLOW_MODE_SECONDS_
 use carillon_clock::now;
 use carillon_core::command::ChangeGroup;
 use carillon_core::files::Holder;
-use carillon_core::settings::{
+use carillon_core::groups::settings::{
     GroupChange, GroupPermission, HistoryVisibility, JoinRule, LARGE_GROUP_THRESHOLD, Role,
     SettingsChange,
 };

@@ -1,10 +1,10 @@
 //! `CreateUpload` and `GetMediaUrls`. Clients transfer the files directly to and from the store.
 
 use carillon_api::error::Failure;
-use carillon_core::budget::Expense;
 use carillon_core::command::SpendBudget;
 use carillon_core::files::MediaId;
 use carillon_core::records::FileRecord;
+use carillon_core::users::budget::Expense;
 use carillon_proto::v1;
 use tokio::time::Instant;
 

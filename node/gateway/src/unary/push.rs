@@ -4,7 +4,7 @@ use carillon_api::error::{Failure, Reason};
 use carillon_auth::caller::Access;
 use carillon_core::DeviceId;
 use carillon_core::command::{ChangePushTarget, SetPushTarget};
-use carillon_core::push::PushTargetChange;
+use carillon_core::notifications::push::PushTargetChange;
 use carillon_ports::security::{credential_of, denied};
 use carillon_proto::v1;
 use carillon_push::TargetError;

@@ -3,11 +3,11 @@
 use carillon_api::error::{Failure, Reason};
 use carillon_api::limits::text;
 use carillon_api::reports::chosen_reason;
-use carillon_core::budget::Expense;
 use carillon_core::command::{CreateReport, SpendBudget};
-use carillon_core::reports::{
+use carillon_core::moderation::reports::{
     REPORT_MESSAGES_MAX, ReportSubject, Reporter, Statement, UNVERIFIED_BYTES_MAX,
 };
+use carillon_core::users::budget::Expense;
 use carillon_core::{CommandError, ConversationId, RequestId, Seq, UserId};
 use carillon_proto::v1;
 use carillon_routing::query;

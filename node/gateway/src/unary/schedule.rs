@@ -6,7 +6,7 @@ use carillon_api::error::Failure;
 use carillon_core::ClientMessageId;
 use carillon_core::command::ChangeSchedule;
 use carillon_core::records::Side;
-use carillon_core::timers::ScheduleChange;
+use carillon_core::schedule::ScheduleChange;
 use carillon_proto::v1;
 
 use crate::intake::Draft;

@@ -5,9 +5,9 @@ use carillon_api::error::Failure;
 use carillon_api::limits::time;
 use carillon_clock::time_zones;
 use carillon_core::command::ChangeUserSettings;
-use carillon_core::consent::Who;
+use carillon_core::contacts::consent::Who;
 use carillon_core::text::Text;
-use carillon_core::user_settings::{
+use carillon_core::users::settings::{
     NotificationLevel, NotificationSetting, QuietHours, TIME_ZONE_BYTES_MAX, UserSettingsChange,
 };
 use carillon_proto::errors::Reason;

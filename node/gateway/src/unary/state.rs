@@ -10,7 +10,9 @@ use carillon_api::error::{Failure, Reason};
 use carillon_api::limits::{NUMBER_MAX, text};
 use carillon_core::apply::HIDDEN_MAX;
 use carillon_core::command::{HideMessages, NotifyHidden, RoutedCommand, UpdateConversationState};
-use carillon_core::conversation_state::{ConversationState, ConversationStateChange, HideHistory};
+use carillon_core::inbox::conversation_state::{
+    ConversationState, ConversationStateChange, HideHistory,
+};
 use carillon_core::records::Draft;
 use carillon_core::{CommandError, ConversationId, Seq};
 use carillon_proto::v1;

@@ -1,6 +1,6 @@
 use axum::Router;
 use axum::extract::Request;
-use carillon_core::credential::Credential;
+use carillon_core::users::credential::Credential;
 use carillon_core::{ConversationId, MessageId, TimestampMs};
 use carillon_proto::v1::set_push_target_request::Transport;
 use http::StatusCode;

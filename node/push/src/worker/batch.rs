@@ -15,7 +15,7 @@ use carillon_api::recent_errors::RecentError;
 use carillon_clock as clock;
 use carillon_core::UserId;
 use carillon_core::command::BeginNotifications;
-use carillon_core::decision::{Decision, Outgoing, Pending};
+use carillon_core::notifications::decision::{Decision, Outgoing, Pending};
 use carillon_proto::v1;
 use carillon_routing::notifications::{Source, Unanswered};
 use carillon_worker::{Claim, LocalReplica};

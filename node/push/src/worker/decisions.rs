@@ -2,9 +2,9 @@
 
 use carillon_api::recent_errors::{self, RecentError};
 use carillon_core::DeviceId;
-use carillon_core::decision::{Pending, Skip};
+use carillon_core::notifications::decision::{Pending, Skip};
+use carillon_core::notifications::push::{Address, PushResult};
 use carillon_core::notifications::{NotificationStep, Subject};
-use carillon_core::push::{Address, PushResult};
 use carillon_proto::v1::recent_error::Kind;
 
 use super::metrics::{outcome_name, transport_name};

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use carillon_clock as clock;
-use carillon_core::decision::Pending;
 use carillon_core::jobs::{Job, Priority};
 use carillon_core::keys::UserKeys;
 use carillon_core::notifications::Subject;
+use carillon_core::notifications::decision::Pending;
 use carillon_core::read::prefetch;
 use carillon_core::{ReadView, TimestampMs, UserId, read};
 use carillon_store::{MemoizingView, unless_bad_block};

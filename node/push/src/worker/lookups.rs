@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use carillon_api::error::Failure;
 use carillon_clock as clock;
-use carillon_core::decision::Pending;
+use carillon_core::notifications::decision::Pending;
 use carillon_core::notifications::{SourceQuery, SummaryQuery};
 use carillon_core::read::{LargeGroupSummaries, LargeGroupSummary, UnreadRows};
 use carillon_core::{DeviceId, NodeId, TimestampMs, UserId};

@@ -1,6 +1,6 @@
 //! The counters of notifications.
 
-use carillon_core::push::{Address, Outcome};
+use carillon_core::notifications::push::{Address, Outcome};
 use carillon_metrics::{Counter, Family, metrics};
 
 metrics! {

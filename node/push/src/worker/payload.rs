@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use carillon_api::quiet_hours::is_quiet;
 use carillon_core::notifications::{CustomContent, Subject};
-use carillon_core::user_settings::UserSettings;
+use carillon_core::users::settings::UserSettings;
 use carillon_core::{TimestampMs, UserId};
 use carillon_proto::v1::{self, notification::Kind};
 

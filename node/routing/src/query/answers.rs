@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode};
-use carillon_core::consent::RecordOwner;
-use carillon_core::offloading::SegmentId;
+use carillon_core::contacts::consent::RecordOwner;
+use carillon_core::moderation::reports::ReportId;
 use carillon_core::read::RowCursor;
 use carillon_core::records::FollowRecord;
-use carillon_core::reports::ReportId;
+use carillon_core::tiers::SegmentId;
 use carillon_core::webhooks::EventId;
 use carillon_core::{ConversationId, NodeId, Page, Seq, TimestampMs, UserId};
 use carillon_proto::v1;

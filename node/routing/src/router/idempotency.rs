@@ -1,4 +1,4 @@
-//! Makes the commands of a client's call the steps of its key ([`carillon_core::idempotency`]).
+//! Makes the commands of a client's call the steps of its key ([`carillon_core::retries::idempotency`]).
 //!
 //! Owner of the state: the task that runs the call. So no handler has to pass the key on.
 
@@ -6,10 +6,10 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use carillon_core::command::Command;
-use carillon_core::idempotency::{IdempotencyKey, Step};
 use carillon_core::ids::Slot;
 use carillon_core::reply::Reply;
-use carillon_core::steps::Steps;
+use carillon_core::retries::idempotency::{IdempotencyKey, Step};
+use carillon_core::retries::steps::Steps;
 
 tokio::task_local! {
     /// The steps of the call that this task runs.

@@ -18,10 +18,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_core::command::{SendMessage, TypedCommand as _};
-use carillon_core::idempotency::Step;
 use carillon_core::ids::{ShardId, Slot};
-use carillon_core::numbering::CommandId;
 use carillon_core::reply::Reply;
+use carillon_core::retries::idempotency::Step;
+use carillon_core::retries::numbering::CommandId;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;

@@ -1,4 +1,4 @@
-//! Gives commands their ids, with which shards skip resent ones ([`carillon_core::numbering`]).
+//! Gives commands their ids, with which shards skip resent ones ([`carillon_core::retries::numbering`]).
 //!
 //! Invariant: a command gets its id when it first leaves a lane, under the lane's lock, and keeps it.
 //! So the commands of a slot leave in the order of their numbers, also across a handover.
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use carillon_core::command::{Numbered, is_bulk, is_repeatable};
 use carillon_core::ids::Slot;
-use carillon_core::numbering::{CommandAttempt, CommandId, CommandNumber, RouterId};
+use carillon_core::retries::numbering::{CommandAttempt, CommandId, CommandNumber, RouterId};
 
 use crate::operation::Payload;
 use crate::router::lane::{Operation, OperationScope};

@@ -10,7 +10,7 @@ use carillon_cold::worker::{
     Offloader, OffloaderContext, SegmentCollector, find_damaged_segments, find_missing_segments,
     watch_cold_tier,
 };
-use carillon_core::offloading::SegmentId;
+use carillon_core::tiers::SegmentId;
 use carillon_process::task;
 use tokio::time::{Instant, interval_at};
 

@@ -15,7 +15,7 @@ use carillon_clock::grid;
 use carillon_codec::{Decode, Encode, Record};
 use carillon_core::TimestampMs;
 use carillon_core::ids::ShardId;
-use carillon_core::offloading::SegmentId;
+use carillon_core::tiers::SegmentId;
 use carillon_process::damage::Damage;
 use carillon_process::task;
 use carillon_proto::admin::ReplicaChecksum;

@@ -3,8 +3,8 @@
 use carillon_api::limits::PAGE_BYTES_MAX;
 use carillon_api::pages::{PageRequest, RECEIPTS};
 use carillon_clock::now;
-use carillon_core::annotations::Reaction;
 use carillon_core::read::Reader;
+use carillon_core::timeline::annotations::Reaction;
 use carillon_core::view::ReadView;
 use carillon_core::{CommandError, ConversationId, Seq, UserId, read};
 use carillon_proto::v1;

@@ -1,6 +1,6 @@
 //! Queries for the audit log.
 
-use carillon_core::audit::AuditId;
+use carillon_core::moderation::audit::AuditId;
 use carillon_core::read::{self, AuditQuery};
 use carillon_core::records::AuditRecord;
 use carillon_core::view::ReadView;

@@ -2,8 +2,8 @@
 
 use carillon_api::pages::PageRequest;
 use carillon_clock::now;
+use carillon_core::groups::permissions::Action;
 use carillon_core::keys::ConversationKeys;
-use carillon_core::permissions::Action;
 use carillon_core::read::Reader;
 use carillon_core::view::ReadView;
 use carillon_core::{CommandError, ConversationId, TimestampMs, UserId};

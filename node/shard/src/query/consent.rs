@@ -1,7 +1,7 @@
 //! Queries for consent, and for the users who block a user.
 
 use carillon_clock::now;
-use carillon_core::permissions::Action;
+use carillon_core::groups::permissions::Action;
 use carillon_core::read::Reader;
 use carillon_core::view::ReadView;
 use carillon_core::{CommandError, ConversationId, UserId, read};

@@ -1,8 +1,8 @@
 //! A user as an author, and the lists of followers and of followed users.
 
 use carillon_api::pages::PageRequest;
+use carillon_core::groups::settings::JoinRule;
 use carillon_core::records::FollowState;
-use carillon_core::settings::JoinRule;
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, UserId, read};
 use carillon_proto::{twin, v1};

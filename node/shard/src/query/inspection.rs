@@ -2,10 +2,11 @@
 
 use carillon_api::convert;
 use carillon_api::pages::INSPECTED_MEMBERS;
+use carillon_core::CommandError;
+use carillon_core::explanation::explain;
 use carillon_core::keys::ConversationKeys;
 use carillon_core::read::{self, BadgeRow};
 use carillon_core::view::ReadView;
-use carillon_core::{CommandError, explain};
 use carillon_proto::v1;
 use carillon_routing::query;
 

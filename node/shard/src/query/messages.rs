@@ -3,10 +3,10 @@
 use carillon_api::convert;
 use carillon_api::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_MAX};
 use carillon_clock::now;
-use carillon_core::annotations::Revision;
 use carillon_core::read::{self, PageLimit, PageQuery, PageStart, Reader};
 use carillon_core::records::Side;
 use carillon_core::reply::ConversationSummary;
+use carillon_core::timeline::annotations::Revision;
 use carillon_core::{CommandError, ConversationId, ReadView, Seq, UserId};
 use carillon_proto::v1::list_messages_request::Start;
 use carillon_proto::v1::{self, deletion};

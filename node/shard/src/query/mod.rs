@@ -43,7 +43,7 @@ mod sync;
 mod users;
 
 use carillon_core::CommandError;
-use carillon_core::permissions::Action;
+use carillon_core::groups::permissions::Action;
 use carillon_core::read::Reader;
 use carillon_core::view::ReadView;
 use carillon_routing::query::{self, Answer, AnswerKind, Query, QueryError, TypedQuery};

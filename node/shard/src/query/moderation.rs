@@ -3,8 +3,8 @@
 use carillon_api::limits::PAGE_BYTES_MAX;
 use carillon_api::{convert, reports};
 use carillon_core::apply::received;
+use carillon_core::moderation::reports::{ReportId, ReportState};
 use carillon_core::read::{self, PageLimit, PageQuery};
-use carillon_core::reports::{ReportId, ReportState};
 use carillon_core::{CommandError, ConversationId, Page, ReadView, Seq, UserId};
 use carillon_proto::v1;
 use carillon_routing::query::{self, SentSinceAnswer};

@@ -2,7 +2,7 @@
 //! while it is written, such as a bot's answer. Its pieces are not stored.
 
 use carillon_clock::now;
-use carillon_core::partials::PartialAudience;
+use carillon_core::timeline::partials::PartialAudience;
 use carillon_core::view::ReadView;
 use carillon_routing::query::{self, PieceAnswer};
 

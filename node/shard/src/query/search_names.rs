@@ -3,9 +3,9 @@
 use std::ops::ControlFlow;
 
 use carillon_api::convert::{conversation, user};
+use carillon_core::groups::settings::Attributes;
 use carillon_core::names::NameQuery;
 use carillon_core::records::{ConversationKind, UserRecord};
-use carillon_core::settings::Attributes;
 use carillon_core::view::ReadView;
 use carillon_core::{UserId, read};
 use carillon_routing::query;

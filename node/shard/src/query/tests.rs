@@ -5,7 +5,7 @@ use carillon_api::pages::PageRequest;
 use carillon_core::command::{
     ChangeAccount, ChangeMessage, Command, CreateGroup, Deliver, RemoveMembers, SendMessage,
 };
-use carillon_core::consent::Who;
+use carillon_core::contacts::consent::Who;
 use carillon_core::memory::MemoryView;
 use carillon_core::read::RowFilter;
 use carillon_core::records::{ConversationKind, DeadLetterRecord, Record as _, ShardClock};

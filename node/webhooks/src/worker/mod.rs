@@ -29,8 +29,8 @@ use carillon_api::quiet_hours::is_quiet;
 use carillon_clock::now;
 use carillon_config::{WebhookEventKind, WebhooksConfig};
 use carillon_core::command::{AdvanceWebhooks, ChangeDeadLetter, TypedCommand};
+use carillon_core::moderation::reports::ReportId;
 use carillon_core::read::{MissedMessage, MissedMessagesPage, is_blocked};
-use carillon_core::reports::ReportId;
 use carillon_core::view::ReadView;
 use carillon_core::webhooks::{
     DEAD_LETTERS_MAX, DeadLetterChange, EventId, TimelineId, WebhookPolicy, WebhookPosition,

@@ -7,8 +7,8 @@
 
 use carillon_api::reports;
 use carillon_clock::now;
+use carillon_core::moderation::reports::ReportId;
 use carillon_core::read::{self, LargeGroupSummaries, MissedMessagesPage};
-use carillon_core::reports::ReportId;
 use carillon_core::webhooks::{EventId, REPORT_CREATED_SEQ, TimelineId, WebhookPosition};
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use carillon_core::apply::Delivery;
 use carillon_core::command::{AdvanceOutbox, Deliver, DeliverRun};
-use carillon_core::delivery::DeliveryInfo;
+use carillon_core::timeline::delivery::DeliveryInfo;
 use carillon_core::{
     ConversationId, Effects, InboxSeq, Reply, Seq, SideEffect, SlotRange, UserId, read,
 };

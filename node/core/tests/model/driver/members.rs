@@ -1,8 +1,8 @@
 //! The creation of groups, and changes of their members.
 
 use carillon_core::command::{AddMembers, CreateGroup, RemoveMembers};
+use carillon_core::groups::settings::{GroupPermission, LARGE_GROUP_THRESHOLD};
 use carillon_core::reply::{GroupChanged, GroupCreated};
-use carillon_core::settings::{GroupPermission, LARGE_GROUP_THRESHOLD};
 use carillon_core::{
     CommandError, ConversationId, ConversationName, Effects, Reply, RequestId, Seq, UserId, read,
 };

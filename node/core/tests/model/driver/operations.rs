@@ -1,6 +1,6 @@
 //! The operations of a test, and their execution.
 
-use carillon_core::settings::{GroupPermission, Role};
+use carillon_core::groups::settings::{GroupPermission, Role};
 use carillon_core::{ConversationId, InboxSeq, Seq, UserId};
 
 use super::{Driver, conversation, user, users, words};

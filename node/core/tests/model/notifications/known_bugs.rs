@@ -2,11 +2,11 @@
 
 use carillon_core::Reply;
 use carillon_core::command::{ChangeGroup, ChangeMessage, Command, RemoveMembers, RunTimer};
-use carillon_core::delivery::Mentions;
+use carillon_core::groups::settings::{GroupChange, SettingsChange};
 use carillon_core::notifications::EXPIRY_MS;
 use carillon_core::records::ConversationKind::{Channel, Group};
-use carillon_core::settings::{GroupChange, SettingsChange};
-use carillon_core::user_settings::NotificationLevel;
+use carillon_core::timeline::delivery::Mentions;
+use carillon_core::users::settings::NotificationLevel;
 
 use super::USERS;
 use super::sequences::{DIRECT, MINUTE_MS, NOTHING, world};

@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{BeginNotifications, Command, CompleteNotifications};
-use carillon_core::delivery::Mentions;
 use carillon_core::keys::{self, UserKeys};
 use carillon_core::memory::MemoryView;
 use carillon_core::notifications::Subject;
 use carillon_core::read::{self, prefetch};
 use carillon_core::records::{ConversationKind, ShardClock};
+use carillon_core::timeline::delivery::Mentions;
 use carillon_core::view::ScanCallback;
 use carillon_core::{ApplyContext, ReadView, ShardId, UserId, View, apply};
 

@@ -1,27 +1,27 @@
 //! Fixed sequences for the rules of notifications and push targets.
 
 use carillon_core::command::*;
-use carillon_core::consent::{Consent, RecordOwner};
+use carillon_core::contacts::consent::{Consent, RecordOwner};
 use carillon_core::contacts::{
     BlockMode, ContactChange, ContactState, ContactStatus, RelationChange,
 };
-use carillon_core::credential::Credential;
-use carillon_core::decision::Outgoing;
-use carillon_core::delivery::{DeliveryInfo, Mentions};
-use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
+use carillon_core::groups::settings::{GroupChange, GroupPermission, JoinRule, SettingsChange};
 use carillon_core::jobs::{Job, Priority};
+use carillon_core::notifications::decision::Outgoing;
+use carillon_core::notifications::push::{Outcome, PUSH_TARGETS_MAX, PushResult};
 use carillon_core::notifications::{
     Announcement, CUSTOM_NOTIFICATIONS_MAX, CustomContent, EXPIRY_MS, JOIN_REQUEST_PAUSE_MS,
     PushReport, Subject,
 };
-use carillon_core::push::{Outcome, PUSH_TARGETS_MAX, PushResult};
 use carillon_core::records::ConversationKind::{Channel, Group, Room, SupportTeam};
 use carillon_core::reply::ItemsAccepted;
-use carillon_core::settings::{GroupChange, GroupPermission, JoinRule, SettingsChange};
 use carillon_core::support::SupportChange;
 use carillon_core::text::Text;
-use carillon_core::user_settings::NotificationLevel;
+use carillon_core::timeline::delivery::{DeliveryInfo, Mentions};
 use carillon_core::users::AccountChange;
+use carillon_core::users::credential::Credential;
+use carillon_core::users::devices::{ConcurrentDevices, DeviceEvent};
+use carillon_core::users::settings::NotificationLevel;
 use carillon_core::{MessageId, NodeId, Reply, Seq, SlotRange, TimestampMs, UserId, keys, read};
 
 use super::USERS;

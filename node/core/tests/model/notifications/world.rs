@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::*;
-use carillon_core::consent::Who;
-use carillon_core::conversation_state::{ConversationStateChange, ReadMarker};
-use carillon_core::credential::Credential;
-use carillon_core::decision::{Decision, Delays, Outgoing};
-use carillon_core::delivery::{DeliveryInfo, Mentions};
+use carillon_core::contacts::consent::Who;
+use carillon_core::groups::settings::SettingsChange;
+use carillon_core::inbox::conversation_state::{ConversationStateChange, ReadMarker};
 use carillon_core::jobs::{DueJob, Job, JobSchedule, Priority, Wakeup};
 use carillon_core::memory::MemoryView;
-use carillon_core::notifications::{NotificationKind, PushReport, Subject};
-use carillon_core::push::{
+use carillon_core::notifications::decision::{Decision, Delays, Outgoing};
+use carillon_core::notifications::push::{
     Address, Destination, Outcome, PushResult, PushTargetChange, TokenOwner,
 };
+use carillon_core::notifications::{NotificationKind, PushReport, Subject};
 use carillon_core::records::{ConversationKind, ShardClock};
-use carillon_core::settings::SettingsChange;
 use carillon_core::text::Text;
-use carillon_core::user_settings::{NotificationLevel, NotificationSetting};
+use carillon_core::timeline::delivery::{DeliveryInfo, Mentions};
+use carillon_core::users::credential::Credential;
+use carillon_core::users::settings::{NotificationLevel, NotificationSetting};
 use carillon_core::{
     ApplyContext, ConversationId, ConversationName, DeviceId, MESSAGE_ID_EPOCH_MS, Reply, Seq,
     ShardId, SlotRange, TimestampMs, UserId, apply, keys, read,

@@ -1,8 +1,8 @@
 //! What a reader sees of a timeline: pages, and the messages that changed after a revision.
 
 use bytes::Bytes;
-use carillon_core::annotations::Reaction;
 use carillon_core::records::Expires;
+use carillon_core::timeline::annotations::Reaction;
 use carillon_core::{Seq, UserId};
 
 use super::Conversation;

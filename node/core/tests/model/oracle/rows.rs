@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use bytes::Bytes;
-use carillon_core::user_settings::{NotificationLevel, NotificationSetting};
+use carillon_core::users::settings::{NotificationLevel, NotificationSetting};
 use carillon_core::{ConversationId, Seq, TimestampMs, UserId};
 
 use super::{Chat, Conversation, Inbox, Preferences};

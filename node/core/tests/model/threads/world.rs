@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use carillon_core::command::{AdvanceOutbox, Deliver, DeliverRun, MarkRead, RunTimer};
-use carillon_core::conversation_state::ReadMarker;
+use carillon_core::inbox::conversation_state::ReadMarker;
+use carillon_core::jobs::timers::Timer;
 use carillon_core::memory::MemoryView;
 use carillon_core::read::{self, Reader};
 use carillon_core::records::ShardClock;
-use carillon_core::timers::Timer;
 use carillon_core::{
     ApplyContext, Command, ConversationId, MESSAGE_ID_EPOCH_MS, Reply, Seq, ShardId, SideEffect,
     SlotRange, TimestampMs, apply, keys,

@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 
 use carillon_core::command::{Command, RunTimer};
 use carillon_core::files::{FIRST_CHECK_MS, FileChange, FileTimer, MediaId, SECOND_PURGE_MS};
+use carillon_core::jobs::timers::Timer;
 use carillon_core::keys::slot_of;
-use carillon_core::timers::Timer;
 use carillon_core::{Reply, Seq, SlotRange, TimestampMs, View as _, read};
 use proptest::prelude::*;
 

@@ -11,7 +11,7 @@ use carillon_control::map::{
 use carillon_core::command::Numbered;
 use carillon_core::ids::{NodeId, Replica, ReplicaId, SLOTS, Seq, ShardId, Slot, SlotRange};
 use carillon_core::merge::MergeId;
-use carillon_core::numbering::CommandAttempt;
+use carillon_core::retries::numbering::CommandAttempt;
 use carillon_core::{CommandError, Reply, TimestampMs};
 use carillon_raft::{LINK_BUFFER_BYTES_DEFAULT, Link, OutStream, next_frame};
 use futures_util::{FutureExt as _, StreamExt as _};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use carillon_core::delivery::DeliveryInfo;
 use carillon_core::ids::{ConversationId, Seq, ShardId, UserId};
 use carillon_core::records::MessageRecord;
+use carillon_core::timeline::delivery::DeliveryInfo;
 
 use super::ItemRef;
 use super::window::Turn;

@@ -1,0 +1,350 @@
+//! Contacts and blocks: the relation between the two users of a direct conversation, its effect on
+//! their messages, and each user's contact record of the other.
+//!
+//! A contact request and its acceptance are system messages in the direct conversation, so both
+//! users get them in order with the messages. All other changes are sent only to the devices of the
+//! user who made them. So is a request that repeats an unaccepted one within a week: an error would
+//! tell its sender that the first one was rejected.
+//!
+//! With a *shadow block*, the blocked user's messages seem to be sent, but are *withheld* from the
+//! recipient. In a *guarded* conversation, each send reads the relation. The others save that read.
+//!
+//! Invariants: a conversation is guarded exactly when [`Relation::guards`] returns true; withheld
+//! messages are in no inbox of the recipient, and the recipient cannot see them.
+
+use crate::apply::{Apply, ApplyContext, SideEffect};
+use crate::command::{ChangeRelation, UpdateBlocker, UpdateContact};
+use crate::contacts::consent::{Who, is_recent};
+use crate::contacts::{
+    BlockMode, ContactChange, ContactState, ContactStatus, RelationChange, RequestMessage, TAGS_MAX,
+};
+use crate::error::CommandError;
+use crate::feeds::apply::following;
+use crate::ids::{ConversationId, TimestampMs, UserId};
+use crate::inbox::apply::entries::append_state_entry;
+use crate::keys::{ConversationKeys, UserKeys};
+use crate::notifications::apply::pending::{self as notifications, Change};
+use crate::records::{ContactRecord, ConversationHead, InboxEntry, Relation, Side};
+use crate::reply::RelationChanged;
+use crate::threads::apply::triggers as thread_triggers;
+use crate::timeline::apply::entries::{NewEntry, append, create_direct};
+use crate::timeline::delivery::ContactLink;
+use crate::timeline::system_message;
+use crate::view::{ReadView, View};
+
+/// How a message to the other user of a direct conversation is handled.
+#[derive(Debug, Default)]
+pub(crate) struct RecipientPolicy {
+    /// The recipient never gets the message.
+    pub is_withheld: bool,
+    /// The relation after the message, if the message changes it.
+    pub relation: Option<Relation>,
+}
+
+/// Decides how a message in a new or guarded direct conversation is handled.
+pub(crate) fn recipient_policy(
+    view: &impl ReadView,
+    keys: &ConversationKeys<'_>,
+    side: Side,
+    can_message: Option<Who>,
+) -> Result<RecipientPolicy, CommandError> {
+    let check_first = |is_contact| match can_message {
+        None => Err(CommandError::FirstMessage),
+        Some(who) if who.includes(is_contact) => Ok(()),
+        Some(_) => Err(CommandError::NotAContact),
+    };
+    let Some(mut relation) = keys.relation().get(view) else {
+        return check_first(false).map(|()| RecipientPolicy::default());
+    };
+    let is_withheld = is_shadow_blocked(&relation, side)?;
+    if relation.is_open {
+        return Ok(RecipientPolicy {
+            is_withheld,
+            relation: None,
+        });
+    }
+    check_first(relation.requested[side.other() as usize])?;
+    relation.is_open = !is_withheld;
+    Ok(RecipientPolicy {
+        is_withheld,
+        relation: relation.is_open.then_some(relation),
+    })
+}
+
+/// Whether a change by one of the two users stays visible to them alone (shadow block). An error
+/// when either has blocked the other openly.
+fn is_shadow_blocked(relation: &Relation, side: Side) -> Result<bool, CommandError> {
+    if relation.blocks[side as usize].is_some() {
+        return Err(CommandError::RecipientBlocked);
+    }
+    match relation.blocks[side.other() as usize] {
+        Some(BlockMode::Reject) => Err(CommandError::BlockedByRecipient),
+        block_mode => Ok(block_mode == Some(BlockMode::Shadow)),
+    }
+}
+
+/// [`is_shadow_blocked`] for a change of an existing message, and for a reply in its thread.
+pub(crate) fn is_change_shadow_blocked(
+    view: &impl ReadView,
+    keys: &ConversationKeys<'_>,
+    head: &ConversationHead,
+    conversation: &ConversationId,
+    actor: &UserId,
+) -> Result<bool, CommandError> {
+    if let Some((parent, _)) = conversation.root() {
+        let keys = ConversationKeys::new(&parent);
+        let head = keys.head().get(view).unwrap_or_default();
+        return is_change_shadow_blocked(view, &keys, &head, &parent, actor);
+    }
+    if !head.is_guarded {
+        return Ok(false);
+    }
+    let relation = keys.relation().get(view).unwrap_or_default();
+    let side = Side::of(conversation, actor).ok_or(CommandError::NotAMember)?;
+    is_shadow_blocked(&relation, side)
+}
+
+impl Apply for ChangeRelation {
+    fn apply(
+        self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+    ) -> Result<RelationChanged, CommandError> {
+        let ChangeRelation {
+            conversation,
+            actor,
+            change,
+        } = self;
+        let side = Side::of(&conversation, &actor).ok_or(CommandError::NotAMember)?;
+        if conversation.is_notes() {
+            // Users cannot be their own contact, or block themselves.
+            return Err(CommandError::UserNotAContact);
+        }
+
+        let keys = ConversationKeys::new(&conversation);
+        let head = keys.head().get(view);
+        let before = keys.relation().get(view);
+        let before = before.unwrap_or_else(|| Relation {
+            // A conversation without a relation began with a message.
+            is_open: head.is_some(),
+            ..Relation::default()
+        });
+
+        let mut relation = before.clone();
+        let mut request_message = None;
+        match change {
+            RelationChange::Request(message) => {
+                let is_withheld = is_shadow_blocked(&relation, side)?;
+                if request(&mut relation, side, cx.at) {
+                    request_message = Some((message, is_withheld));
+                }
+            }
+            RelationChange::Delete => relation.requested = [false; 2],
+            RelationChange::Block(block_mode) => relation.blocks[side as usize] = block_mode,
+        }
+        if relation == before {
+            return Ok(RelationChanged {
+                status: before.status_for(side),
+                system_message_seq: None,
+            });
+        }
+
+        // The new version orders this change among the others when it reaches the contact records.
+        let mut system_message_seq = None;
+        if let Some((request_message, is_withheld)) = request_message {
+            let is_new = head.is_none();
+            let mut head = head.unwrap_or_else(|| ConversationHead::direct(&conversation));
+            let request = ContactRequest {
+                is_mutual: relation.requested == [true; 2],
+                request_message,
+                is_withheld,
+            };
+            let message = append(view, cx, &keys, &mut head, request.system_message(actor));
+            if is_new {
+                create_direct(view, cx, &keys, &conversation, message.at);
+            }
+            relation.version = message.message_id;
+            head.is_guarded = relation.guards();
+            cx.save(view, &keys.head(), &head);
+            system_message_seq = Some(head.last_seq);
+            cx.report_stored(conversation.clone(), head.last_seq, message);
+        } else {
+            relation.version = cx.clock.stamp(cx.shard, cx.at).1;
+            if let Some(mut head) = head
+                && head.is_guarded != relation.guards()
+            {
+                head.is_guarded = relation.guards();
+                cx.save(view, &keys.head(), &head);
+            }
+        }
+
+        cx.save(view, &keys.relation(), &relation);
+        Ok(RelationChanged {
+            status: relation.status_for(side),
+            system_message_seq,
+        })
+    }
+}
+
+/// Records a contact request or its acceptance. Returns whether it gets a system message.
+fn request(relation: &mut Relation, side: Side, now: TimestampMs) -> bool {
+    if std::mem::replace(&mut relation.requested[side as usize], true) {
+        return false;
+    }
+    if relation.requested[side.other() as usize] {
+        relation.announced_at = [None; 2];
+        return true;
+    }
+    let announced_at = &mut relation.announced_at[side as usize];
+    if announced_at.is_some_and(|at| is_recent(at, now)) {
+        return false;
+    }
+    *announced_at = Some(now);
+    true
+}
+
+/// A contact request, or its acceptance.
+struct ContactRequest {
+    is_mutual: bool,
+    request_message: RequestMessage,
+    is_withheld: bool,
+}
+
+impl ContactRequest {
+    fn system_message(&self, actor: UserId) -> NewEntry {
+        NewEntry {
+            is_withheld: self.is_withheld,
+            ..NewEntry::system_message(actor, |actor| {
+                if self.is_mutual {
+                    system_message::contact_accepted(actor)
+                } else {
+                    system_message::contact_requested(actor, &self.request_message)
+                }
+            })
+        }
+    }
+}
+
+/// Updates the contact record of one of the two users when the system message of a request or its
+/// acceptance is delivered.
+pub(crate) fn on_system_message(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &UserKeys<'_>,
+    conversation: &ConversationId,
+    (user, sender): (&UserId, &UserId),
+    (contact_link, at): (ContactLink, TimestampMs),
+) {
+    let Some((first, second)) = conversation.direct_pair() else {
+        return;
+    };
+    let other = if *user == first { second } else { first };
+    let key = keys.contacts().key(&other);
+    let mut record = key.get(view).unwrap_or_default();
+    let state = match (contact_link.is_mutual, user == sender) {
+        (true, _) => ContactState::Contact,
+        (false, true) => ContactState::RequestSent,
+        (false, false) => ContactState::RequestReceived,
+    };
+    record.set_state(state, contact_link.version, at);
+    cx.save(view, &key, &record);
+}
+
+impl Apply for UpdateContact {
+    fn apply(
+        self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+    ) -> Result<Box<ContactRecord>, CommandError> {
+        let UpdateContact {
+            user,
+            contact,
+            change,
+        } = self;
+        let keys = UserKeys::new(&user);
+        let key = keys.contacts().key(&contact);
+        let before = key.get(view).unwrap_or_default();
+
+        let mut record = before.clone();
+        match change {
+            ContactChange::Status(ContactStatus {
+                version,
+                state,
+                block_mode,
+            }) => {
+                record.set_state(state, version, cx.at);
+                record.set_block(block_mode, version, cx.at);
+                if !record.is_listed() {
+                    record.nickname = Default::default();
+                    record.tags = Vec::new();
+                }
+            }
+            ContactChange::Notes { nickname, tags } => {
+                if !before.is_listed() {
+                    return Err(CommandError::UserNotAContact);
+                }
+                record.nickname = nickname.unwrap_or(record.nickname);
+                record.tags = tags.unwrap_or(record.tags);
+                record.tags.truncate(TAGS_MAX);
+            }
+        }
+        if record == before {
+            return Ok(Box::new(record));
+        }
+        cx.save(view, &key, &record);
+
+        if record.block_mode.is_some() != before.block_mode.is_some() {
+            let mut blocked = keys.blocked().get(view).unwrap_or_default();
+            match record.block_mode {
+                Some(_) => blocked.add(&contact),
+                None => blocked.remove(&contact),
+            }
+            cx.save(view, &keys.blocked(), &blocked);
+            if record.block_mode.is_some() {
+                thread_triggers::blocked(view, cx, &user, &contact);
+            }
+        }
+
+        // An answer to a contact request ends its notification.
+        let has_answered = record.state != before.state || record.block_mode.is_some();
+        if before.state == ContactState::RequestReceived && has_answered {
+            let direct = ConversationId::direct(&user, &contact);
+            let row = keys.rows().get(view, &direct).unwrap_or_default();
+            notifications::changed(view, cx, &user, (&direct, &row), Change::Other);
+        }
+
+        // The user's devices are told only of a change that they can see.
+        if record.shown() == before.shown() {
+            return Ok(Box::new(record));
+        }
+        let inbox_seq = append_state_entry(view, cx, &keys, &InboxEntry::Contact(contact.clone()));
+        let record = Box::new(record);
+        if cx.with_deliveries {
+            cx.side_effect = Some(SideEffect::ContactChanged {
+                user,
+                contact,
+                inbox_seq,
+                record: record.clone(),
+            });
+        }
+        Ok(record)
+    }
+}
+
+impl Apply for UpdateBlocker {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let keys = UserKeys::new(&self.user);
+        let key = keys.blockers().key(&self.blocker);
+        let stored = key.get(view);
+        if stored.is_none_or(|stored| stored.version < self.record.version) {
+            cx.save(view, &key, &self.record);
+            if self.record.is_blocking {
+                thread_triggers::blocked(view, cx, &self.user, &self.blocker);
+            }
+            if keys.follows().get(view, &self.blocker).is_some() {
+                following::report(cx, vec![self.user.clone()]);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,77 @@
+//! Queries on consent: whether a member may add a user to a group or only invite them, and who blocks a
+//! user.
+
+use crate::contacts::ContactState;
+use crate::contacts::consent::{Admission, Who};
+use crate::groups::read::large_groups::LARGE_GROUPS_MAX;
+use crate::ids::{ConversationId, UserId};
+use crate::keys::{ConversationKeys, UserKeys};
+use crate::read::{contact, row, user_settings};
+use crate::view::ReadView;
+
+/// Contacts add a user who is in less than this fraction (1/2) of the maximum number of groups. Only
+/// the user fills the rest.
+const CONTACTS_PART: u32 = 2;
+/// Strangers add a user who is in less than this fraction (1/4). So they cannot use up the part of
+/// contacts.
+const STRANGERS_PART: u32 = 4;
+
+/// The answer of `user` when `actor` wants to add them to a group. `default` applies if the user
+/// has not chosen `can_add`.
+pub fn admission(view: &impl ReadView, user: &UserId, actor: &UserId, default: Who) -> Admission {
+    let can_add = user_settings(view, user).can_add.unwrap_or(default);
+    let record = contact(view, user, actor);
+    match (
+        record.block_mode,
+        can_add.includes(is_contact(record.state)),
+    ) {
+        (Some(_), _) => Admission::Withhold,
+        (None, true) => Admission::Add,
+        (None, false) => Admission::Invite,
+    }
+}
+
+fn is_contact(state: ContactState) -> bool {
+    // The acceptance of a request reaches the record of its sender a little later.
+    matches!(state, ContactState::Contact | ContactState::RequestSent)
+}
+
+/// The number of groups from which on `actor` only invites a user who may be in `max` groups.
+pub fn share_of_groups(view: &impl ReadView, user: &UserId, actor: &UserId, max: u32) -> u32 {
+    let max = max.min(LARGE_GROUPS_MAX);
+    if is_contact(contact(view, user, actor).state) {
+        max / CONTACTS_PART
+    } else {
+        max / STRANGERS_PART
+    }
+}
+
+fn groups(view: &impl ReadView, user: &UserId) -> u32 {
+    let record = UserKeys::new(user).group_count().get(view);
+    record.map_or(0, |record| record.count)
+}
+
+/// The number of groups that a user is in besides `group`.
+pub fn other_groups(view: &impl ReadView, user: &UserId, group: &ConversationId) -> u32 {
+    let is_member = row(view, user, group).is_some_and(|row| row.is_member());
+    groups(view, user).saturating_sub(u32::from(is_member))
+}
+
+/// Whether adding a user to a group needs their consent: the user is no member, and has not asked
+/// to join.
+pub fn needs_consent(view: &impl ReadView, group: &ConversationId, user: &UserId) -> bool {
+    let keys = ConversationKeys::new(group);
+    let member = keys.members().get(view, user);
+    let request = || keys.join_requests().get(view, user);
+    !member.is_some_and(|member| member.is_current())
+        && request().is_none_or(|request| request.rejected_until.is_some())
+}
+
+/// The users who block a user, in byte order; none if there are more than `limit`.
+pub fn blockers(view: &impl ReadView, user: &UserId, limit: usize) -> Option<Vec<UserId>> {
+    let range = UserKeys::new(user).blockers().all();
+    let blockers = range.select(view, limit.saturating_add(1), |entry| {
+        entry.record().is_blocking.then(|| entry.id())
+    });
+    (blockers.len() <= limit).then_some(blockers)
+}

@@ -1,0 +1,4 @@
+//! The records of contacts and blocks.
+
+pub(crate) mod blocks;
+pub(crate) mod relations;

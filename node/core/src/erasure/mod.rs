@@ -1,0 +1,6 @@
+//! The erasure of users.
+
+pub(crate) mod apply;
+pub(crate) mod commands;
+pub(crate) mod read;
+pub(crate) mod records;

@@ -1,0 +1,4 @@
+//! The queries on an erased user's traces.
+
+pub(crate) mod sent;
+pub(crate) mod traces;

@@ -1,0 +1,160 @@
+//! Finds what the erasure of a user must remove outside of timelines.
+//!
+//! These are the *consent records* of groups and of other users that name the user: requests, invitations,
+//! departures, follows, contacted users and blocks. They also are the user's texts in group profiles and
+//! in ratings.
+
+use crate::contacts::consent::RecordOwner;
+use crate::feeds::ERASED_FOLLOWERS_MAX;
+use crate::groups::settings::{GroupText, SettingsChange};
+use crate::ids::{ConversationId, ConversationName, Slot, UserId};
+use crate::keys::{ConversationKeys, UserKeys};
+use crate::read::follow_state;
+use crate::records::{ConversationInfo, FollowState, SupportRecord};
+use crate::text::Text;
+use crate::view::ReadView;
+
+/// The maximum number of an author's followers, and of requests, that one query reads.
+const FOLLOWERS_READ_MAX: usize = 16 * ERASED_FOLLOWERS_MAX;
+
+/// Finds the owners of at most `limit` consent records in a slot, each with one of `users` whom the
+/// record names. There is no index, so it reads all such records of the slot.
+pub fn record_owners(
+    view: &impl ReadView,
+    slot: Slot,
+    users: &[UserId],
+    limit: usize,
+) -> Vec<(UserId, RecordOwner)> {
+    let in_group = |(group, outsider): (ConversationId, UserId),
+                    invites: &dyn Fn(&UserId) -> bool| {
+        let user = users
+            .iter()
+            .find(|user| **user == outsider || invites(user))?;
+        Some((user.clone(), RecordOwner::Group { group, outsider }))
+    };
+    let of_user = |(owner, other): (UserId, UserId)| {
+        users
+            .contains(&other)
+            .then_some((other, RecordOwner::User(owner)))
+    };
+
+    let requests = ConversationKeys::in_slot(slot, ConversationKeys::join_requests).all();
+    let mut owners = requests.select(view, limit, |entry| in_group(entry.id(), &|_| false));
+    let invitations = ConversationKeys::in_slot(slot, ConversationKeys::invitations).all();
+    owners.extend(invitations.select(view, limit - owners.len(), |entry| {
+        let invitation = entry.record();
+        in_group(entry.id(), &|user| invitation.names(user))
+    }));
+    let departures = ConversationKeys::in_slot(slot, ConversationKeys::departures).all();
+    owners.extend(departures.select(view, limit - owners.len(), |entry| {
+        let inviters = entry.record().inviters;
+        in_group(entry.id(), &|user| {
+            inviters.iter().any(|by| by.user == *user)
+        })
+    }));
+
+    let heads = ConversationKeys::in_slot(slot, ConversationKeys::head).all();
+    owners.extend(heads.select(view, limit - owners.len(), |entry| {
+        let group = Some(entry.id().0).filter(ConversationId::is_posts)?;
+        let follows = |user: &&UserId| follow_state(view, &group, user) == FollowState::Following;
+        let outsider = users.iter().find(follows)?.clone();
+        Some((outsider.clone(), RecordOwner::Group { group, outsider }))
+    }));
+    for user in users.iter().filter(|user| user.slot() == slot) {
+        let batches = follower_batches(view, user).into_iter();
+        let batches = batches.map(|batch| (user.clone(), batch));
+        owners.extend(batches.take(limit - owners.len()));
+    }
+
+    let contacted = UserKeys::in_slot(slot, UserKeys::contacted).all();
+    owners.extend(contacted.select(view, limit - owners.len(), |entry| of_user(entry.id())));
+    let blockers = UserKeys::in_slot(slot, UserKeys::blockers).all();
+    owners.extend(blockers.select(view, limit - owners.len(), |entry| of_user(entry.id())));
+    owners
+}
+
+/// The first user of each batch of an author's followers and requests.
+fn follower_batches(view: &impl ReadView, author: &UserId) -> Vec<RecordOwner> {
+    let posts = ConversationId::posts(author);
+    let keys = ConversationKeys::new(&posts);
+    let mut followers = keys.members().all().ids(view, FOLLOWERS_READ_MAX);
+    followers.retain(|user| user != author);
+    let requests = keys.join_requests().all().ids(view, FOLLOWERS_READ_MAX);
+    [followers, requests]
+        .into_iter()
+        .flat_map(|users| users.into_iter().step_by(ERASED_FOLLOWERS_MAX))
+        .map(|outsider| RecordOwner::Group {
+            group: posts.clone(),
+            outsider,
+        })
+        .collect()
+}
+
+/// The user who has last written a text of a conversation.
+pub(crate) fn author(
+    view: &impl ReadView,
+    keys: &ConversationKeys<'_>,
+    info: &ConversationInfo,
+    text: &GroupText,
+) -> Option<UserId> {
+    let stored = keys.authors().get(view, text).map(|author| author.user);
+    stored.or_else(|| info.creator.clone())
+}
+
+/// The change that removes the texts of `user` from a conversation's info; none if it has none.
+pub(crate) fn removal_of_texts(
+    view: &impl ReadView,
+    keys: &ConversationKeys<'_>,
+    info: &ConversationInfo,
+    user: &UserId,
+) -> Option<SettingsChange> {
+    let is_theirs = |text: GroupText, value: &str| {
+        !value.is_empty() && author(view, keys, info, &text).as_ref() == Some(user)
+    };
+    let profile = &info.profile;
+    let mut change = SettingsChange {
+        name: is_theirs(GroupText::Name, info.name.as_str()).then(ConversationName::default),
+        avatar_url: is_theirs(GroupText::AvatarUrl, profile.avatar_url.as_str())
+            .then(Text::default),
+        announcement: is_theirs(GroupText::Announcement, profile.announcement.as_str())
+            .then(Text::default),
+        ..SettingsChange::default()
+    };
+    for (name, value) in &profile.attributes {
+        if is_theirs(GroupText::Attribute(name.clone()), value.as_str()) {
+            change.attributes.insert(name.clone(), Text::default());
+        }
+    }
+    (change != SettingsChange::default()).then_some(change)
+}
+
+/// The record of a support conversation whose rating has a comment by `user`.
+pub(crate) fn commented_support(
+    view: &impl ReadView,
+    conversation: &ConversationId,
+    user: &UserId,
+) -> Option<SupportRecord> {
+    let (_, customer) = conversation.support_pair()?;
+    let record = ConversationKeys::new(conversation).support().get(view)?;
+    let has_comment = !record.rating.as_ref()?.comment.is_empty();
+    (customer == *user && has_comment).then_some(record)
+}
+
+/// Those of `users` who have a text in the info or the rating of a conversation.
+pub(crate) fn authors_of_texts<'a>(
+    view: &impl ReadView,
+    conversation: &ConversationId,
+    users: &[&'a UserId],
+) -> impl Iterator<Item = &'a UserId> {
+    let keys = ConversationKeys::new(conversation);
+    let info = keys.info().get(view);
+    // One scan of the authors saves the reads for each user.
+    let authors = keys.authors().all();
+    let mut authors = authors.select(view, usize::MAX, |entry| Some(entry.record().user));
+    authors.extend(info.as_ref().and_then(|info| info.creator.clone()));
+    users.iter().copied().filter(move |user| {
+        let info = info.as_ref().filter(|_| authors.contains(user));
+        info.is_some_and(|info| removal_of_texts(view, &keys, info, user).is_some())
+            || commented_support(view, conversation, user).is_some()
+    })
+}

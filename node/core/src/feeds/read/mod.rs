@@ -1,0 +1,4 @@
+//! The queries on feeds.
+
+pub(crate) mod feed;
+pub(crate) mod followers;

@@ -1,0 +1,74 @@
+//! The rules of a group for its members' messages: slow mode, and mentions of all members.
+//!
+//! Slow mode keeps its time in the reader's record, which stays when a member leaves and returns. A
+//! group and its threads share one pause.
+
+use crate::apply::ApplyContext;
+use crate::error::CommandError;
+use crate::groups::permissions::{Action, allows};
+use crate::groups::settings::{GroupPermission, GroupRules, Role};
+use crate::ids::{TimestampMs, UserId};
+use crate::keys::{ConversationKeys, Key};
+use crate::records::{ConversationHead, ReaderRecord};
+use crate::timeline::apply::entries::current_member;
+use crate::timeline::delivery::Mentions;
+use crate::view::{ReadView, View};
+
+const MS_PER_SECOND: i64 = 1_000;
+
+/// Whether the content mentions all members, although the role does not allow that.
+pub(crate) fn has_forbidden_mention(role: Role, rules: GroupRules, content: &[u8]) -> bool {
+    !allows(role, Action::MentionAll, rules) && Mentions::of(content) == Mentions::Everyone
+}
+
+/// Checks a new message against the rules, and begins its sender's pause. The caller must store the
+/// message then. Reads nothing in a conversation without such rules.
+#[inline]
+pub(crate) fn admit_message(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    head: &ConversationHead,
+    sender: &UserId,
+    content: &[u8],
+) -> Result<(), CommandError> {
+    let rules = head.rules;
+    if rules.slow_mode_s == 0 && rules.mention_all_permission == GroupPermission::Everyone {
+        return Ok(());
+    }
+    let role = current_member(view, keys, head, sender)?.role;
+    if has_forbidden_mention(role, rules, content) {
+        return Err(CommandError::InsufficientRole);
+    }
+    if let Some(mut reader) = check_slow_mode(view, keys, rules, (sender, role), cx.at)? {
+        reader.last_sent_at = Some(cx.at);
+        cx.save(view, &pause_key(keys, sender), &reader);
+    }
+    Ok(())
+}
+
+fn pause_key(keys: &ConversationKeys<'_>, sender: &UserId) -> Key<ReaderRecord> {
+    let group = keys.conversation().parent_or_self();
+    ConversationKeys::new(&group).readers().key(sender)
+}
+
+/// Rejects a sender whose pause has not ended. Returns the sender's record if slow mode applies.
+pub(crate) fn check_slow_mode(
+    view: &impl ReadView,
+    keys: &ConversationKeys<'_>,
+    rules: GroupRules,
+    (sender, role): (&UserId, Role),
+    now: TimestampMs,
+) -> Result<Option<ReaderRecord>, CommandError> {
+    if rules.slow_mode_s == 0 || allows(role, Action::SkipSlowMode, rules) {
+        return Ok(None);
+    }
+    let reader = pause_key(keys, sender).get(view).unwrap_or_default();
+    let pause_ms = i64::from(rules.slow_mode_s) * MS_PER_SECOND;
+    let pause_end = |sent_at: TimestampMs| TimestampMs(sent_at.0.saturating_add(pause_ms));
+    let until = reader.last_sent_at.map(pause_end);
+    if let Some(until) = until.filter(|until| now < *until) {
+        return Err(CommandError::SlowMode { until });
+    }
+    Ok(Some(reader))
+}

@@ -1,0 +1,210 @@
+//! The steps that all changes of a group share: reading it, checking the actor's role, and saving it.
+//!
+//! A command begins with [`OpenGroup::open`], and ends with [`changed`] or [`OpenGroup::unchanged`].
+
+use bytes::Bytes;
+
+use super::large_groups;
+use crate::apply::ApplyContext;
+use crate::error::CommandError;
+use crate::groups::permissions::{Action, allows};
+use crate::groups::settings::{GroupSize, JoinRule, Role};
+use crate::ids::{ConversationId, Seq, UserId};
+use crate::keys::ConversationKeys;
+use crate::names::{Terms, apply as names, group_terms};
+use crate::records::{
+    ConversationHead, ConversationInfo, ConversationKind, MemberRecord, MessageRecord, OwnerRecord,
+};
+use crate::reply::{ConversationSummary, GroupChanged};
+use crate::timeline::apply::entries::{NewEntry, current_member, delivered_through};
+use crate::timeline::system_message;
+use crate::view::View;
+
+/// The author of a system message about a group.
+#[derive(Clone, Copy)]
+pub(crate) enum Author<'a> {
+    /// A user who made the change.
+    User(&'a UserId),
+    /// No user made the change. Each entry needs a sender, so this is a user whom it affects.
+    /// Clients do not see that sender.
+    Cluster(&'a UserId),
+}
+
+impl Author<'_> {
+    /// The system message with this content.
+    pub fn entry(self, content: impl FnOnce(&UserId) -> Bytes) -> NewEntry {
+        match self {
+            Author::User(user) => NewEntry::system_message(user.clone(), content),
+            Author::Cluster(user) => NewEntry::system_message(user.clone(), |user| {
+                system_message::without_actor(&content(user))
+            }),
+        }
+    }
+}
+
+/// A group, and the role of the member who wants to change it.
+pub(crate) struct OpenGroup {
+    pub info: ConversationInfo,
+    pub head: ConversationHead,
+    pub actor_role: Role,
+    /// The application's moderators make the change. They may do everything, and the actor is only
+    /// a user whom it affects.
+    pub is_moderation: bool,
+    pub delivered_through: Seq,
+}
+
+impl OpenGroup {
+    /// Reads a group of which `actor` is a member.
+    pub fn open(
+        view: &impl View,
+        conversation: &ConversationId,
+        actor: &UserId,
+    ) -> Result<OpenGroup, CommandError> {
+        if conversation.is_thread() {
+            return Err(CommandError::NotAGroup);
+        }
+        let keys = ConversationKeys::new(conversation);
+        let mut group = OpenGroup::find(view, conversation)?;
+        group.actor_role = current_member(view, &keys, &group.head, actor)?.role;
+        match group.info.kind {
+            ConversationKind::Direct
+            | ConversationKind::Support
+            | ConversationKind::Broadcast
+            | ConversationKind::Posts => Err(CommandError::NotAGroup),
+            _ => Ok(group),
+        }
+    }
+
+    /// [`Self::open`] without a membership check. The conversation may not be a group.
+    pub fn find(
+        view: &impl View,
+        conversation: &ConversationId,
+    ) -> Result<OpenGroup, CommandError> {
+        let keys = ConversationKeys::new(conversation);
+        let (Some(info), Some(head)) = (keys.info().get(view), keys.head().get(view)) else {
+            return Err(CommandError::ConversationNotFound);
+        };
+        Ok(OpenGroup {
+            delivered_through: delivered_through(view, &keys, &head),
+            info,
+            head,
+            actor_role: Role::Member,
+            is_moderation: false,
+        })
+    }
+
+    /// The author of the system messages about the change.
+    pub fn author<'a>(&self, actor: &'a UserId) -> Author<'a> {
+        if self.is_moderation {
+            Author::Cluster(actor)
+        } else {
+            Author::User(actor)
+        }
+    }
+
+    /// The membership of a user whom a change affects.
+    pub fn member(
+        &self,
+        view: &impl View,
+        keys: &ConversationKeys<'_>,
+        user: &UserId,
+    ) -> Result<MemberRecord, CommandError> {
+        let member = keys.members().get(view, user);
+        let member = member.filter(|member| member.is_current() && self.head.member_count > 0);
+        member.ok_or(CommandError::UserNotAMember)
+    }
+
+    /// The reply to a change that had no effect.
+    pub fn unchanged(self, conversation: &ConversationId) -> GroupChanged {
+        GroupChanged {
+            changed: Vec::new(),
+            invited: Vec::new(),
+            summary: ConversationSummary::new(conversation, self.info, &self.head),
+        }
+    }
+
+    /// The group's new size, if it changes with the next entry.
+    pub fn resize(&mut self) -> Option<GroupSize> {
+        large_groups::resize(&mut self.head, self.delivered_through)
+    }
+
+    /// Ends a membership with the last entry. The record stays while entries from the time when the
+    /// group was small are undelivered. Otherwise it is deleted.
+    pub fn remove_member(
+        &self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+        keys: &ConversationKeys<'_>,
+        user: &UserId,
+        mut member: MemberRecord,
+    ) {
+        if self.head.is_large && self.head.resized_seq <= self.delivered_through {
+            view.delete(&keys.members().key(user));
+            return;
+        }
+        member.leave(self.head.last_seq);
+        cx.save(view, &keys.members().key(user), &member);
+    }
+
+    /// Returns an error unless the actor's role allows the action.
+    pub fn allows(&self, action: Action) -> Result<(), CommandError> {
+        if self.is_moderation || allows(self.actor_role, action, self.head.rules) {
+            Ok(())
+        } else {
+            Err(CommandError::InsufficientRole)
+        }
+    }
+}
+
+/// Saves the head after a change that appended `message`, and returns the reply.
+pub(crate) fn changed(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: ConversationId,
+    mut group: OpenGroup,
+    changed: Vec<UserId>,
+    message: MessageRecord,
+) -> GroupChanged {
+    let keys = ConversationKeys::new(&conversation);
+    // A group ends with its last member.
+    if group.head.member_count == 0 {
+        crate::threads::apply::triggers::access_changed(
+            view,
+            cx,
+            &conversation,
+            &mut group.head,
+            None,
+        );
+        super::ended_groups::plan(view, cx, &conversation);
+        crate::files::apply::uses::release_all(view, cx, &conversation);
+        if group.head.rules.join_rule == JoinRule::Public {
+            let terms = group_terms(&group.info);
+            names::group_changed(view, cx, &conversation, &terms, &Terms::new());
+        }
+    }
+    cx.save(view, &keys.head(), &group.head);
+    let summary = ConversationSummary::new(&conversation, group.info, &group.head);
+    cx.report_stored(conversation, group.head.last_seq, message);
+    GroupChanged {
+        changed,
+        invited: Vec::new(),
+        summary,
+    }
+}
+
+/// Gives a member a role.
+pub(crate) fn save_role(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    (user, mut member): (&UserId, MemberRecord),
+    role: Role,
+) {
+    member.role = role;
+    if role == Role::Owner {
+        // No member could unmute the owner.
+        member.muted_until = None;
+        cx.save(view, &keys.owner(), &OwnerRecord { user: user.clone() });
+    }
+    cx.save(view, &keys.members().key(user), &member);
+}

@@ -1,0 +1,4 @@
+//! The records of groups.
+
+pub(crate) mod invitations;
+pub(crate) mod joining;

@@ -1,0 +1,89 @@
+//! Queries on reports.
+
+use crate::ids::{MessageId, Seq, Slot, SlotRange, UserId};
+use crate::keys::SlotKeys;
+use crate::moderation::reports::{REPORT_MESSAGES_MAX, ReportId, ReportState, STATEMENTS_MAX};
+use crate::read::used_slots;
+use crate::records::{ReportRecord, ReportedMessageRecord, StatementRecord};
+use crate::view::ReadView;
+
+/// In this order, reads find a report that is resolved between them.
+const STATES: [ReportState; 2] = [ReportState::Open, ReportState::Resolved];
+
+/// A report, open or resolved.
+pub fn report(view: &impl ReadView, id: ReportId) -> Option<ReportRecord> {
+    let in_state = |state| SlotKeys(id.slot).reports(state).get(view, id.number);
+    STATES.into_iter().find_map(in_state)
+}
+
+/// The copies of a report's messages, oldest first.
+pub fn reported_messages(view: &impl ReadView, id: ReportId) -> Vec<(Seq, ReportedMessageRecord)> {
+    let copies = SlotKeys(id.slot).reported_messages(id.number);
+    copies.all().records(view, REPORT_MESSAGES_MAX)
+}
+
+/// The statements of a report with their numbers, in the order of their reporters.
+pub fn statements(view: &impl ReadView, id: ReportId) -> Vec<(u32, StatementRecord)> {
+    let statements = SlotKeys(id.slot).statements(id.number);
+    statements.all().records(view, STATEMENTS_MAX)
+}
+
+/// Whether the webhook event of a report is unsent.
+pub fn has_pending_report_event(view: &impl ReadView, id: ReportId) -> bool {
+    let markers = SlotKeys(id.slot).report_webhooks();
+    markers.get(view, id.number).is_some()
+}
+
+/// The oldest `limit` reports of a slot range that are in a state, and have a number after `after`.
+pub fn report_ids(
+    view: &impl ReadView,
+    slots: SlotRange,
+    state: ReportState,
+    after: MessageId,
+    limit: usize,
+) -> Vec<ReportId> {
+    let mut oldest = Vec::new();
+    for slot in used_slots(view, slots, slots.first) {
+        let range = SlotKeys(slot).reports(state).after(Some(&after));
+        let numbers = range.ids(view, limit).into_iter();
+        oldest.extend(numbers.map(|number| ReportId { number, slot }));
+        oldest.sort();
+        oldest.truncate(limit);
+    }
+    oldest
+}
+
+/// At most `limit` reports of a slot that have something that `user` has written. There is no index,
+/// so it reads all reports of the slot.
+pub fn reports_with(
+    view: &impl ReadView,
+    slot: Slot,
+    user: &UserId,
+    limit: usize,
+) -> Vec<ReportId> {
+    let (keys, mut found) = (SlotKeys(slot), Vec::new());
+    for state in STATES {
+        let mut reports = Vec::new();
+        keys.reports(state).all().for_each(view, |entry| {
+            let report = entry.record();
+            let is_subject = report.subject.user() == Some(user);
+            let has_profile = report.profile.is_some() && is_subject;
+            let has_copies = has_profile || report.senders.contains(user);
+            reports.push((entry.id(), is_subject, has_copies));
+        });
+        for (number, is_subject, has_copies) in reports {
+            if found.len() == limit {
+                return found;
+            }
+            // The statement of a filter quotes the reported user.
+            let is_quoted = is_subject && {
+                let stated = statements(view, ReportId { number, slot });
+                stated.iter().any(|(_, stored)| stored.reporter.is_none())
+            };
+            if has_copies || is_quoted || keys.reporters(number).get(view, user).is_some() {
+                found.push(ReportId { number, slot });
+            }
+        }
+    }
+    found
+}

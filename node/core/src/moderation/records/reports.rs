@@ -1,0 +1,53 @@
+//! The records of reports.
+
+use carillon_codec::{Decode, Encode};
+
+use crate::ids::{RequestId, TimestampMs, UserId};
+use crate::moderation::reports::{ProfileCopy, ReportReason, ReportSubject, Resolution, Statement};
+use crate::records::{EditRecord, MessageRecord};
+
+/// A report, without its statements and its copies of messages.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct ReportRecord {
+    /// What is reported.
+    pub subject: ReportSubject,
+    /// The reason of the first reporter.
+    pub reason: ReportReason,
+    /// When it was created.
+    pub created_at: TimestampMs,
+    /// The number of users who have reported it.
+    pub reporter_count: u32,
+    /// The senders of the copied messages, so that an erasure need not read the copies.
+    pub senders: Vec<UserId>,
+    /// The profile of the reported user; none once that user is erased.
+    pub profile: Option<ProfileCopy>,
+    /// The decision; none while the report is open.
+    pub resolution: Option<Resolution>,
+}
+
+/// The copy of a reported message.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct ReportedMessageRecord {
+    /// The message when it was last reported.
+    pub message: MessageRecord,
+    /// Its first former contents, as many as fit.
+    pub edits: Vec<EditRecord>,
+}
+
+/// A user who has reported, and counts once.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct ReporterRecord {
+    /// The user's last request, to recognise its retries.
+    pub request_id: RequestId,
+}
+
+/// The last statement of a reporter, or one of a filter.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct StatementRecord {
+    /// The reporter; none for a filter.
+    pub reporter: Option<UserId>,
+    /// When it was stored.
+    pub at: TimestampMs,
+    /// What the reporter has stated.
+    pub statement: Statement,
+}

@@ -1,0 +1,4 @@
+//! The records of notifications.
+
+pub(crate) mod pending;
+pub(crate) mod push;

@@ -1,0 +1,53 @@
+//! Scheduled messages.
+
+pub(crate) mod apply;
+pub(crate) mod commands;
+pub(crate) mod records;
+
+use bytes::Bytes;
+use carillon_codec::{Decode, Encode};
+
+use crate::error::CommandError;
+use crate::ids::{ConversationId, TimestampMs};
+use crate::jobs::timers::Expiry;
+use crate::users::credential::Credential;
+
+/// How far ahead a message can be scheduled, in milliseconds: one year.
+pub const SCHEDULE_AHEAD_MS_MAX: i64 = 31_536_000_000;
+/// The maximum number of scheduled messages per user.
+pub const SCHEDULED_MAX: usize = 100;
+
+/// A scheduled message.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct ScheduledMessage {
+    /// The conversation to send it to.
+    pub conversation: ConversationId,
+    /// When to send it.
+    pub at: TimestampMs,
+    /// The encoded protobuf `Content`.
+    pub content: Bytes,
+    /// The expiry of the sent message.
+    pub expiry: Option<Expiry>,
+    /// A first message needs the recipient's consent. False for the application backend.
+    pub needs_consent: bool,
+    /// The credential that scheduled it.
+    pub credential: Credential,
+}
+
+/// A change of a user's scheduled messages.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub enum ScheduleChange {
+    /// Schedules a message. Replaces a scheduled one with the same id.
+    #[codec(tag = 1)]
+    Set(Box<ScheduledMessage>),
+    /// Cancels the message.
+    #[codec(tag = 2)]
+    Cancel,
+    /// Removes the message, because the conversation has accepted it.
+    #[codec(tag = 3)]
+    Sent,
+    /// Marks the message as failed, because the conversation rejected it for this reason. It stays
+    /// in the user's list.
+    #[codec(tag = 4)]
+    Rejected(CommandError),
+}

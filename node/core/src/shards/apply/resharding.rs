@@ -1,0 +1,95 @@
+//! Splits and merges of shards, and commands that do not change the state.
+//!
+//! A shard owns a range of slots, and a split or a merge only changes that range here. A merge has two
+//! steps: the right shard stops its writes ([`PrepareMerge`]), and then its left neighbour takes over its
+//! slots ([`CommitMerge`]).
+
+use crate::apply::{Apply, ApplyContext, SideEffect};
+use crate::command::{Checksum, CommitMerge, NextVersion, PrepareMerge, RollbackMerge, Split};
+use crate::error::CommandError;
+use crate::records::RoleRecord;
+use crate::view::View;
+
+impl Apply for Split {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let Split {
+            new_shard,
+            at,
+            replicas,
+        } = self;
+        if let Some((before, _)) = cx.slots.split(at) {
+            // The role is stored in a shard's first slot, so the new shard needs a copy.
+            let role = cx.role(view);
+            if role != RoleRecord::default() {
+                let key = cx.role_key(at);
+                cx.save(view, &key, &role);
+            }
+            cx.slots = before;
+            cx.side_effect = Some(SideEffect::Split {
+                new_shard,
+                at,
+                replicas,
+            });
+        }
+        Ok(())
+    }
+}
+
+impl Apply for PrepareMerge {
+    fn apply(self, _view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let merge_state = &mut cx.merge_state;
+        // Ignore a late command of a merge that was already rolled back.
+        if self.merge_id > merge_state.seen {
+            merge_state.prepared_by = Some(self.merge_id);
+            merge_state.seen = self.merge_id;
+        }
+        Ok(())
+    }
+}
+
+impl Apply for RollbackMerge {
+    fn apply(self, _view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let merge_state = &mut cx.merge_state;
+        if self.merge_id >= merge_state.seen {
+            merge_state.prepared_by = None;
+            merge_state.seen = self.merge_id;
+        }
+        Ok(())
+    }
+}
+
+impl Apply for CommitMerge {
+    fn apply(self, _view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let CommitMerge {
+            merge_id,
+            shard,
+            slots,
+        } = self;
+        if merge_id > cx.merge_state.absorbed
+            && let Some(joined) = cx.slots.joined(slots)
+        {
+            cx.slots = joined;
+            cx.merge_state.absorbed = merge_id;
+            cx.side_effect = Some(SideEffect::CommitMerge {
+                merge_id,
+                shard,
+                slots,
+            });
+        }
+        Ok(())
+    }
+}
+
+impl Apply for Checksum {
+    fn apply(self, _view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let nonce = self.nonce;
+        cx.side_effect = Some(SideEffect::ChecksumRequested { nonce });
+        Ok(())
+    }
+}
+
+impl Apply for NextVersion {
+    fn apply(self, _view: &mut impl View, _cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        Ok(())
+    }
+}

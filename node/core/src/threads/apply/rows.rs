@@ -1,0 +1,115 @@
+//! Removes quiet threads from a user's conversation list.
+//!
+//! A user has a row for each thread that they have joined. [`ROW_KEPT_MS`] after the last reply, a timer
+//! hides the row. After the same time again, the next timer deletes it.
+//!
+//! Invariant: `row.expires_at` is the time of the row's only timer. A row that is unread, or that
+//! the user keeps, has none until it changes.
+
+use crate::apply::{ApplyContext, DAY_MS, SideEffect};
+use crate::ids::{ConversationId, TimestampMs, UserId};
+use crate::inbox::apply::entries::append_state_entry;
+use crate::inbox::apply::unread;
+use crate::inbox::conversation_state::ConversationState;
+use crate::jobs::timers::Timer;
+use crate::keys::UserKeys;
+use crate::records::{ConversationRow, InboxEntry};
+use crate::threads::ROW_KEPT_MS;
+use crate::view::View;
+
+/// Ensures that a changed row of a thread has a timer. The caller saves `row`.
+#[inline]
+pub(crate) fn plan_row(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    user: &UserId,
+    conversation: &ConversationId,
+    row: &mut ConversationRow,
+) {
+    if !conversation.is_thread() {
+        return;
+    }
+    if !row.is_listed() {
+        // Devices that are offline must find the change, so the row stays for the whole time.
+        let timer = Timer::ExpireRow(user.clone(), conversation.clone());
+        view.delete(&timer.key(row.expires_at));
+        set_row_timer(view, cx, user, conversation, row, cx.at.later(ROW_KEPT_MS));
+    } else if row.expires_at == TimestampMs(0) {
+        // An old row does not vanish while its user reads it.
+        let at = row_end(row).max(cx.at.later(DAY_MS));
+        set_row_timer(view, cx, user, conversation, row, at);
+    }
+}
+
+fn set_row_timer(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    user: &UserId,
+    thread: &ConversationId,
+    row: &mut ConversationRow,
+    at: TimestampMs,
+) {
+    row.expires_at = at;
+    let timer = Timer::ExpireRow(user.clone(), thread.clone());
+    cx.set_job(view, &timer.key(at));
+}
+
+/// When a listed row leaves the list, or another one is deleted.
+fn row_end(row: &ConversationRow) -> TimestampMs {
+    let since = if row.is_listed() {
+        row.last_at
+    } else {
+        row.newest_at
+    };
+    since.later(ROW_KEPT_MS)
+}
+
+/// Runs [`Timer::ExpireRow`]. The user stays a member, so the next reply brings the row back.
+pub(crate) fn expire_row(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    (user, thread): (UserId, ConversationId),
+    at: TimestampMs,
+) {
+    view.delete(&Timer::ExpireRow(user.clone(), thread.clone()).key(at));
+    let keys = UserKeys::new(&user);
+    let key = keys.rows().key(&thread);
+    let Some(mut row) = key.get(view).filter(|row| row.expires_at == at) else {
+        return;
+    };
+
+    row.expires_at = TimestampMs(0);
+    let (end, chosen) = (row_end(&row), &row.preferences);
+    let is_kept = row.unread > 0 || chosen.marked_unread || chosen.pinned || chosen.has_draft;
+    if end > cx.at {
+        // The thread was active after the timer was set.
+        set_row_timer(view, cx, &user, &thread, &mut row, end);
+    } else if !row.is_listed() && !chosen.has_draft && chosen.level(cx.at).is_none() {
+        unread::leave(view, &keys, &thread, &mut row);
+        view.delete(&key);
+        return;
+    } else if row.is_listed() && !is_kept {
+        row.preferences.hidden = true;
+        let entry = InboxEntry::ConversationState(thread.clone());
+        row.changed = append_state_entry(view, cx, &keys, &entry);
+        set_row_timer(view, cx, &user, &thread, &mut row, cx.at.later(ROW_KEPT_MS));
+        let state = Box::new(ConversationState {
+            row: row.clone(),
+            ..ConversationState::default()
+        });
+        cx.side_effect = cx
+            .with_deliveries
+            .then(|| SideEffect::ConversationStateChanged {
+                user: user.clone(),
+                conversation: thread.clone(),
+                inbox_seq: row.changed,
+                state,
+            });
+    } else if let Some(until) = chosen.notifications.and_then(|setting| setting.until)
+        && until > cx.at
+    {
+        // The row keeps the user's choice of notifications. Check again when that ends.
+        set_row_timer(view, cx, &user, &thread, &mut row, until);
+    }
+    cx.save(view, &key, &row);
+}

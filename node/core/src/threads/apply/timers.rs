@@ -1,0 +1,161 @@
+//! The timers that update threads after a change of their parent, the conversation with their root.
+//!
+//! Example: Bob leaves a group. The group's timer finds the threads that he has joined, and sets a timer
+//! for each of them, which removes him there. [`super::triggers`] sets the first timer.
+
+use super::replies::Thread;
+use super::triggers::plan_check;
+use crate::apply::ApplyContext;
+use crate::files::apply::uses as file_uses;
+use crate::groups::apply::ended_groups;
+use crate::groups::apply::open_group::Author;
+use crate::groups::settings::Retention;
+use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
+use crate::jobs::timers::Timer;
+use crate::keys::ConversationKeys;
+use crate::threads::read::inherited::check_ordinary;
+use crate::timeline::apply::entries::NewEntry;
+use crate::timeline::apply::trim_timers;
+use crate::timeline::delivery::Mentions;
+use crate::timeline::system_message;
+use crate::view::View;
+
+/// The maximum number of threads that one timer of a parent reads.
+const THREADS_MAX: usize = 128;
+
+/// Deletes a timer; false if it has run before.
+fn take(view: &mut impl View, timer: Timer, at: TimestampMs) -> bool {
+    let key = timer.key(at);
+    let exists = view.get(&key).is_some();
+    view.delete(&key);
+    exists
+}
+
+/// Runs [`Timer::CheckThreads`]. For a parent, it sets the timers of the threads from the root `first` on.
+pub(crate) fn check(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    (conversation, first, user): (ConversationId, Seq, Option<UserId>),
+    at: TimestampMs,
+) {
+    let timer = |first| Timer::CheckThreads(conversation.clone(), first, user.clone());
+    if !take(view, timer(first), at) {
+        return;
+    }
+    if let Some(thread) = Thread::of(&conversation) {
+        return check_thread(view, cx, &thread, user.as_ref());
+    }
+
+    let (keys, limit) = (ConversationKeys::new(&conversation), THREADS_MAX + 1);
+    let mut roots = match &user {
+        Some(user) => keys
+            .joined_threads(user)
+            .starting_at(first)
+            .ids(view, limit),
+        None => keys.threads().starting_at(first).ids(view, limit),
+    };
+    if roots.len() == limit
+        && let Some(next) = roots.pop()
+    {
+        cx.set_job(view, &timer(next).key(cx.at));
+    }
+
+    for root in roots {
+        let id = ConversationId::thread(&conversation, root);
+        let Some(thread) = id.as_ref().and_then(Thread::of) else {
+            continue;
+        };
+        let stays = |user: &UserId| is_member(view, &thread, user, cx.at);
+        if !user.as_ref().is_some_and(stays) {
+            plan_check(view, cx, &thread.id, user.as_ref());
+        }
+    }
+}
+
+fn is_member(view: &impl View, thread: &Thread, user: &UserId, now: TimestampMs) -> bool {
+    let access = thread.access(view, user, now);
+    access.is_ok_and(|access| !access.member.is_visitor())
+}
+
+/// Removes the members who have lost the root. Without a user, also follows the parent's retention
+/// and its end.
+fn check_thread(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    thread: &Thread,
+    user: Option<&UserId>,
+) {
+    let (keys, parent_keys) = (thread.keys(), thread.parent_keys());
+    let of_parent = parent_keys.head().get(view).unwrap_or_default();
+    let mut head = keys.head().get(view).unwrap_or_default();
+
+    // A thread ends with its parent, or when neither its root nor a reply is left.
+    let is_empty = head.last_message.seq <= head.trimmed_through;
+    let has_nothing = (is_empty && thread.root <= of_parent.trimmed_through)
+        || (head.last_message.seq == Seq(0)
+            && check_ordinary(view, &parent_keys, thread.root).is_err());
+    let ends = user.is_none() && (of_parent.member_count == 0 || has_nothing);
+    if ends {
+        view.delete(&parent_keys.threads().key(thread.root));
+    }
+    if head.member_count == 0 {
+        return;
+    }
+
+    head.rules = of_parent.rules.of_threads();
+    let mut lost = match user {
+        Some(user) => Vec::from_iter(keys.members().get(view, user).map(|_| user.clone())),
+        None => keys.members().all().ids(view, usize::MAX),
+    };
+    lost.retain(|user| ends || !is_member(view, thread, user, cx.at));
+    thread.remove(view, cx, &mut head, None, &lost);
+
+    if ends {
+        head.member_count = 0;
+        // The search index and the application backend learn of the end from this entry.
+        if let Some(last) = keys.messages().get(view, head.last_seq) {
+            let entry = Author::Cluster(&last.sender).entry(system_message::deleted);
+            thread.announce(view, cx, &mut head, entry);
+        }
+        ended_groups::plan(view, cx, &thread.id);
+        file_uses::release_all(view, cx, &thread.id);
+    } else if user.is_none() && head.rules.retention != Retention::default() {
+        head.retained_through = head.retained_through.max(head.last_message.seq);
+        trim_timers::changed(view, cx, &keys, &mut head);
+    }
+    cx.save(view, &keys.head(), &head);
+}
+
+/// Runs [`Timer::AddMentioned`].
+pub(crate) fn add_mentioned(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    id: &ConversationId,
+    at: TimestampMs,
+) {
+    let is_due = take(view, Timer::AddMentioned(id.clone()), at);
+    let Some(thread) = Thread::of(id).filter(|_| is_due) else {
+        return;
+    };
+    let keys = thread.parent_keys();
+    let (Some(post), Ok(mut head)) = (keys.messages().get(view, thread.root), thread.head(view))
+    else {
+        return;
+    };
+
+    // An edit notifies no user, so the first content counts. A deleted post has none.
+    let first = keys.edit_records().get(view, (thread.root, 0));
+    let content = first.map_or(post.content, |first| first.content);
+    let Mentions::Users(mut users) = Mentions::of(&content) else {
+        return;
+    };
+    users.retain(|user| *user != post.sender);
+
+    let admitted = thread.admit(view, cx, &mut head, users);
+    if !admitted.is_empty() {
+        let entry = NewEntry::system_message(post.sender, |author| {
+            system_message::members_added(author, &admitted)
+        });
+        thread.announce(view, cx, &mut head, entry);
+    }
+}

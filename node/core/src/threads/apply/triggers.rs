@@ -1,0 +1,74 @@
+//! The changes of a parent that its threads must follow.
+//!
+//! A command appends entries to one conversation only, and a parent may have any number of threads.
+//! So a change of the parent sets one timer, which sets one for each thread that it affects. Access
+//! never waits for them: it is read from the parent.
+
+use crate::apply::ApplyContext;
+use crate::ids::{ConversationId, Seq, UserId};
+use crate::jobs::timers::Timer;
+use crate::keys::ConversationKeys;
+use crate::records::ConversationHead;
+use crate::timeline::delivery::Mentions;
+use crate::version::ClusterVersion;
+use crate::view::View;
+
+/// Handles a change after which a user, or with none any user, may have lost messages of a
+/// conversation. The caller saves `head`.
+pub(crate) fn access_changed(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: &ConversationId,
+    head: &mut ConversationHead,
+    user: Option<&UserId>,
+) {
+    if cx.cluster_version() >= ClusterVersion::V2 && !head.is_open() {
+        head.access_epoch = head.access_epoch.wrapping_add(1);
+        if head.has_threads {
+            plan_check(view, cx, conversation, user);
+        }
+    }
+}
+
+/// Handles a block between an author and another user.
+pub(crate) fn blocked(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    author: &UserId,
+    other: &UserId,
+) {
+    let posts = ConversationId::posts(author);
+    let key = ConversationKeys::new(&posts).head();
+    if cx.cluster_version() >= ClusterVersion::V2
+        && let Some(mut head) = key.get(view)
+    {
+        access_changed(view, cx, &posts, &mut head, Some(other));
+        cx.save(view, &key, &head);
+    }
+}
+
+/// Sets the timer that checks a thread, or all threads of a parent.
+pub(crate) fn plan_check(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: &ConversationId,
+    user: Option<&UserId>,
+) {
+    let timer = Timer::CheckThreads(conversation.clone(), Seq(0), user.cloned());
+    cx.set_job(view, &timer.key(cx.at));
+}
+
+/// Sets the timer that adds the users whom a new post mentions to its thread.
+pub(crate) fn plan_mentions(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    posts: &ConversationId,
+    (seq, content): (Seq, &[u8]),
+) {
+    if cx.cluster_version() >= ClusterVersion::V2
+        && matches!(Mentions::of(content), Mentions::Users(_))
+        && let Some(thread) = ConversationId::thread(posts, seq)
+    {
+        cx.set_job(view, &Timer::AddMentioned(thread).key(cx.at));
+    }
+}

@@ -1,0 +1,4 @@
+//! The queries on threads.
+
+pub(crate) mod inherited;
+pub(crate) mod recipients;

@@ -1,0 +1,52 @@
+//! The users who may see a message while its sender still writes it.
+
+use crate::apply::check_send;
+use crate::contacts::consent::Who;
+use crate::error::CommandError;
+use crate::ids::{ClientMessageId, ConversationId, TimestampMs, UserId};
+use crate::keys::ConversationKeys;
+use crate::read::Reader;
+use crate::view::ReadView;
+
+/// Decides who gets a piece of a partial message: the users who could read the message if it were
+/// sent now.
+pub struct PartialAudience<'a> {
+    conversation: &'a ConversationId,
+    sender: &'a UserId,
+    is_withheld: bool,
+    now: TimestampMs,
+}
+
+impl<'a> PartialAudience<'a> {
+    /// The audience of a piece. `None` if its message is finished, and in broadcasts and posts,
+    /// which have no ephemeral events.
+    ///
+    /// # Errors
+    /// Those of a send with this `can_message`.
+    pub fn of(
+        view: &impl ReadView,
+        conversation: &'a ConversationId,
+        (sender, id): (&'a UserId, &ClientMessageId),
+        can_message: Option<Who>,
+        now: TimestampMs,
+    ) -> Result<Option<Self>, CommandError> {
+        let keys = ConversationKeys::new(conversation);
+        if keys.dedups(sender).key(id).get(view).is_some() {
+            return Ok(None);
+        }
+        let is_withheld = check_send(view, now, conversation, sender, can_message)?;
+        let has_events = !conversation.is_broadcast() && !conversation.is_posts();
+        Ok(has_events.then_some(Self {
+            conversation,
+            sender,
+            is_withheld,
+            now,
+        }))
+    }
+
+    /// Whether a user may see the piece.
+    pub fn includes(&self, view: &impl ReadView, user: &UserId) -> bool {
+        let reader = Reader::new(view, self.conversation, user, self.now);
+        (!self.is_withheld || user == self.sender) && reader.access().is_ok()
+    }
+}

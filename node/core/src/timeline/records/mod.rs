@@ -1,0 +1,4 @@
+//! The records of timelines.
+
+pub(crate) mod annotations;
+pub(crate) mod conversation;

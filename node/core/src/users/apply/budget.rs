@@ -1,0 +1,120 @@
+//! A user's budgets of new contacts, of uploads, of stored bytes and of reports.
+//!
+//! A budget limits what a user does in one period of a day, for example how many strangers they write
+//! to. Its record has the start of the period and the amount that was spent since.
+//!
+//! Invariants: within one period, a user contacts at most as many strangers as the budget allows.
+//! Each of them counts once, ever. A user invites another one to at most [`RECENT_GROUPS_MAX`]
+//! groups in a week. Within one period, a user's uploads have at most the size of the budget.
+
+use crate::apply::{Apply, ApplyContext, count};
+use crate::command::{CountInvitations, SpendBudget};
+use crate::contacts::consent::{BUDGET_PERIOD_MS, RECENT_GROUPS_MAX, is_recent, repeat_period_end};
+use crate::error::CommandError;
+use crate::groups::apply::members::distinct;
+use crate::ids::ConversationId;
+use crate::keys::UserKeys;
+use crate::records::{BudgetRecord, ContactedRecord, RecentGroup};
+use crate::users::budget::Expense;
+use crate::view::View;
+
+impl Apply for SpendBudget {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let keys = UserKeys::new(&self.user);
+        let mut strangers = Vec::new();
+        let price = match &self.expense {
+            Expense::Contacts(others) => {
+                strangers = distinct(others.clone());
+                strangers.retain(|other| {
+                    // With a row, one of the two has sent the other a message or a contact request.
+                    let row = keys.rows().key(ConversationId::direct(&self.user, other));
+                    *other != self.user
+                        && view.get(&keys.contacted().key(other)).is_none()
+                        && view.get(&row).is_none()
+                });
+                strangers.len() as u64
+            }
+            Expense::Upload { size_bytes, .. } | Expense::Storage { size_bytes, .. } => *size_bytes,
+            Expense::Report(..) | Expense::FilterReport(_) => 1,
+        };
+        if price == 0 {
+            return Ok(());
+        }
+
+        let key = keys.budgets().key(self.expense.kind());
+        // The clock of a new leader may be behind that of the old one.
+        let is_current =
+            |budget: &BudgetRecord| cx.at.0.abs_diff(budget.since.0) < BUDGET_PERIOD_MS as u64;
+        let (since, spent) = match key.get(view).filter(is_current) {
+            // A retry of the last expense costs nothing.
+            Some(budget) if budget.last.as_ref() == Some(&self.expense) => return Ok(()),
+            Some(budget) => (budget.since, budget.spent.saturating_add(price)),
+            None => (cx.at, price),
+        };
+
+        if spent > self.per_day {
+            let until = since.later(BUDGET_PERIOD_MS);
+            let max = u32::try_from(self.per_day).unwrap_or(u32::MAX);
+            return Err(match self.expense {
+                Expense::Contacts(_) => CommandError::NewContactsLimit { max, until },
+                Expense::Storage { .. } => CommandError::StorageLimit {
+                    max: self.per_day,
+                    until,
+                },
+                Expense::Upload { .. } => CommandError::UploadsLimit {
+                    max: self.per_day,
+                    until,
+                },
+                Expense::Report(..) | Expense::FilterReport(_) => {
+                    CommandError::ReportsLimit { max, until }
+                }
+            });
+        }
+
+        // Contacts need no `last`: their records below make a retry free.
+        let last = strangers.is_empty().then_some(self.expense);
+        cx.save(view, &key, &BudgetRecord { since, spent, last });
+        for other in &strangers {
+            let key = keys.contacted().key(other);
+            cx.save(view, &key, &ContactedRecord::default());
+        }
+        Ok(())
+    }
+}
+
+impl Apply for CountInvitations {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let keys = UserKeys::new(&self.user);
+        let mut changed = Vec::new();
+        for user in self.invitees {
+            let key = keys.contacted().key(&user);
+            let mut record = key.get(view).unwrap_or_default();
+            record.groups.retain(|recent| is_recent(recent.at, cx.at));
+            if record
+                .groups
+                .iter()
+                .any(|recent| recent.group == self.group)
+            {
+                continue;
+            }
+            if count(record.groups.len()) >= RECENT_GROUPS_MAX {
+                return Err(CommandError::InvitedTooOften {
+                    user,
+                    max: RECENT_GROUPS_MAX,
+                    until: repeat_period_end(record.groups[0].at),
+                });
+            }
+            record.groups.push(RecentGroup {
+                group: self.group.clone(),
+                at: cx.at,
+            });
+            changed.push((key, record));
+        }
+
+        // The writes come last, because a rejected command must change nothing.
+        for (key, record) in changed {
+            cx.save(view, &key, &record);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,4 @@
+//! The queries on users.
+
+pub(crate) mod accounts;
+pub(crate) mod devices;
