@@ -4,69 +4,33 @@
 //! could. The same commands in the same order produce the same state bytes on every replica,
 //! wherever the batches begin and end.
 //!
-//! Code map:
-//! - [`ids`]: newtypes for ids, sequence numbers and epochs.
-//! - [`slots`]: hash slots of ids, and slot ranges.
-//! - [`tenants`]: the prefixes of ids that keep the customers of an app apart.
-//! - [`text`]: texts with a maximum length.
-//! - [`keys`]: all keys of the state, `slot ‖ kind ‖ id ‖ 0 ‖ …`.
-//! - [`records`]: all values of the state.
-//! - [`command`]: the commands, and the batch of them in a Raft log entry.
-//! - [`numbering`]: the numbers with which a resent command takes effect once.
-//! - [`idempotency`]: the keys with which a call that its client repeats takes effect once.
-//! - [`steps`]: which commands of such a call a slot stores.
-//! - [`mod@apply`]: `apply(view, context, command) -> Effects`.
-//! - [`reply`]: replies to commands, in a form that other nodes can read.
-//! - [`version`]: the cluster version, which defines the commands that nodes may write.
-//! - [`error`]: why commands are rejected.
-//! - [`read`]: queries that do not change the state.
-//! - [`page`]: the pages of lists.
-//! - [`conversation_state`]: a user's own state of a conversation, and changes to it.
-//! - [`contacts`]: contact requests, contacts, blocks, nicknames and tags.
-//! - [`consent`]: who may write to a user or add them, and invitations.
-//! - [`budget`]: the daily budgets of new contacts, uploads and reports.
-//! - [`devices`]: device events, and how many devices of a user may be connected.
-//! - [`users`]: profiles and accounts.
-//! - [`names`]: the search for users and groups by name.
-//! - [`user_settings`]: privacy, notifications and quiet hours.
-//! - [`batch_context`]: settings of the leader that apply to a whole batch.
-//! - [`webhooks`]: webhook events, webhook positions and dead letters.
-//! - [`audit`]: the calls that the audit log records, and their targets.
-//! - [`ledger`]: the changes of accounts that a restore must not undo.
-//! - [`credential`]: the credential that has set up a record which acts later.
-//! - [`push`]: push targets, and the claims of their tokens.
-//! - [`notifications`]: pending notifications, and the steps that send them.
-//! - [`decision`]: what each push target gets for a pending notification.
-//! - [`explanation`]: how far a message has come towards a user. [`explain`] finds out, with
-//!   the rules of [`apply()`].
-//! - [`annotations`]: reactions, pins and revisions.
-//! - [`delivery`]: mentions and other properties of entries that matter for their delivery.
-//! - [`system_message`]: the contents of system messages.
-//! - [`settings`]: a group's profile and rules, and changes to them.
-//! - [`joining`]: limits of join requests.
-//! - [`feeds`]: posts, followers and feeds.
-//! - [`threads`]: the replies to a message.
-//! - [`support`]: support conversations between customers and a team.
-//! - [`reports`]: what users report to moderators.
-//! - [`files`]: uploaded files, and what keeps them.
-//! - [`offloading`]: messages in the cold tier.
-//! - [`inbox`]: the pages in which an inbox is stored.
-//! - [`jobs`]: the index of due work.
-//! - [`timers`]: expiry, retention and scheduled messages.
-//! - [`permissions`]: what each role may do in a group.
-//! - [`merge`]: a shard's merge state.
-//! - [`memory`]: an in-memory state for tests and the simulator.
+//! # Subjects
+//! Each subject is a folder, whose `mod.rs` explains it and lists its invariants. Begin with the
+//! first three.
+//! - [`timeline`]: the messages of a conversation.
+//! - [`inbox`]: what a user's devices must learn, and unread counts.
+//! - [`groups`]: members, roles and invitations.
+//! - [`threads`], [`feeds`], [`support`]: the other kinds of conversations.
+//! - [`users`], [`contacts`], [`names`]: accounts, their relations, and the search for them.
+//! - [`files`], [`schedule`]: uploads, and messages that are sent later.
+//! - [`notifications`], [`webhooks`]: what phones and the application backend are told.
+//! - [`moderation`], [`erasure`], [`explanation`]: the work of moderators and administrators.
+//! - [`jobs`], [`retries`], [`tiers`], [`shards`]: due work, repeated commands, the cold tier, and
+//!   splits.
 //!
-//! Invariants of the state, for each conversation `c` and user `u`:
-//! - `delivered_through(c) ≤ last_seq(c)`, and an outbox marker exists iff it is `<`.
-//! - `dedup_pruned_seq(c) ≤ last_seq(c)`.
-//! - A timeline has a webhook marker iff some of its entries were not yet sent to the webhook.
-//!   These entries are after the marker.
-//! - The entries `trimmed_through(c) + 1 ..= last_seq(c)` and `expired_through(u) + 1 ..=
-//!   inbox_head(u)` exist without gaps. Each entry of `c` is either in the state or in an offloaded
-//!   range, never in both.
-//! - `row(u, c).unread` is the number of countable entries that other users sent, that were
-//!   delivered to `u` in `c` after `read_seq`, and that were not deleted since.
+//! The files of a subject are named by role: `records` are stored, `commands` ask for changes,
+//! `read` has the queries, and `apply` the rules that write. A role may use the earlier ones of
+//! every subject, but no later one. `scripts/check/layers.py` checks that there is no cycle.
+//!
+//! # Machinery
+//! - [`mod@apply`]: `apply(view, context, command) -> Effects`.
+//! - [`command`]: the table of all commands, and their batch in a Raft log entry.
+//! - [`batch_context`]: settings of the leader that apply to a whole batch.
+//! - [`reply`], [`error`]: what a command returns.
+//! - [`keys`]: the tables of all keys, `slot ‖ kind ‖ id ‖ 0 ‖ …`.
+//! - [`records`], [`read`]: the indexes of all records and all queries.
+//! - [`page`]: the pages of lists.
+//! - [`view`], [`memory`]: the interface of the store, and a state in memory for tests.
 
 pub mod apply;
 pub mod batch_context;

@@ -5,7 +5,16 @@
 //! [`crate::records::ContactRecord`] of the other user. That record shows only what its owner may
 //! know: it never reveals that the other user declined, removed or shadow-blocked them.
 //!
-//! These are pure values with their binary forms; [`crate::apply`] changes them.
+//! For example, Ann asks Bob to be her contact, and Bob declines. The relation stores his answer,
+//! but Ann's record still shows her request.
+//!
+//! # Files
+//! - `records/`: `relations` has the relation and the contact record, and `blocks` what a user's
+//!   slot knows of blocks.
+//! - `commands.rs`, `apply.rs`: the changes of these records, and their effect on direct messages.
+//! - `read/`: `relations` reads contact lists, and `consent` decides between adding and inviting a
+//!   user.
+//! - [`consent`]: who may write to a user first, or add them to a group.
 
 pub(crate) mod apply;
 pub(crate) mod commands;

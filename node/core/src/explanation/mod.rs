@@ -1,10 +1,16 @@
 //! The explanation of a delivery: how far a message has come towards one user.
 //!
-//! [`crate::read::explain_in_conversation`] begins it in the conversation's shard, and
-//! [`crate::read::explain_for_user`] continues it in the user's shard. Both ask the functions that
+//! [`explain::explain_in_conversation`] begins it in the conversation's shard, and
+//! [`explain::explain_for_user`] continues it in the user's shard. Both ask the functions that
 //! decide deliveries and notifications. No step has the content of a message.
 //!
 //! The numbers of the enums are those of `DeliveryStep` in backend.proto, which explains the values.
+//!
+//! For example, an administrator asks why Bob's phone stayed silent after Ann's message. The steps
+//! show that the message is stored and in his inbox, and that he has muted the conversation.
+//!
+//! # Files
+//! - [`explain`]: finds the steps. `explain/user.rs` has those of the user's shard.
 
 pub mod explain;
 

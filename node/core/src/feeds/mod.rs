@@ -7,6 +7,21 @@
 //! A follower's shard only knows which authors to ask. Each post of an ordinary author moves that
 //! author up in an index of each follower. A popular author, whose conversation is large, is asked
 //! for each page.
+//!
+//! For example, Bob follows Ann. Her new post moves her up in his index, and is not copied. When
+//! Bob opens his feed, his shard names Ann, and her shard returns the post.
+//!
+//! # Invariants
+//! - `head.member_count` is the number of followers plus the author.
+//! - No follower has a pending request.
+//! - In a follower's record, a state applies only if its version is newer, and the newest post only
+//!   grows.
+//!
+//! # Files
+//! - `records.rs`: what a follower stores about each author.
+//! - `commands.rs`: the changes of both sides.
+//! - `apply/`: `followers` is the author's side, and `following` the follower's.
+//! - `read/`: `feed` reads the pages of a feed, and `followers` who follows whom.
 
 pub(crate) mod apply;
 pub(crate) mod commands;

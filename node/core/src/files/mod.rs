@@ -17,6 +17,16 @@
 //!
 //! A rewind can lose references or uses. Each of them then gets a [`FileChange::Recheck`], and until
 //! that is complete, the leaders postpone the deletion of files without a reference.
+//!
+//! For example, Ann sends one photo to two groups, so it has two references. She deletes both
+//! messages. The checks then find no use, and the photo is deleted.
+//!
+//! # Files
+//! - `records.rs`: a file and its references.
+//! - `commands.rs`: the command that carries each [`FileChange`].
+//! - `apply/`: `lifecycle` runs in the file's shard, and `uses` in the holder's.
+//! - `read.rs`: who may download a file, and what keeps it.
+//! - `contents.rs`: finds the files that a message names.
 
 pub(crate) mod apply;
 pub(crate) mod commands;

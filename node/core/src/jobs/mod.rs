@@ -3,6 +3,14 @@
 //!
 //! A job is a key of the state. The keys of a slot are ordered by priority and time, so a leader
 //! holds only the due jobs that it runs, and a [`JobSchedule`] of its slots.
+//!
+//! For example, Ann sends a message that expires after an hour. The same command stores a timer. If
+//! the leader fails meanwhile, the next one finds that key and proposes the timer when it is due.
+//!
+//! # Files
+//! - [`timers`]: all kinds of timers.
+//! - `commands.rs`, `apply.rs`: run a due timer, by passing it to the subject that has set it.
+//! - `read.rs`: finds the due jobs, and plans their commands.
 
 pub(crate) mod apply;
 pub(crate) mod commands;

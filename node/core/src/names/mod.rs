@@ -6,6 +6,15 @@
 //! Terms are in keys of the state, so all releases must compute the same ones. That is why this
 //! module names its ranges of characters, and does not ask for their Unicode properties as the index
 //! of messages does. A change of the terms needs a new cluster version.
+//!
+//! For example, "Zoë Miller" has the terms `zoe` and `miller`, so a search for "mil" finds her.
+//!
+//! Invariant: each entry of the index is in the slot of its user or group. So the command that
+//! changes a name also changes the index.
+//!
+//! # Files
+//! - `apply.rs`: updates the index.
+//! - `read.rs`: searches it.
 
 pub(crate) mod apply;
 pub(crate) mod read;

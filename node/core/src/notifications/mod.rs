@@ -12,6 +12,21 @@
 //! 5. The leader sends, and [`crate::command::CompleteNotifications`] records the results.
 //!
 //! Invariant: each record has exactly one [`crate::jobs::Job`] in its slot.
+//!
+//! For example, Ann sends Bob three messages while he is offline, and before the first is due. He
+//! has one record for them, and his phone gets the newest. If he reads them on his laptop first,
+//! the phone gets nothing.
+//!
+//! # Files
+//! - `records/`: pending notifications, and push targets.
+//! - `commands.rs`: the registration of targets, and the steps above.
+//! - `apply/`: `pending` keeps the records up to date, and `attempts` stores steps 4 and 5. `jobs`
+//!   tells members of news that reach no inbox. `push` and `push_deletion` change targets.
+//! - `read/`: `pending` is step 1, and `sources` step 2. `prefetch` names the keys that both will
+//!   read.
+//! - [`decision`]: step 3.
+//! - [`push`]: push targets, and the claims of their tokens.
+//! - `announcements.rs`: the news that reach no inbox.
 
 mod announcements;
 pub(crate) mod apply;

@@ -1,4 +1,16 @@
-//! Scheduled messages.
+//! Scheduled messages: messages that a user writes now, and the cluster sends later.
+//!
+//! Ann schedules a greeting to Bob for midnight. It is stored in her slot, with a
+//! [timer](crate::jobs::timers). At midnight the leader sends it as Ann would, and records the
+//! result. If the leader fails between these steps, the next one sends again. The conversation
+//! accepts the message once, because of its id.
+//!
+//! Invariant: a scheduled message has exactly one timer, at its time, unless it was rejected.
+//!
+//! # Files
+//! - `records.rs`: the stored message.
+//! - `commands.rs`: the command that carries each [`ScheduleChange`].
+//! - `apply.rs`: its changes, and its timer.
 
 pub(crate) mod apply;
 pub(crate) mod commands;

@@ -4,6 +4,19 @@
 //! A team is a group of the kind [`crate::records::ConversationKind::SupportTeam`]; its members are
 //! the agents. The conversation `support:<team>,<customer>` is in the team's slot, so the queue and
 //! the access check are local to it.
+//!
+//! For example, Carol writes to the team `help`, and `support:help,carol` enters its queue. The
+//! agent Ann accepts the conversation, answers and closes it. Carol's next message opens it again.
+//!
+//! # Invariants
+//! - The customer is always a member, and the agent is one while they handle the conversation.
+//! - The queue has each conversation once, under its state and the time since when it has that
+//!   state.
+//!
+//! # Files
+//! - `records.rs`: the state of a support conversation.
+//! - `commands.rs`, `apply.rs`: its changes, by a [`SupportChange`] or by a message.
+//! - `read.rs`: one conversation, and the pages of a queue.
 
 pub(crate) mod apply;
 pub(crate) mod commands;

@@ -1,10 +1,30 @@
-//! Threads: the replies to one message (`docs/internals/decisions/0138-threads-are-small-groups.md`).
+//! Threads: the replies to one message
+//! (`docs/internals/decisions/0138-threads-are-small-groups.md`).
 //!
-//! A thread is the conversation `thread:<root>,<parent>`, in the slot of its parent. So one shard
-//! knows who may read it, and one command stores a reply and the summary under its root.
+//! Ann's message is entry 42 of the group `hikers`. Bob replies to it, which begins the
+//! conversation `thread:42,hikers`. The group is the thread's *parent*, and Ann's message is its
+//! *root*. Ann and Bob are now members of the thread, so later replies reach their inboxes. Carol
+//! is in the group, too. She can read the thread, but joins it only when she replies or a reply
+//! mentions her.
 //!
-//! Access and rules are read from the parent each time. A thread's own members only decide whose
-//! inboxes get the replies.
+//! A thread is in the slot of its parent. So one shard knows who may read it, and one command
+//! stores a reply and the summary under its root.
+//!
+//! # Invariants
+//! - Access and rules are read from the parent each time. A thread's own members only decide whose
+//!   inboxes get the replies.
+//! - The summary of a root that is not trimmed counts exactly the stored replies that are neither
+//!   deleted nor withheld.
+//! - Until a thread ends, `head.member_count` is one more than its members.
+//!
+//! # Files
+//! - `records.rs`: what a parent stores about its threads.
+//! - `commands.rs`: the beginning of a thread whose root is offloaded. A reply is an ordinary send.
+//! - `apply/`: `replies` adds members and updates the summary. After a change of the parent,
+//!   `triggers` sets a timer, and `timers` updates the threads. `rows` removes quiet threads from
+//!   conversation lists.
+//! - `read/`: `inherited` adds what a thread takes from its parent, and `recipients` selects the
+//!   inboxes.
 
 pub(crate) mod apply;
 pub(crate) mod commands;

@@ -8,6 +8,20 @@
 //! One command offloads a range: it deletes the messages from the state and stores their location.
 //! Another command rehydrates the range, for example before one of its messages changes. So `apply`
 //! never needs data from the cold tier.
+//!
+//! For example, the entries 1 to 300 of a group are offloaded. Bob scrolls back, and the node reads
+//! their blocks from the segment, which changes no state. Ann edits entry 7, so the node first
+//! rehydrates the range.
+//!
+//! # Invariants
+//! - A message is in the state or in an offloaded range, never in both and never in neither.
+//! - A message that has changed since it was copied is not offloaded.
+//! - A conversation has at most one offload timer, which its head names.
+//!
+//! # Files
+//! - `records.rs`: offloaded ranges, and the use of segments.
+//! - `commands.rs`, `apply.rs`: offloading, rehydration, and the offload timer.
+//! - `read.rs`: what can be offloaded, where a range is, and a view of both tiers.
 
 pub(crate) mod apply;
 pub(crate) mod commands;

@@ -1,7 +1,26 @@
-//! Profiles and account states of users.
+//! Users: their profiles, accounts, settings, devices and budgets. This file has profiles and
+//! accounts.
 //!
-//! These are pure values with their binary forms. [`crate::apply`] stores a
-//! [`crate::records::UserRecord`] for each user with any such data.
+//! Ann changes her name, and her record stores it. A moderator bans her, which changes her account
+//! and ends her streams. The same command stores an entry of the [ledger](crate::ledger), so that a
+//! restore from an older backup can apply the ban again.
+//!
+//! A user needs no registration. Only a user with such data has a [`crate::records::UserRecord`].
+//!
+//! # Invariants
+//! - A user has at most [`devices::DEVICES_MAX`] stored devices.
+//! - Within one period, a user contacts at most as many strangers as the budget allows.
+//!
+//! # Files
+//! - `records/`: accounts, devices, budgets, and the position in the ledger.
+//! - `commands.rs`: the changes of these records.
+//! - `apply/`: `accounts`, `devices` and `budget` change them. `ledger` stores ledger entries, and
+//!   `ledger_restore` applies them after a restore.
+//! - `read/`: accounts with their settings, and devices.
+//! - [`settings`]: privacy, notifications and quiet hours.
+//! - [`devices`]: device events, and how many devices may be connected.
+//! - [`budget`]: the daily budgets.
+//! - [`credential`]: the credential that has set up a record which acts later.
 
 pub(crate) mod apply;
 pub mod budget;

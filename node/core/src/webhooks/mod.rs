@@ -1,9 +1,19 @@
 //! Webhook events: entries of timelines, inbox entries that offline users have missed, and reports.
 //!
-//! These are pure values with their binary forms. [`crate::apply`] stores a
-//! [`crate::records::WebhookRecord`] for each timeline with unsent events. The shard's leader sends
-//! the events and then advances the record. So no event is lost with a leader, but a new leader may
-//! send the last ones again.
+//! Ann's message becomes entry 42 of a group, and the group gets a
+//! [`crate::records::WebhookRecord`] at position 41. The shard's leader sends the event to the
+//! application backend, and then advances the record. So no event is lost with a leader, but a new
+//! leader may send the last ones again. An event that the backend has rejected becomes a *dead
+//! letter*.
+//!
+//! # Invariants
+//! - While a timeline has unsent events, it has a record with a position before them.
+//! - A dead letter is stored at most once, and a slot keeps up to [`DEAD_LETTERS_MAX`].
+//!
+//! # Files
+//! - `records.rs`, `commands.rs`: positions and dead letters, and their changes.
+//! - `apply/`: `positions` and `dead_letters` store them.
+//! - `read/`: `events` finds the unsent events, and `dead_letters` lists the rejected ones.
 
 pub(crate) mod apply;
 pub(crate) mod commands;
