@@ -29,6 +29,7 @@
 //! - [`reply`], [`error`]: what a command returns.
 //! - [`keys`]: the tables of all keys, `slot ‖ kind ‖ id ‖ 0 ‖ …`.
 //! - [`records`], [`read`]: the indexes of all records and all queries.
+//! - `kinds`: the table of what each kind of conversation allows.
 //! - [`page`]: the pages of lists.
 //! - [`view`], [`memory`]: the interface of the store, and a state in memory for tests.
 
@@ -45,6 +46,7 @@ pub mod groups;
 pub mod inbox;
 pub mod jobs;
 pub mod keys;
+mod kinds;
 pub mod memory;
 pub mod moderation;
 pub mod names;

@@ -25,7 +25,8 @@ use icu_normalizer::DecomposingNormalizerBorrowed;
 
 use crate::groups::settings::JoinRule;
 use crate::ids::{ConversationId, UserId};
-use crate::records::{ConversationHead, ConversationInfo, ConversationKind, UserRecord};
+use crate::kinds;
+use crate::records::{ConversationHead, ConversationInfo, UserRecord};
 use crate::tenants::Tenant;
 use crate::users::Account;
 use crate::users::settings::UserSettings;
@@ -108,11 +109,8 @@ fn account_terms(user: &UserId, record: &UserRecord) -> Terms {
 /// The terms by which users find a group; none unless every user can join it. The empty term lists
 /// all such groups.
 pub fn public_group_terms(info: &ConversationInfo, head: &ConversationHead) -> Terms {
-    let is_joined = matches!(
-        info.kind,
-        ConversationKind::Group | ConversationKind::Channel
-    );
-    if !is_joined || head.rules.join_rule != JoinRule::Public || head.member_count == 0 {
+    let is_searchable = kinds::is_searchable(info.kind);
+    if !is_searchable || head.rules.join_rule != JoinRule::Public || head.member_count == 0 {
         return Terms::new();
     }
     group_terms(info)

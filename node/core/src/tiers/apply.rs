@@ -17,6 +17,7 @@ use crate::error::CommandError;
 use crate::files::apply::uses as file_uses;
 use crate::ids::{ConversationId, Seq, TimestampMs};
 use crate::keys::{ConversationKeys, Key, SlotKeys};
+use crate::kinds;
 use crate::read::offloaded_range_at;
 use crate::records::{
     ConversationHead, ConversationKind, DedupRecord, EditRecord, MessageRecord,
@@ -63,7 +64,7 @@ pub(crate) fn note_entry(
     at: TimestampMs,
 ) {
     let is_earlier = head.offload_at.is_none_or(|timer| at < timer);
-    if is_earlier && head.last_seq.0 >= TIMER_ENTRIES_MIN && !head.is_room {
+    if is_earlier && head.last_seq.0 >= TIMER_ENTRIES_MIN && kinds::is_offloaded(head) {
         set_timer(view, keys, head, Some(at));
     }
 }

@@ -5,6 +5,7 @@ use crate::contacts::consent::Who;
 use crate::error::CommandError;
 use crate::ids::{ClientMessageId, ConversationId, TimestampMs, UserId};
 use crate::keys::ConversationKeys;
+use crate::kinds;
 use crate::read::Reader;
 use crate::view::ReadView;
 
@@ -35,7 +36,7 @@ impl<'a> PartialAudience<'a> {
             return Ok(None);
         }
         let is_withheld = check_send(view, now, conversation, sender, can_message)?;
-        let has_events = !conversation.is_broadcast() && !conversation.is_posts();
+        let has_events = kinds::shows_partials(conversation);
         Ok(has_events.then_some(Self {
             conversation,
             sender,

@@ -20,6 +20,7 @@ use crate::groups::settings::{
 };
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::ConversationKeys;
+use crate::kinds;
 use crate::names::{Terms, apply as names, public_group_terms};
 use crate::read::{self, members_all};
 use crate::records::{
@@ -48,7 +49,7 @@ impl Apply for CreateGroup {
             settings,
             consent,
         } = self;
-        if !conversation.is_group() || !is_group_kind(kind) {
+        if !conversation.is_group() || !kinds::manages_roles(kind) {
             return Err(CommandError::NotAGroup);
         }
 
@@ -112,18 +113,6 @@ impl Apply for CreateGroup {
             existed: false,
         })
     }
-}
-
-/// Whether [`CreateGroup`] creates conversations of this kind. The others need no such command.
-fn is_group_kind(kind: ConversationKind) -> bool {
-    !matches!(
-        kind,
-        ConversationKind::Direct
-            | ConversationKind::Support
-            | ConversationKind::Broadcast
-            | ConversationKind::Posts
-            | ConversationKind::Thread
-    )
 }
 
 /// Stores the members of a new group. They include the creator, who becomes the owner.

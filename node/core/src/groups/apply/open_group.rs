@@ -11,9 +11,10 @@ use crate::groups::permissions::{Action, allows};
 use crate::groups::settings::{GroupSize, JoinRule, Role};
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::ConversationKeys;
+use crate::kinds;
 use crate::names::{Terms, apply as names, group_terms};
 use crate::records::{
-    ConversationHead, ConversationInfo, ConversationKind, MemberRecord, MessageRecord, OwnerRecord,
+    ConversationHead, ConversationInfo, MemberRecord, MessageRecord, OwnerRecord,
 };
 use crate::reply::{ConversationSummary, GroupChanged};
 use crate::timeline::apply::entries::{NewEntry, current_member, delivered_through};
@@ -66,13 +67,10 @@ impl OpenGroup {
         let keys = ConversationKeys::new(conversation);
         let mut group = OpenGroup::find(view, conversation)?;
         group.actor_role = current_member(view, &keys, &group.head, actor)?.role;
-        match group.info.kind {
-            ConversationKind::Direct
-            | ConversationKind::Support
-            | ConversationKind::Broadcast
-            | ConversationKind::Posts => Err(CommandError::NotAGroup),
-            _ => Ok(group),
+        if !kinds::manages_roles(group.info.kind) {
+            return Err(CommandError::NotAGroup);
         }
+        Ok(group)
     }
 
     /// [`Self::open`] without a membership check. The conversation may not be a group.

@@ -10,6 +10,7 @@ use crate::error::CommandError;
 use crate::feeds::read::followers;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::{ConversationKeys, Table, UserKeys};
+use crate::kinds;
 use crate::read::{message, offer, row};
 use crate::records::{ConversationRow, LastMessage, MemberRecord, MessageRecord, SeqBlock};
 use crate::threads::read::recipients as thread_recipients;
@@ -193,7 +194,7 @@ pub fn large_group_summary(
         is_large: head.is_large,
         last_seq: head.last_seq,
         last_message: head.last_message,
-        notifies_all: head.is_channel || head.is_broadcast,
+        notifies_all: kinds::notifies_all(&head),
         ..LargeGroupSummary::default()
     };
 

@@ -8,6 +8,7 @@ use crate::groups::permissions::{Action, allows};
 use crate::groups::settings::Role;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::{ConversationKeys, EntryClass, UserKeys};
+use crate::kinds;
 use crate::records::{
     ConversationHead, ConversationInfo, ConversationKind, MemberRecord, SeqBlock,
 };
@@ -38,7 +39,7 @@ pub(crate) fn thread_head(
     (parent, of_parent): (&ConversationId, &ConversationHead),
     root: Seq,
 ) -> Result<ConversationHead, CommandError> {
-    if of_parent.is_open() {
+    if !kinds::allows_threads(parent, of_parent) {
         return Err(CommandError::NoThreads);
     }
     // A conversation without members has ended, so a thread counts one more than it has.

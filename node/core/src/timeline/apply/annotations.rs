@@ -19,6 +19,7 @@ use crate::error::CommandError;
 use crate::groups::permissions::{Action, allows};
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::ConversationKeys;
+use crate::kinds;
 use crate::read::Reader;
 use crate::records::{AnnotationRecord, ConversationHead, MessageAnnotations};
 use crate::reply::MessageChanged;
@@ -53,7 +54,7 @@ impl Apply for AnnotateMessage {
         } else {
             current_member(view, &keys, &head, &self.actor)?
         };
-        if head.is_broadcast {
+        if !kinds::allows_annotations(&head) {
             // Every user could annotate a broadcast, and no admin moderates it.
             return Err(CommandError::InsufficientRole);
         }
@@ -96,8 +97,7 @@ impl Apply for AnnotateMessage {
                 react(view, cx, &keys, &mut annotations, (&self, now), reaction)?
             }
             Annotation::Pin => {
-                let parent = self.conversation.parent_or_self();
-                let all_may_pin = parent.is_direct() || parent.is_support();
+                let all_may_pin = kinds::all_may_pin(&self.conversation.parent_or_self());
                 if !all_may_pin && !allows(member.role, Action::Pin, head.rules) {
                     return Err(CommandError::InsufficientRole);
                 }
