@@ -370,7 +370,7 @@ impl From<CommandError> for Failure {
             CommandError::AlreadyApplied { .. } => of(Reason::AlreadyApplied),
             CommandError::AlreadyRejected => of(Reason::AlreadyRejected),
             CommandError::ReservedKind => of(Reason::NotAllowed),
-            CommandError::FirstMessage | CommandError::CopiesUnpaid { .. } => of(Reason::Internal),
+            CommandError::NeedsLookup | CommandError::CopiesUnpaid { .. } => of(Reason::Internal),
             CommandError::InvitationsLimit { max } => quota("invitations_max", max),
             CommandError::NewContactsLimit { max, until } => {
                 quota("new_contacts_per_day", max).with("until_ms", until)

@@ -267,7 +267,7 @@ pub enum CommandError {
     /// message again. So clients never get this error.
     #[error("the first message was sent without the recipient's setting; send it again")]
     #[codec(tag = 50)]
-    FirstMessage,
+    NeedsLookup,
     /// A user would begin a conversation of a reserved kind.
     #[error("only the application backend begins conversations of this kind; use an existing one")]
     #[codec(tag = 94)]

@@ -2,7 +2,7 @@
 //! budget, which are in the shards of the two users.
 //!
 //! Only the conversation's shard knows that a message is the first, and it rejects such a message
-//! with [`CommandError::FirstMessage`]. So all later messages cost one command. The first reply to
+//! with [`CommandError::NeedsLookup`]. So all later messages cost one command. The first reply to
 //! an offloaded root takes the same way, because only the cold tier knows the root's sender.
 
 use carillon_core::command::{BeginThread, SendMessage, SendMessageRef, SpendBudget};
@@ -54,14 +54,14 @@ impl Router {
         deadline: Instant,
     ) -> Result<CommandResult<SendMessage>, OperationError> {
         match self.command(&message, deadline).await? {
-            Err(CommandError::FirstMessage) => {
+            Err(CommandError::NeedsLookup) => {
                 Box::pin(self.send_first_message(message, rules, deadline)).await
             }
             result => Ok(result),
         }
     }
 
-    /// Sends a message that was rejected with [`CommandError::FirstMessage`].
+    /// Sends a message that was rejected with [`CommandError::NeedsLookup`].
     pub async fn send_first_message(
         &self,
         message: SendMessageRef<'_>,

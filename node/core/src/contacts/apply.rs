@@ -49,7 +49,7 @@ pub(crate) fn recipient_policy(
     can_message: Option<Who>,
 ) -> Result<RecipientPolicy, CommandError> {
     let check_first = |is_contact| match can_message {
-        None => Err(CommandError::FirstMessage),
+        None => Err(CommandError::NeedsLookup),
         Some(who) if who.includes(is_contact) => Ok(()),
         Some(_) => Err(CommandError::NotAContact),
     };

@@ -137,12 +137,12 @@ fn rejection(view: &impl ReadView, question: &Question, send: &SendAttempt) -> O
     let check = |can_message| check_sender(view, question.now, conversation, sender, can_message);
     // A send has the recipient's setting only after this rejection, too.
     let checked = match check(None) {
-        Err(CommandError::FirstMessage) => check(send.can_message),
+        Err(CommandError::NeedsLookup) => check(send.can_message),
         checked => checked,
     };
     let (cause, why) = match checked {
         _ if send.is_restricted => (Cause::Restricted, "the sender is banned or deleted"),
-        Ok(()) | Err(CommandError::FirstMessage) => return None,
+        Ok(()) | Err(CommandError::NeedsLookup) => return None,
         Err(CommandError::BlockedByRecipient) => (Cause::Blocked, "the recipient blocks them"),
         Err(CommandError::RecipientBlocked) => (Cause::Blocked, "the sender blocks the recipient"),
         Err(CommandError::NotAContact) => (

@@ -5,7 +5,7 @@ use carillon_codec::{Decode, Encode};
 use crate::ids::{ConversationId, UserId};
 
 /// Names the sender of an offloaded root, after the first reply to it was rejected with
-/// [`crate::CommandError::FirstMessage`]. The root stays in the cold tier.
+/// [`crate::CommandError::NeedsLookup`]. The root stays in the cold tier.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct BeginThread {
     /// The thread.

@@ -21,7 +21,7 @@ pub struct SendMessage {
     /// The encoded protobuf `Content`.
     pub content: Bytes,
     /// The recipient's setting for the first message of a direct conversation. None: the caller has
-    /// not read it, and a first message gets [`crate::CommandError::FirstMessage`].
+    /// not read it, and a first message gets [`crate::CommandError::NeedsLookup`].
     pub can_message: Option<Who>,
     /// When the message expires.
     pub expiry: Option<Expiry>,

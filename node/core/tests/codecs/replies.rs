@@ -87,7 +87,7 @@ pub fn any_reply() -> impl Strategy<Value = Reply> {
             reason,
         }),
         Just(CommandError::UserDeleted),
-        Just(CommandError::FirstMessage),
+        Just(CommandError::NeedsLookup),
         any::<i64>().prop_map(|until| CommandError::JoinRequestRejected {
             until: TimestampMs(until)
         }),

@@ -87,7 +87,7 @@ fn join(chat: &mut Chat, group: &str, who: &str) {
 #[test]
 fn only_first_message_needs_setting_of_recipient() {
     let mut chat = Chat::new();
-    let unchecked = rejected(CommandError::FirstMessage);
+    let unchecked = rejected(CommandError::NeedsLookup);
     assert_eq!(send(&mut chat, "al", "1", None), unchecked);
     relate(&mut chat, "bo", RelationChange::Request(Default::default()));
     assert_eq!(send(&mut chat, "al", "1", None), unchecked);
@@ -115,7 +115,7 @@ fn withheld_first_message_is_checked_once_like_any_other() {
     );
     assert_eq!(
         send(&mut chat, "al", "1", None),
-        rejected(CommandError::FirstMessage)
+        rejected(CommandError::NeedsLookup)
     );
     send(&mut chat, "al", "1", Some(Who::Everyone));
     assert!(matches!(send(&mut chat, "al", "2", None), Reply::Sent(_)));

@@ -330,7 +330,7 @@ fn root_from_before_the_upgrade_stays_cold() {
     assert!(chat.offload("team", &range, 1));
     chat.cluster_version = ClusterVersion::MAX;
     assert!(may_read(&chat, THREAD, "bo"));
-    let first = rejected(CommandError::FirstMessage);
+    let first = rejected(CommandError::NeedsLookup);
     assert_eq!(chat.send(THREAD, "bo", "m1"), first);
     let begin = BeginThread {
         conversation: conversation(THREAD),

@@ -184,7 +184,7 @@ fn errors() -> Vec<CommandError> {
         },
         CommandError::RetryTooOld,
         CommandError::ReservedKind,
-        CommandError::FirstMessage,
+        CommandError::NeedsLookup,
         CommandError::InvitationsLimit { max },
         CommandError::NewContactsLimit {
             max,

@@ -188,7 +188,7 @@ impl LeadingSend {
 
 impl CommandSink for LeadingSend {
     fn complete(&self, context: RequestContext, result: Result<Reply, OperationError>) {
-        if !matches!(result, Ok(Reply::Rejected(CommandError::FirstMessage))) {
+        if !matches!(result, Ok(Reply::Rejected(CommandError::NeedsLookup))) {
             return self.finish(context, result);
         }
         let send = self.clone();

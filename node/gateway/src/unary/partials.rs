@@ -47,7 +47,7 @@ impl Call {
         let router = &self.gateway.router;
         let answer = router.counted_query(piece.clone(), self.deadline, work::add_query);
         let answer = answer.await?;
-        let is_first = matches!(answer, Err(CommandError::FirstMessage));
+        let is_first = matches!(answer, Err(CommandError::NeedsLookup));
         let Some((first, second)) = piece.conversation.direct_pair().filter(|_| is_first) else {
             return answer.map_err(Failure::from);
         };

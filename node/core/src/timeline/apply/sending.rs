@@ -66,7 +66,7 @@ impl Apply for SendMessage {
         // This fails for a new thread whose root is offloaded. The router then reads the root, so
         // that it stays in the cold tier.
         let record = thread.as_ref().map(|thread| thread.record(view));
-        let record = record.transpose().map_err(|_| CommandError::FirstMessage)?;
+        let record = record.transpose().map_err(|_| CommandError::NeedsLookup)?;
         group_rules::admit_message(view, cx, &keys, &head, &sender, &content)?;
 
         // All checks have passed.
