@@ -1,4 +1,4 @@
-//! What a state machine returns for an entry, on its way to the proposer.
+//! What a state machine returns for an entry, for the proposer of that entry.
 
 use std::any::Any;
 use std::fmt;
