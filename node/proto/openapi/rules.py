@@ -48,7 +48,7 @@ def limit(text: str) -> int:
     if text.endswith("-1"):
         return limit(text.removesuffix("-1")) - 1
     file, _, name = text.rpartition(":")
-    for files in [file] if file else ["proto/src/limits.rs", "core/src/**/*.rs"]:
+    for files in [file] if file else ["proto/src/limits.rs", "types/src/*.rs", "core/src/**/*.rs"]:
         code = "".join(path.read_text(encoding="utf-8") for path in NODE.glob(files))
         found = re.findall(rf"^(?:pub\S* )?const {name}: \w+ = ([^;]+);", code, re.MULTILINE)
         values = {evaluate(ast.parse(one, mode="eval").body) for one in found}

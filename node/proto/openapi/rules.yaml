@@ -14,7 +14,7 @@
 #   with=FIELD   the message needs this field here, but not elsewhere
 #
 # A LIMIT is the constant that nodes enforce: its name if it is in proto/src/limits.rs or in
-# core/src, otherwise FILE:NAME. It may end in -1. Write a number only where the code has no name.
+# types/src or core/src, otherwise FILE:NAME. It may end in -1. Write a number only where the code has no name.
 #
 # A message must have one of its `forms`. In a form, `a` means that the field is set, `-a` that it is
 # absent or empty, `a=X,Y` that it has one of these values, and `-a=X,Y` that it has none of them.
