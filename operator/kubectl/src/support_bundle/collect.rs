@@ -25,7 +25,7 @@ use crate::connect::{Connection, is_forbidden};
 use crate::pods::{CLUSTER_LABEL, name as pod_name};
 use carillon_cli::arguments::Cluster;
 use carillon_cli::commands::admin::AdminActor;
-use carillon_cli::commands::admin::parts::Part;
+use carillon_cli::commands::admin::support_bundle::Part;
 use carillon_cli::failure::advised;
 
 /// Maximum number of objects of one kind.
