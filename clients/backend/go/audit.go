@@ -1,3 +1,5 @@
+// The cluster's audit log records the calls of API keys. Two headers add why, and for whom.
+
 package backend
 
 import (
@@ -25,6 +27,8 @@ func WithAudit(ctx context.Context, audit Audit) context.Context {
 	return context.WithValue(ctx, auditKey{}, audit)
 }
 
+// setAuditHeaders adds the texts of [WithAudit], if the context has any. They are percent-encoded,
+// because a header of gRPC must be ASCII.
 func setAuditHeaders(ctx context.Context, headers metadata.MD) {
 	audit, _ := ctx.Value(auditKey{}).(Audit)
 	for name, text := range map[string]string{"carillon-reason": audit.Reason, "carillon-actor": audit.Actor} {

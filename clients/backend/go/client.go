@@ -27,7 +27,8 @@ const defaultTimeout = 10 * time.Second
 
 var (
 	endpointPattern = regexp.MustCompile(`^(https?)://([^/@?#\s]+:\d+)/?$`)
-	apiKeyPattern   = regexp.MustCompile(`^[!-~]*$`)
+	// Printable ASCII without spaces, as a header needs it. Development mode has an empty key.
+	apiKeyPattern = regexp.MustCompile(`^[!-~]*$`)
 	// By default gRPC waits up to two minutes before it connects to a restarted node.
 	reconnect = grpc.ConnectParams{
 		Backoff:           backoff.Config{BaseDelay: time.Second, MaxDelay: time.Second, Jitter: 0.2},
@@ -134,7 +135,8 @@ func (c *Client) Close() error {
 	return errors.Join(errs...)
 }
 
-// caller is the connection that the generated clients use.
+// caller is the connection that the generated clients use. It adds the headers and the retries to
+// each call. With a userID, the API key acts as that user.
 type caller struct {
 	client *Client
 	userID *string
@@ -143,6 +145,7 @@ type caller struct {
 func (c caller) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
 	// The context may have the headers of the backend's own callers, which must not choose the user.
 	headers, _ := metadata.FromOutgoingContext(ctx)
+	// Join turns nil into an empty map.
 	headers = metadata.Join(headers)
 	headers.Delete("authorization")
 	headers.Delete(idempotencyKeyHeader)
@@ -161,6 +164,8 @@ func (c caller) Invoke(ctx context.Context, method string, request, response any
 	request = withRetryID(request)
 	var key string
 	return c.client.retry(metadata.NewOutgoingContext(ctx, headers), func(ctx context.Context, n node) (err *Error) {
+		// A new key may need the cluster's time from a node, which can fail like any attempt. The
+		// key stays empty if the cluster accepts none.
 		if key == "" && !takesNoKey.MatchString(method) {
 			if key, err = c.client.newIdempotencyKey(ctx, n); err != nil {
 				return err
@@ -173,6 +178,7 @@ func (c caller) Invoke(ctx context.Context, method string, request, response any
 	})
 }
 
+// invoke makes one attempt. The trailers have the id of the call in the node's log.
 func (n node) invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) *Error {
 	var trailers metadata.MD
 	options = append([]grpc.CallOption{grpc.Trailer(&trailers)}, options...)

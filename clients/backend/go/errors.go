@@ -34,6 +34,8 @@ func (e *Error) Error() string { return e.message }
 // Unwrap returns the error of gRPC.
 func (e *Error) Unwrap() error { return e.cause }
 
+// newError converts the error of one attempt. Each error of a node has details, and a temporary one
+// has a RetryInfo among them. The details alone decide about a retry, and the code does not.
 func newError(cause error, trailers metadata.MD, method, endpoint string) *Error {
 	answer := status.Convert(cause)
 	details := answer.Details()

@@ -1,3 +1,8 @@
+// All attempts of a change carry the same idempotency key, so the cluster applies the change once.
+// A key begins with a time, and the cluster rejects it if that is more than 10 minutes from its
+// own. The local clock may be wrong, so the time comes from GetServerInfo. See
+// docs/sdks/protocol/idempotency.md.
+
 package backend
 
 import (
@@ -18,7 +23,8 @@ const (
 	serverInfoKept = time.Minute
 )
 
-// Reads, sends and read marks take no key: see docs/sdks/protocol/idempotency.md.
+// Reads change nothing, a message has its own id, and a read position only grows. So these calls
+// need no key.
 var takesNoKey = regexp.MustCompile(
 	`/((Check|Explain|Get|Inspect|List|Search|Sync)\w*|MarkRead|Send(Partial)?Message)$`)
 
@@ -31,8 +37,10 @@ type serverInfo struct {
 // newIdempotencyKey returns a key with the cluster's time, or "" if the cluster accepts none.
 func (c *Client) newIdempotencyKey(ctx context.Context, n node) (string, *Error) {
 	info := c.serverInfo.Load()
+	// Abs makes the client ask again also after the wall clock has jumped back.
 	if info == nil || time.Since(info.answeredAt).Abs() >= serverInfoKept {
 		headers, _ := metadata.FromOutgoingContext(ctx)
+		// Otherwise the audit log would record it as a call of the user.
 		headers.Delete("carillon-user")
 		ctx = metadata.NewOutgoingContext(ctx, headers)
 		request, response := &carillonv1.GetServerInfoRequest{}, &carillonv1.GetServerInfoResponse{}

@@ -1,3 +1,8 @@
+// The ids that this package checks or generates.
+//
+// An attempt may succeed although its response is lost. The cluster stores one message,
+// conversation or report for each id, so a call sets the id once, before its first attempt.
+
 package backend
 
 import (
@@ -12,6 +17,8 @@ import (
 
 var userIDPattern = regexp.MustCompile(`^[!-~]{1,128}$`)
 
+// checkUserID applies the cluster's rule before an id goes into a header or a token. ',' and '/'
+// are separators, for example in the conversation id direct:alice,bob.
 func checkUserID(id string) error {
 	if !userIDPattern.MatchString(id) || strings.ContainsAny(id, ",/") {
 		return fmt.Errorf("the user id %q is invalid; "+

@@ -13,7 +13,10 @@ const (
 	backoffMax   = 5 * time.Second
 )
 
-// retry repeats an attempt by the rule of "Errors" in docs/reference/errors.md.
+// retry repeats an attempt on the nodes in turn, by the rule in docs/reference/errors.md. An
+// attempt is repeated if the connection has failed, or if the node's error names a delay. The wait
+// is that delay, or else an exponential backoff with jitter. If the wait would pass the deadline,
+// the call fails at once with the real error.
 func (c *Client) retry(parent context.Context, attempt func(context.Context, node) *Error) error {
 	deadline := time.Now().Add(c.timeout)
 	if own, ok := parent.Deadline(); ok && own.Before(deadline) {
@@ -41,6 +44,7 @@ func (c *Client) retry(parent context.Context, attempt func(context.Context, nod
 		c.current.CompareAndSwap(index, (index+1)%int64(len(c.nodes)))
 		wait := err.RetryDelay
 		if wait == 0 {
+			// attemptsMax keeps the shift from overflowing.
 			backoff := min(backoffFirst<<failures, backoffMax)
 			wait = backoff/2 + rand.N(backoff/2)
 		}

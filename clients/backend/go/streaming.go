@@ -1,3 +1,7 @@
+// Streams a message, as in docs/backend/streaming.md. A bot uses this for text that a language
+// model is still writing. A reader can ask the bot to stop; the cluster reports that only in its
+// response to a piece of the text.
+
 package backend
 
 import (
@@ -23,7 +27,8 @@ const (
 	repeatInterval = 2 * time.Second
 	// The contract's content_bytes_max, without the tag and the length of the text.
 	textBytesMax = 65_532
-	// If the other fields leave less for the text, the node rejects the message.
+	// A lower bound, so that splitting always advances. If the other fields leave less for the
+	// text, the node rejects the message.
 	textBytesMin        = 1_024
 	statusCharactersMax = 64
 )
@@ -58,6 +63,7 @@ func StreamMessage(ctx context.Context, chat v1.ChatClient, request *v1.SendMess
 	go func() { ended <- stream.read(reading, chunks) }()
 	mayStop := func(id string) bool { return stream.MayStop == nil || stream.MayStop(id) }
 
+	// The first piece goes out at once, so that readers see the message before it has text.
 	timer := time.NewTimer(0)
 	for {
 		var stoppedBy []string
@@ -68,6 +74,7 @@ func StreamMessage(ctx context.Context, chat v1.ChatClient, request *v1.SendMess
 		case <-timer.C:
 			stoppedBy, err = w.show(ctx)
 			timer.Reset(pieceInterval)
+		// The channel of chunks has no buffer, so the writer has all chunks by now.
 		case failure := <-ended:
 			err = errors.Join(failure, w.send(ctx, len(w.text)))
 			return Streamed{Sent: w.sent}, err
@@ -117,8 +124,10 @@ type writer struct {
 func (w *writer) add(ctx context.Context, chunk Chunk) error {
 	if chunk != (Chunk{}) {
 		w.text += chunk.Text
+		// The precision of %s cuts by characters. A chunk with only text clears the status.
 		w.status, w.changed = fmt.Sprintf("%.*s", statusCharactersMax, wholeCharacters(chunk.Status)), true
 	}
+	// The text gets the bytes that the content's other fields leave.
 	bytesMax := max(textBytesMax-proto.Size(w.request.Content), textBytesMin)
 	for len(w.text) > bytesMax {
 		// End the message after a line in its second half, or else between two characters.
@@ -144,6 +153,7 @@ func (w *writer) show(ctx context.Context) ([]string, error) {
 	}
 
 	text := wholeCharacters(w.text)
+	// The contract counts the offset in UTF-16 code units.
 	request := &v1.SendPartialMessageRequest{ConversationId: w.request.ConversationId, Partial: &v1.PartialMessage{
 		ClientMessageId: w.id,
 		Offset:          uint32(len(utf16.Encode([]rune(text[:w.shownBytes])))),
@@ -153,6 +163,7 @@ func (w *writer) show(ctx context.Context) ([]string, error) {
 	}}
 	w.shownBytes, w.changed = len(text), false
 
+	// A piece must not delay the text for longer than its repetition would.
 	ctx, cancel := context.WithTimeout(ctx, repeatInterval)
 	defer cancel()
 	response, err := w.chat.SendPartialMessage(ctx, request)
@@ -165,6 +176,7 @@ func (w *writer) show(ctx context.Context) ([]string, error) {
 
 // send sends the text up to an end as a message.
 func (w *writer) send(ctx context.Context, end int) error {
+	// A message cannot be empty, so the last resort is an ellipsis.
 	text := cmp.Or(wholeCharacters(w.text[:end]), w.request.Content.GetText(), "…")
 	request := proto.CloneOf(w.request)
 	proto.Merge(request, &v1.SendMessageRequest{ClientMessageId: w.id, Content: &v1.Content{Text: text}})
@@ -172,11 +184,14 @@ func (w *writer) send(ctx context.Context, end int) error {
 	if err != nil {
 		return err
 	}
-	// The next id follows from this one, so a bot that answers again sends no second copy.
+	// The next id is a hash of this one. A bot that crashes and answers again with the same first
+	// id thus repeats all ids, and the cluster stores no second copy.
 	w.id = fmt.Sprintf("%x", sha256.Sum256([]byte(w.id)))
+	// The zero time forces a repetition, which resets shownBytes for the next message.
 	w.sent, w.text, w.repeatAt = append(w.sent, response), w.text[end:], time.Time{}
 	return nil
 }
 
-// A chunk may end within a character.
+// wholeCharacters drops invalid bytes, which protobuf would reject. A chunk may end within a
+// character, and the next chunk then completes it.
 func wholeCharacters(text string) string { return strings.ToValidUTF8(text, "") }

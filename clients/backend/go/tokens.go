@@ -1,3 +1,6 @@
+// User tokens, as in docs/backend/tokens.md. The application backend signs a JWT for a user, and
+// the nodes verify it with the public key or the shared secret.
+
 package backend
 
 import (
@@ -77,6 +80,7 @@ func parseKey(options SignerOptions) (any, error) {
 	return x509.ParsePKCS8PrivateKey(block.Bytes)
 }
 
+// chooseMethod returns nil for a key that is too short, or of an unsupported type or curve.
 func chooseMethod(key any) jwt.SigningMethod {
 	switch key := key.(type) {
 	case []byte:

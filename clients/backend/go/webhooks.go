@@ -1,3 +1,6 @@
+// A node posts two kinds of signed requests: batches of events, and reviews. In a review, the
+// backend accepts, rejects or replaces a message before the cluster stores it.
+
 package backend
 
 import (
@@ -17,7 +20,8 @@ import (
 const (
 	webhookSecretPrefix   = "whsec_"
 	webhookSecretBytesMin = 16
-	// 256 events, each with a content of 64 KiB that JSON makes six times as long, and a reserve.
+	// The largest batch has 256 events, each with a content of 64 KiB. The escapes of JSON can make
+	// that six times as long: 96 MiB. The rest is a reserve.
 	webhookBodyBytesMax = 128 << 20
 )
 
@@ -53,7 +57,8 @@ func NewWebhookVerifier(secrets ...string) (*WebhookVerifier, error) {
 	return &WebhookVerifier{verifiers}, nil
 }
 
-// decodeSecret reads a secret as the nodes do.
+// decodeSecret reads a secret as the nodes do: base64 after whsec_, and otherwise the bytes of the
+// text.
 func decodeSecret(secret string) ([]byte, error) {
 	if encoded, ok := strings.CutPrefix(secret, webhookSecretPrefix); ok {
 		return base64.StdEncoding.DecodeString(encoded)
@@ -79,6 +84,8 @@ func (v *WebhookVerifier) Review(body io.Reader, headers http.Header) (*carillon
 	return &request, nil
 }
 
+// parse decodes the body if any secret verifies it. It ignores unknown fields, which a newer node
+// may send.
 func (v *WebhookVerifier) parse(reader io.Reader, headers http.Header, message proto.Message) error {
 	body, err := io.ReadAll(http.MaxBytesReader(nil, io.NopCloser(reader), webhookBodyBytesMax))
 	if err != nil {

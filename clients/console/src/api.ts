@@ -1,4 +1,8 @@
 // Typed calls to the node that serves the console.
+//
+// Pages read through the hooks here, which cache by method and request, and skip a call that the session's
+// roles do not allow. The calls use the Connect protocol with JSON. A read of users' content has a `reason`,
+// which the audit log records.
 import {
   MutationCache,
   QueryCache,
@@ -29,6 +33,7 @@ export interface Session {
   name: string;
   user_id?: string;
   roles: string[];
+  /** The methods that the roles allow. This only hides controls: the node checks each call. */
   methods: string[];
   cluster_name: string;
   node_id: number;
@@ -61,6 +66,7 @@ declare module "@tanstack/react-query" {
 
 /** Asks the node whether the session has ended. If so, the login replaces all content. */
 export function checkSession() {
+  // Many calls may fail together. They share the check that is already running.
   void queries.invalidateQueries({ queryKey: ["session"] }, { cancelRefetch: false });
 }
 // This also gets the errors of an agent's calls, which the SDK makes.
@@ -107,6 +113,8 @@ export async function errorOf(response: globalThis.Response) {
   const body: { code?: string; message?: string; details?: { debug?: Partial<CallError> }[] } = await response
     .json()
     .catch(() => ({}));
+  // Connect sends each detail as protobuf, and again as JSON in `debug`. An answer that is not JSON, such as
+  // a proxy's, has only its status.
   const { reason = "", metadata = {} } = body.details?.find(detail => detail.debug?.reason)?.debug ?? {};
   const error = new CallError(body.message ?? `The node answered with status ${response.status}.`);
   const requestId = response.headers.get("x-request-id") ?? undefined;
@@ -121,6 +129,7 @@ export async function call<M extends Method>(
 ): Promise<Response<M>> {
   const path = `${method.startsWith("Admin.") ? "carillon.admin.v1" : "carillon.v1"}.${method.replace(".", "/")}`;
   const headers: Record<string, string> = { "connect-timeout-ms": String(timeoutMs) };
+  // A header must be ASCII. `encodeURIComponent` would throw for half of a surrogate pair.
   if (reason) headers["carillon-reason"] = encodeURIComponent(reason.toWellFormed());
   const response = await send(path, { method: "POST", headers, body: JSON.stringify(request) }, timeoutMs);
   if (response.ok) return response.json();
@@ -157,8 +166,10 @@ export function useCall<M extends Method>(method: M, request: Request<M>, option
 export function useGroupName(conversation_id: string) {
   const method = "Backend.InspectConversation";
   return useQuery({
+    // Only the id of a group has no ":". Others look like direct:alice,bob.
     ...useOptions(method, { enabled: /^[^:]+$/.test(conversation_id) }),
     ...readOf(method, { conversation_id, page_size: 1 }),
+    // Its own key keeps this read out of the refreshes of a page and of an action.
     queryKey: ["name", conversation_id],
     staleTime: NAME_MS,
     retryOnMount: false,

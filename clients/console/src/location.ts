@@ -1,4 +1,6 @@
 // Each view has a URL. Its path and its query are in the fragment: #/messages?conversation=team&seq=42.
+//
+// The fragment never reaches the node, which thus serves one page for all views. wouter is the router.
 import { useSyncExternalStore } from "react";
 import { useParams } from "wouter";
 
@@ -19,7 +21,10 @@ export function navigate(href: string, { replace = false } = {}) {
   dispatchEvent(new Event("hashchange"));
 }
 
-/** For wouter, which decodes the path once before `useId` does. */
+/**
+ * The path for wouter, which decodes it once before `useId` does. So each "%" is encoded again: otherwise an
+ * id with a "%" would be decoded twice. The first replacement repairs a stray "%" in a typed URL.
+ */
 export const usePath = (): [string, typeof navigate] => [
   `/${useParts()[0]
     .replace(/%(?![0-9a-f]{2})/gi, "%25")
@@ -34,6 +39,7 @@ export function useId() {
   try {
     return id && decodeURIComponent(id);
   } catch {
+    // A typed URL may have an invalid escape. The id then stays as it is.
     return id;
   }
 }
@@ -48,6 +54,7 @@ export function href(page: string, id?: string | number, query: Query = {}) {
 /** Turns two users, as in "bob, alice" or "direct:bob,alice", into the id of their conversation. */
 export function conversationId(text: string) {
   const pair = /^direct:([^\s,]+), *([^\s,]+)$/.exec(text.includes(":") ? text : `direct:${text}`);
+  // The id has its two users in sorted order. Any other text stays unchanged.
   return pair ? `direct:${pair.slice(1).sort().join(",")}` : text;
 }
 

@@ -1,4 +1,8 @@
 //! The handle of a chat. `carillon_sdk::Chat` documents the calls.
+//!
+//! UniFFI generates the bindings for Kotlin, Swift and Python from this handle, and each SDK wraps
+//! them in its own `Chat`. A chat is one user on one device, with its store and its connection. The
+//! methods only convert arguments, results and errors.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -35,12 +39,16 @@ impl ChatHandle {
             let message = format!("cannot start the thread for the network: {error}");
             HandleError::new(sdk::Error::UNAVAILABLE, message)
         })?;
+        // The library never calls into the app. The SDK awaits `token_requests` and answers each.
+        // Without a token, as in development mode, the source is dropped.
         let (source, requests) = token::source();
         let options = sdk::Options {
             token: options.has_token.then_some(source),
             ..options.try_into()?
         };
         Ok(Self {
+            // The chat starts its network tasks on this runtime. So the other methods work on the
+            // executor of any language.
             chat: runtime.block_on(sdk::Chat::open(options))?,
             token_requests: Arc::new(requests),
         })

@@ -1,4 +1,8 @@
 //! The error of all calls.
+//!
+//! UniFFI generates the bindings for Kotlin, Swift and Python from these types. The SDKs throw
+//! `HandleError`, whereas `ErrorInfo` is also plain data in the state of a view. Errors that this
+//! crate creates are never transient.
 
 use carillon_sdk as sdk;
 

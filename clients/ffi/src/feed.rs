@@ -1,4 +1,8 @@
 //! The handle of a feed. `carillon_sdk::Feed` documents the calls.
+//!
+//! A feed is a live window of the posts of the user and of followed users. UniFFI generates the
+//! bindings for Kotlin, Swift and Python from this handle. The methods only convert arguments and
+//! errors. `close_view` avoids the name `close`, with which the generated Kotlin frees a handle.
 
 use carillon_sdk as sdk;
 

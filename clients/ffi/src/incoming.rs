@@ -1,4 +1,8 @@
 //! The handles of the incoming messages. `carillon_sdk::Incoming` documents the calls.
+//!
+//! A bot reads the messages of other users here, and acknowledges each one with `ack`. A message
+//! without that comes again after a restart. UniFFI generates the bindings for Kotlin, Swift and
+//! Python from these handles.
 
 use std::sync::Arc;
 
@@ -11,6 +15,7 @@ use crate::model::TimelineItem;
 #[derive(uniffi::Object)]
 pub struct IncomingHandle {
     incoming: Mutex<sdk::Incoming>,
+    // Outside of the mutex, which a waiting `next_message` holds.
     is_stopped: watch::Sender<bool>,
 }
 
@@ -29,8 +34,10 @@ impl IncomingHandle {
     pub async fn next_message(&self) -> Result<Option<Arc<IncomingMessageHandle>>> {
         let mut incoming = self.incoming.lock().await;
         let mut is_stopped = self.is_stopped.subscribe();
+        // The block drops the guard that `wait_for` returns, which is not `Send`.
         let stopped = async { is_stopped.wait_for(|is_stopped| *is_stopped).await.is_ok() };
         tokio::select! {
+            // A stop wins over a message that is ready, so no message is taken after it.
             biased;
             _ = stopped => Ok(None),
             next = incoming.next() => Ok(next?.map(|next| Arc::new(IncomingMessageHandle(next)))),

@@ -1,4 +1,8 @@
 //! The plain data that calls take.
+//!
+//! UniFFI generates the bindings for Kotlin, Swift and Python from these records, and copies their
+//! doc comments. The interface has only signed integers, because Java has no unsigned ones. So the
+//! conversions to the SDK's types reject negative numbers.
 
 use carillon_sdk::{self as sdk, json, proto};
 
@@ -10,6 +14,7 @@ pub struct ChatOptions {
     pub endpoints: Vec<String>,
     pub user: String,
     pub directory: String,
+    // Whether the app answers requests for tokens. `ChatHandle::new` then adds the source.
     pub has_token: bool,
     pub ca_pem: Option<String>,
     pub platform: String,
@@ -105,6 +110,7 @@ impl TryFrom<ChatOptions> for sdk::Options {
     type Error = HandleError;
 
     fn try_from(options: ChatOptions) -> Result<Self> {
+        // A limit that is `None` keeps its default. The SDK rejects 0 when the chat opens.
         let mut limits = sdk::Limits::default();
         macro_rules! replace_defaults {
             ($($name:ident),*) => {$(

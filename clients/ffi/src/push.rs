@@ -1,4 +1,12 @@
 //! Push targets and notifications.
+//!
+//! An app registers a push target, and the cluster encrypts its notifications with a key of the
+//! device. `decrypt_payload` needs only the chat's directory, so it works while the app has no open
+//! chat.
+//!
+//! UniFFI generates the bindings for Kotlin, Swift and Python from this file. `uniffi::remote`
+//! exports a type of the SDK, and must repeat its definition exactly. `twin!` maps variants to
+//! those of the same name.
 
 use carillon_proto::twin;
 use carillon_sdk::proto::notification::Kind;

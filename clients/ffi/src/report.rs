@@ -1,4 +1,8 @@
 //! The plain data of a report.
+//!
+//! A user reports abuse to the cluster's moderators. UniFFI generates the bindings for Kotlin,
+//! Swift and Python from these records. `seq` is the position of a message in its conversation.
+//! `twin!` maps variants to those of the same name.
 
 use std::collections::BTreeMap;
 
@@ -55,6 +59,7 @@ impl TryFrom<NewReport> for sdk::NewReport {
     type Error = HandleError;
 
     fn try_from(report: NewReport) -> Result<Self> {
+        // A message that is listed twice counts once, with its last text.
         let mut messages = BTreeMap::new();
         for message in report.messages {
             messages.insert(unsigned::<u64>("seq", message.seq)?, message.text);

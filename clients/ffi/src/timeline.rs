@@ -1,4 +1,10 @@
 //! The handle of a timeline. `carillon_sdk::Timeline` documents the calls.
+//!
+//! A timeline is the live view of one conversation. UniFFI generates the bindings for Kotlin, Swift
+//! and Python from this handle. The methods only convert arguments and errors.
+//!
+//! `seq` is the position of a sent message, and `item_id` also names an unsent one. Sends return
+//! that id. `close_view` avoids the name `close`, with which the generated Kotlin frees a handle.
 
 use carillon_sdk as sdk;
 use tokio::sync::Mutex;

@@ -1,4 +1,8 @@
 //! How the chat asks the app for a token.
+//!
+//! The library does not call into the app. Instead a task of the Kotlin, Swift or Python SDK loops
+//! over `next_request`, runs the app's callback, and answers with `succeed` or `fail`. A request
+//! that is dropped without an answer counts as failed.
 
 use std::sync::Arc;
 

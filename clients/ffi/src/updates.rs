@@ -2,6 +2,9 @@
 //!
 //! `take` does not wait. So an SDK can show the effect of a call before that call returns, and a
 //! cancelled wait cannot lose a batch.
+//!
+//! A view is a list that the Rust SDK keeps current, such as a timeline. The SDKs for Kotlin, Swift
+//! and Python keep a copy, and apply each batch of diffs to it.
 
 use carillon_sdk::{self as sdk, proto};
 use futures_util::FutureExt;
@@ -44,6 +47,7 @@ macro_rules! updates {
         impl $updates {
             /// Returns the changes since the last call, if there are any.
             pub fn take(&self) -> Option<$update> {
+                // Polls once. `??` returns if no batch is ready, or if the view is closed.
                 let update = self.0.lock().next().now_or_never()??;
                 let diffs = update.diffs.into_iter().map(|diff| match diff {
                     sdk::Diff::Reset { values } => $diff::Reset {
@@ -67,6 +71,7 @@ macro_rules! updates {
 
             /// Waits for a change after the last `take`. Returns false once the view is closed.
             pub async fn changed(&self) -> bool {
+                // Two statements, so that the lock is free during the wait and `take` can run.
                 let changed = self.0.lock().changed();
                 changed.await
             }

@@ -1,4 +1,8 @@
 //! The calls of `carillon.admin.v1`. Any node answers for the whole cluster.
+//!
+//! The CLI and the Kubernetes operator use this client. `Caller` retries each call on the endpoints
+//! in turn. The admin API takes no idempotency keys, so a call whose response is lost may run
+//! twice.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -16,6 +20,7 @@ use crate::error::ClientError;
 
 /// Time limit for all attempts of one call together.
 const CALL_TIMEOUT: Duration = Duration::from_secs(6);
+/// Shorter than [`CALL_TIMEOUT`], so that a node that hangs leaves time for another one.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Monitors and administers a cluster. Cheap to clone.

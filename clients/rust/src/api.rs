@@ -1,4 +1,9 @@
 //! The unary calls of `carillon.v1`, as one user.
+//!
+//! `seq` is the position of a message in its conversation. A user's inbox numbers everything new
+//! for that user, and a cursor is the last entry that a reader has processed. The history
+//! generation is a text that changes when the cluster may have lost data, as in a restore.
+//! Positions of an earlier generation may then name other entries.
 
 mod conversations;
 
@@ -104,7 +109,8 @@ impl Api {
             client_message_id: id.as_str().to_owned(),
             content: Some(content),
             expiry: None,
-            // All attempts of a call are within seconds.
+            // 0 means unknown. The cluster needs this time only to reject a retry that is too old
+            // to recognise, and all attempts of a call are within seconds.
             first_attempt_ms: 0,
         };
         let answer = self.call(request).await?;
@@ -235,6 +241,8 @@ impl Api {
         cursor: u64,
     ) -> impl Stream<Item = Result<v1::InboxEntry, ClientError>> + Send + 'static {
         let api = self.clone();
+        // The state is the generation and the cursor, and `None` ends the stream. The generation is
+        // empty until a page names it.
         let start = Some((String::new(), cursor));
         let pages = futures_util::stream::unfold(start, move |position| {
             let api = api.clone();
@@ -253,6 +261,8 @@ impl Api {
                         }
                         Some((Ok(page.entries), Some((generation, page.inbox_cursor))))
                     }
+                    // The call has already retried with backoff until its deadline, so the next one
+                    // needs no pause.
                     Err(error) if error.is_transient() => {
                         Some((Ok(Vec::new()), Some((generation, cursor))))
                     }

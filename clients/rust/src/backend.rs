@@ -1,4 +1,8 @@
 //! The calls of `carillon.v1.Backend` and `carillon.v1.Moderation`, for application backends.
+//!
+//! An application backend is the program of the product that embeds the chat. It authenticates with
+//! an API key, whose scopes decide which calls it may make. `Caller` retries each call on the
+//! endpoints in turn.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +20,7 @@ use crate::ids::ConversationId;
 
 /// Time limit for all attempts of one call together.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Half of [`CALL_TIMEOUT`], so that a node that hangs leaves time for another one.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The API for application backends: manages users, imports and searches messages, sends
@@ -41,6 +46,7 @@ impl BackendClient {
     /// Makes any call with its request, such as a [`v1::SignOutUserRequest`]. Calls of
     /// `carillon.v1.Moderation`, such as a [`v1::ListReportsRequest`], need the scope `moderation`.
     pub async fn call<R: BackendRequest>(&self, request: R) -> Result<R::Response, ClientError> {
+        // `Chat` takes some of the same requests, so `R::PATH` may name its method instead.
         decode::<R>(
             self.caller
                 .unary(R::BACKEND_PATH, request.encoded())
@@ -76,6 +82,7 @@ impl BackendClient {
         duration: Option<Duration>,
         reason: &str,
     ) -> Result<v1::User, ClientError> {
+        // 0 means a ban without an end, so even the shortest duration must become 1.
         let seconds = duration.map_or(0, |duration| {
             let seconds = duration.as_secs() + u64::from(duration.subsec_nanos() > 0);
             u32::try_from(seconds.max(1)).unwrap_or(u32::MAX)

@@ -5,6 +5,13 @@
 //!
 //! The time limits do not end a response that is still arriving. Otherwise a large page would never
 //! arrive over a slow network. For the same reason a large request extends each attempt.
+//!
+//! A `seq` is the position of a message in its conversation. The history generation is a text that
+//! changes when the cluster may have lost data, as in a restore. An old `seq` may then name another
+//! message, so a request with a `seq` also sends its generation.
+//!
+//! An idempotency key begins with the cluster's time, and expires if that is more than 10 minutes
+//! off.
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -164,6 +171,7 @@ impl Caller {
         let what = path.rsplit('/').next().unwrap_or(path);
         let extra = extra_time(path, &request);
         let mut payload = self.payload(path, request);
+        // An empty key gets its value in the first attempt that reaches a node.
         let key = takes_key(path).then(|| self.key.clone().unwrap_or_default());
 
         let attempt_timeout = self.attempt_timeout + extra;
@@ -176,6 +184,7 @@ impl Caller {
         let mut may_renew_key = true;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
+            // When this attempt would end without the extra time for its upload.
             let due_at = Instant::now() + left.min(attempt_timeout);
             let upload_time = self.endpoints.uplink().add(payload.request.len());
             let this_try = left.min(attempt_timeout) + upload_time;
@@ -191,7 +200,8 @@ impl Caller {
                 rpc(transport, path, attempt).await
             });
             let answer = Self::receive(response, this_try, attempt_timeout, &progress).await;
-            // The upload does not use up the time of later attempts.
+            // The upload does not use up the time of later attempts: the deadline moves by as much
+            // of the extra time as this attempt has used.
             deadline += due_at.elapsed().min(upload_time);
 
             let (failure, requested_wait) = match answer {
@@ -206,23 +216,27 @@ impl Caller {
                 Some(Err(status)) => {
                     let error = ClientError::from_status(&status);
                     let Some(delay) = retry_delay(&status) else {
+                        // The text is still worth sending, although its reference is stale.
                         if error.reason() == Some(Reason::HistoryChanged.name())
                             && payload.remove_reply()
                         {
                             continue;
                         }
-                        // Only a key that no earlier attempt has used is safe to replace.
+                        // Only a key that no earlier attempt has used is safe to replace: with an
+                        // older one, the change may have taken effect already.
                         let has_expired = self.discard_key(key.as_ref(), &status, &error);
                         if has_expired && is_key_new && std::mem::take(&mut may_renew_key) {
                             continue;
                         }
                         return Err(error);
                     };
-                    // After a switchover, the same address leads to the promoted cluster.
+                    // A standby is a read-only cluster. After a switchover, a new connection to the
+                    // same address leads to the cluster that accepts writes.
                     if error.reason() == Some(Reason::Standby.name()) {
                         self.endpoints.renew(index);
                     }
                     // The server or the channel may have reached the time limit of this attempt.
+                    // That counts as a timeout, for which `failure` is `None`.
                     let failure = (!is_out_of_time(&status)).then(|| describe(&status));
                     (failure, delay)
                 }
@@ -247,6 +261,7 @@ impl Caller {
                 return Err(self.deadline_error(what, index, failure, deadline - began_at));
             }
             sleep(pause).await;
+            // `Endpoints` takes each index modulo its length.
             index += 1;
         }
     }
@@ -286,7 +301,9 @@ impl Caller {
         status: &Status,
         error: &ClientError,
     ) -> bool {
-        // The cluster answers this key with the same error from now on.
+        // The cluster answers this key with the same error from now on, so the next call needs
+        // another. After a rejected token the key stays: the application only renews the token, and
+        // an earlier attempt may have taken effect.
         if let Some(key) = key.filter(|_| status.code() != Code::Unauthenticated) {
             key.0.lock().take();
         }
@@ -374,6 +391,7 @@ impl Caller {
             if let Ok(answer) = timeout_at(limit, &mut response).await {
                 return Some(answer);
             }
+            // `last_at` is `None` until the first part of the response arrives.
             limit = limit_max.min(progress.last_at()? + attempt_timeout);
             if limit <= Instant::now() {
                 return None;

@@ -1,4 +1,11 @@
 //! The client handle for applications, and its builder.
+//!
+//! A task, the session, owns the stream to a node and reconnects it. [`Client`] only passes
+//! commands to that task, and awaits the answers. Unary calls bypass it.
+//!
+//! A user's inbox numbers everything new for that user, and a cursor is the last entry that a
+//! reader has processed. The history generation is a text that changes when the cluster may have
+//! lost data, as in a restore. Message positions (`seq`) may then name other messages.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -89,7 +96,7 @@ impl ClientBuilder {
     }
 
     /// Sets the name and version of the application, such as `acme-chat/2.1`. Lists of devices show
-    /// it, and a canary can select it. Default: empty.
+    /// it. A canary, the first node with a change, can select its clients by it. Default: empty.
     #[must_use]
     pub fn app(mut self, app: impl Into<String>) -> Self {
         self.app = app.into();
@@ -194,6 +201,7 @@ impl ClientBuilder {
             limit: self.connect_timeout,
         };
         let connection = first.run().await?;
+        // Without a stored cursor, the device continues at the one that the cluster has for it.
         let position = start.stored.unwrap_or(connection.welcome.inbox_cursor);
         Ok(self.spawn(start, Some(connection), position))
     }
@@ -224,6 +232,7 @@ impl ClientBuilder {
             zone: self.zone.clone(),
         });
 
+        // `spawn` still needs the builder, so a placeholder takes the place of the store.
         let store = std::mem::replace(&mut self.cursor, Box::new(MemoryCursor::default()));
         let (cursor, stored) = Cursor::load(store).map_err(|error| ClientError::CursorStore {
             what: "load",
@@ -237,6 +246,7 @@ impl ClientBuilder {
         })
     }
 
+    /// Starts the session. Its events begin after the inbox entry `position`.
     fn spawn(self, start: Start, connection: Option<Connection>, position: u64) -> Client {
         let (identity, cursor) = (start.identity, start.cursor);
         let endpoints = start.caller.endpoints().clone();
@@ -332,6 +342,8 @@ impl FirstConnect<'_> {
         let deadline = Instant::now() + self.limit;
         let mut attempts = Attempts::default();
         let mut index = self.endpoints.preferred();
+        // No node has sent an earlier stream of this client away.
+        let is_handover = false;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let opened = open(
@@ -340,7 +352,7 @@ impl FirstConnect<'_> {
                 self.identity.clone(),
                 self.stored,
                 self.generation.clone(),
-                false,
+                is_handover,
                 self.open_timeout.min(left),
             )
             .await;
@@ -365,13 +377,16 @@ impl FirstConnect<'_> {
     }
 }
 
+/// What the clones of a [`Client`] share. Dropping it closes `commands`, which ends the session.
 struct Shared {
     api: Api,
     identity: Arc<Identity>,
     commands: mpsc::Sender<Command>,
+    /// One for each send that may be unacknowledged.
     permits: Arc<Semaphore>,
     send_timeout: Duration,
     attempt_timeout: Duration,
+    /// Why the session has ended, once it has.
     ended: Arc<OnceLock<ClientError>>,
     cursor: Arc<Cursor>,
     events: Mutex<Option<Events>>,
@@ -436,6 +451,8 @@ impl Client {
     /// Returns the events of this session. Only the first call returns them; later calls return
     /// `None`.
     pub fn events(&self) -> Option<Events> {
+        // From now on, the application's positions belong to the generation of the events that it
+        // has processed.
         self.0.cursor.add_reader();
         self.0.events.lock().take()
     }
@@ -516,6 +533,8 @@ impl Client {
         expiry: Option<v1::Expiry>,
         first_attempt_ms: i64,
     ) -> Result<PendingSend, ClientError> {
+        // Read before the wait: a `reply_to_seq` in the content belongs to the generation that the
+        // application knows now.
         let generation = self.0.cursor.seen_generation();
         let deadline = Instant::now() + self.0.send_timeout;
         let permit = timeout_at(deadline, self.0.permits.clone().acquire_owned())
@@ -566,7 +585,8 @@ impl Client {
         {
             return Ok(response);
         }
-        // The call would name the new generation with the old position.
+        // The frame has failed, so a call follows. But if the generation has changed meanwhile, the
+        // call would name the new generation with the old position.
         if is_other_generation(&generation, &self.0.cursor.seen_generation()) {
             return Err(ClientError::HistoryChanged);
         }
@@ -649,6 +669,7 @@ impl Client {
         let _ = self.0.commands.send(Command::WatchFeed(is_watched)).await;
     }
 
+    /// Expands `@bob` to the id of the direct conversation, as answers and events have it.
     fn full_id(&self, conversation: &str) -> String {
         ConversationId::named(self.user(), conversation).into()
     }

@@ -4,6 +4,10 @@
 //! expected answer does not arrive, it sends a heartbeat as a probe after `PROBE_AFTER`. It
 //! considers the connection lost after `LOST_AFTER`, unless a slow response is arriving or a large
 //! request may still be leaving.
+//!
+//! The session, which reconnects, owns one connection at a time. It calls `record_activity` after
+//! each frame, and `keep_alive` at the time of `next_wake`. The history generation is a text that
+//! changes when the cluster may have lost data, as in a restore.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,14 +68,20 @@ pub(crate) struct Connection {
     pub(crate) opened_at: Instant,
     outbound: mpsc::Sender<v1::ClientFrame>,
     inbound: Streaming<v1::ServerFrame>,
+    /// When the last frame was queued. Any frame postpones the next heartbeat.
     sent_at: Instant,
     /// The time since which an answer is expected, or `None`.
     awaiting_since: Option<Instant>,
+    /// When a part of a slow unary response last arrived from this endpoint.
     slow_responses: Progress,
+    /// Estimates how long large requests may still be leaving this device.
     uplink: Uplink,
+    /// Whether a probe was sent since the last frame arrived.
     probed: bool,
+    /// The number of the last heartbeat.
     nonce: u64,
-    /// Whether the node counts this device as active.
+    /// Whether the node counts this device as active, and so sends it no notifications. Each new
+    /// stream starts as active.
     is_active: bool,
 }
 
@@ -97,6 +107,7 @@ pub(crate) async fn open(
         history_generation,
         zone: identity.zone.clone(),
         handover,
+        // Lets the node send this stream to another one, for example for balance.
         pinned: false,
     };
 
@@ -220,7 +231,7 @@ impl Connection {
     /// Queues a frame with this request id, which the response will have. Returns false if the queue
     /// is full or the stream has ended.
     pub(crate) fn request(&mut self, request_id: u64, frame: ClientFrame) -> bool {
-        let answered = matches!(
+        let expects_answer = matches!(
             frame,
             ClientFrame::Send(_)
                 | ClientFrame::MarkRead(_)
@@ -233,7 +244,7 @@ impl Connection {
             return false;
         }
         self.sent_at = Instant::now();
-        if answered {
+        if expects_answer {
             self.awaiting_since.get_or_insert(self.sent_at);
         }
         true
@@ -253,7 +264,8 @@ impl Connection {
     /// Does what is due at `now`: sends a heartbeat or a probe, or reports the connection as lost.
     pub(crate) fn keep_alive(&mut self, now: Instant) -> Result<(), ClientError> {
         if self.awaiting_since.is_some() {
-            // The answer may be queued behind a response on the same TCP connection.
+            // The answer may be queued behind a response on the same TCP connection. So the wait
+            // restarts with each part of that response.
             self.awaiting_since = self.awaiting_since.max(self.slow_responses.last_at());
         }
         if self
@@ -291,6 +303,7 @@ impl Connection {
         }
     }
 
+    /// Returns when the wait for an answer fails. The time of a large upload does not count.
     fn lost_at(&self, awaiting_since: Instant) -> Instant {
         awaiting_since + LOST_AFTER + self.uplink.delay(awaiting_since)
     }
@@ -300,7 +313,8 @@ impl Connection {
         self.welcome.features.iter().any(|feature| feature == name)
     }
 
-    /// Returns the server's limit for sends in flight.
+    /// Returns the server's limit for sends in flight. If that is absent, or more than the queue of
+    /// frames is sized for, this library's limit applies.
     pub(crate) fn sends_in_flight_max(&self) -> usize {
         let allowed = self.welcome.limits.map_or(0, |l| l.sends_in_flight_max);
         match usize::try_from(allowed) {
@@ -340,6 +354,7 @@ impl Connection {
         }
     }
 
+    /// An error that allows a retry counts as a lost connection, so that the session reconnects.
     fn status_error(&self, status: &Status) -> ClientError {
         match retry_delay(status) {
             None => ClientError::from_status(status),
@@ -367,6 +382,7 @@ fn client_frame(request_id: u64, frame: ClientFrame) -> v1::ClientFrame {
     }
 }
 
+/// An error that allows a retry keeps the node's rejection, which may say how long to wait.
 fn open_failure(endpoint: &str, status: &Status) -> OpenFailure {
     match retry_delay(status) {
         None => ClientError::from_status(status).into(),

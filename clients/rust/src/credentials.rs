@@ -1,6 +1,9 @@
 //! The credentials of a client, and the CAs that it trusts.
 //!
 //! An application can provide a new token for each connection and call.
+//!
+//! A token or an API key never crosses a network unencrypted. Without TLS, it needs
+//! [`Credentials::loopback`], and `Endpoints` then rejects all other addresses.
 
 use std::fmt;
 use std::sync::Arc;
@@ -92,6 +95,7 @@ impl Credentials {
     #[must_use]
     pub fn reason(mut self, reason: &str) -> Self {
         let reason = &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)];
+        // The encoded reason is ASCII, so the conversion does not fail.
         let value = MetadataValue::<Ascii>::try_from(encode_reason(reason)).ok();
         self.reason = value.filter(|value| !value.is_empty());
         self
@@ -111,6 +115,7 @@ impl Credentials {
     /// encrypted.
     pub(crate) fn tls(&self) -> Result<Option<ClientTlsConfig>, ClientError> {
         let config = match &self.trust {
+            // A client certificate works only within TLS, also on a loopback address.
             Trust::Loopback if self.own.is_none() => return Ok(None),
             Trust::Unencrypted if self.own.is_none() && self.token.is_none() => return Ok(None),
             Trust::Unencrypted | Trust::Loopback => {
@@ -140,6 +145,7 @@ impl Credentials {
         let value = MetadataValue::try_from(format!("Bearer {}", source().trim()));
         let mut value = value
             .map_err(|_| ClientError::Config("the token has invalid characters".to_owned()))?;
+        // Keeps the token out of debug output.
         value.set_sensitive(true);
         Ok(Some(value))
     }

@@ -4,7 +4,9 @@
 //! advances when the application requests the next event. So if a crash interrupts the processing
 //! of a message, the message is delivered again after the restart.
 //!
-//! A cursor belongs to one history generation of the cluster, so the stores keep both.
+//! The inbox numbers everything new for a user. The history generation is a text that changes when
+//! the cluster may have lost data, as in a restore. The cluster may then use the same numbers
+//! again. So a cursor belongs to one generation, and the stores keep both.
 
 use std::fs;
 use std::io::{self, Write};
@@ -165,6 +167,7 @@ pub(crate) struct Cursor {
 struct Position {
     /// The history generation of `processed`; empty if it is not known.
     generation: String,
+    /// False while the store still has an earlier generation, or none.
     is_generation_saved: bool,
     processed: u64,
     /// The history generation of the last stream; empty before the first.
@@ -258,6 +261,8 @@ impl Cursor {
         }
         let processed = position.processed.max(cursor);
         position.processed = processed;
+        // A new generation is saved together with the cursor, also if the cursor has not moved.
+        // After a failure, the next call saves it again.
         let unsaved = (!position.is_generation_saved).then(|| position.generation.clone());
         // The session must not wait for the application's store.
         drop(position);

@@ -1,5 +1,9 @@
 //! Finds out why an endpoint does not respond. The error of a call cannot tell: a wrong scheme and
 //! a wrong port both end as a closed connection.
+//!
+//! `Api::diagnose` runs this after a call has failed. It sends the start of HTTP/2 without TLS, and
+//! the first four bytes of the answer show what the port speaks. A node has a client port for gRPC,
+//! and a web port for browsers, which users confuse.
 
 use std::future::poll_fn;
 use std::io::ErrorKind;
@@ -68,10 +72,12 @@ pub(crate) async fn diagnose(endpoints: Vec<(String, Endpoint)>) -> Option<Strin
     let mut checks = Vec::new();
     for (name, endpoint) in endpoints {
         checks.push(async move {
+            // A check that times out proves nothing, so that endpoint may work.
             let cause = timeout(CHECK_TIMEOUT, cause(endpoint)).await.ok()??;
             Some(format!("cannot connect to {name}: {cause}"))
         });
     }
+    // One endpoint without a cause makes the whole result `None`.
     let causes: Option<Vec<String>> = join_all(checks).await.into_iter().collect();
     let mut causes = causes?;
     causes.truncate(CAUSES_MAX);
@@ -101,14 +107,16 @@ async fn cause(endpoint: Endpoint) -> Option<String> {
         Err(error) => return Some(format!("{error}; check the network")),
     };
     match (response, uses_tls) {
-        // A SETTINGS frame.
+        // A SETTINGS frame: three bytes of length, and the type 4. So the port speaks HTTP/2
+        // without TLS.
         ([0, _, _, 4], true) => Some(NO_TLS.to_owned()),
         ([0, _, _, 4], false) => wrong_port(endpoint.connect().await.ok()?).await,
+        // The port may use TLS. A real handshake finds the faults of its certificate.
         (_, true) => match endpoint.connect().await {
             Ok(channel) => wrong_port(channel).await,
             Err(error) => Some(with_causes(error.to_string(), &error)),
         },
-        // An alert of TLS.
+        // A record of TLS with the type alert (0x15) and the major version 3.
         ([0x15, 3, ..], false) => {
             Some("this port uses TLS; write the endpoint with https://".to_owned())
         }
@@ -124,6 +132,7 @@ async fn cause(endpoint: Endpoint) -> Option<String> {
 
 /// Detects a web port, which speaks HTTP/2 but no gRPC, and returns its advice.
 async fn wrong_port(mut channel: Channel) -> Option<String> {
+    // Any call of gRPC will do: a web port rejects it with a fixed text.
     let request = http::Request::post("/grpc.health.v1.Health/Check")
         .header("content-type", "application/grpc")
         .body(Body::empty())

@@ -2,6 +2,9 @@
 //!
 //! [`Endpoints`] has one channel for each endpoint, which connects when it is first used.
 //! The configured endpoints always stay. After them comes at most one that a node has named.
+//!
+//! A node names another one when it sends a stream away, for example for balance. That is the
+//! learned endpoint. It can vanish at any time, so all indexes count modulo the present length.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -37,6 +40,7 @@ pub(crate) struct Endpoints {
     configured: usize,
     /// The endpoint that last responded.
     preferred: AtomicUsize,
+    /// Estimates how long large requests may still be leaving this device.
     uplink: Uplink,
     /// The last answer of `GetServerInfo`, for idempotency keys.
     pub(crate) key_source: Mutex<Option<KeySource>>,
@@ -48,6 +52,7 @@ struct Entry {
     name: String,
     endpoint: Endpoint,
     channel: Channel,
+    /// When a part of a slow response last arrived. The stream's answers may wait behind it.
     slow_responses: Progress,
 }
 
@@ -212,7 +217,7 @@ fn entry(
     }
 
     let uri = endpoint.uri();
-    // A scheme implies its port.
+    // A scheme that the user has written implies its port. One that was added above does not.
     let has_port = uri.port_u16().is_some() || name.contains("://");
     if uri.host().is_none_or(str::is_empty) || !has_port {
         return Err(ClientError::Config(format!(

@@ -3,6 +3,10 @@
 //! An error from the server says whether and when to retry, so unknown reasons need no rules here.
 //! [`Reason`] has the known ones. If a reason has no variant of its own, the gRPC code determines
 //! the variant.
+//!
+//! A status without details comes from the connection. A status of a node has an `ErrorInfo` with
+//! the reason, and also a `RetryInfo` if a retry can succeed. Delays are capped at the longest
+//! backoff, so that a server cannot stall a client.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -250,6 +254,7 @@ pub(crate) fn retry_delay(status: &Status) -> Option<Duration> {
 }
 
 pub(crate) fn api_error_of(status: &Status) -> ApiError {
+    // Only Carillon's own reasons count, and not those of a proxy with another domain.
     let info = status
         .get_details_error_info()
         .filter(|info| info.domain == ERROR_DOMAIN);

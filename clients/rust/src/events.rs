@@ -1,4 +1,12 @@
 //! The events of a session, as a bounded stream.
+//!
+//! A user's inbox numbers everything new by `inbox_seq`, and the cursor is the last entry that the
+//! application has processed. An event counts as processed only when the application asks for the
+//! next one, so a crash repeats it instead of losing it.
+//!
+//! A conversation's timeline numbers its messages by `seq`. Large groups and rooms bypass the
+//! inbox, and have their own events. Unlisted entries are system messages that pages leave out,
+//! such as that about an edit.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -157,9 +165,11 @@ impl Events {
 
     /// Confirms that the last event was processed, without requesting another one.
     pub fn commit(&mut self) {
+        // First, because it resets the cursor to 0, and `advance` never moves backward.
         if let Some(generation) = self.new_generation.take() {
             self.cursor.restart(generation);
         }
+        // A failed save only repeats events after a restart, and the next save makes up for it.
         if let Some(seq) = self.delivered.take()
             && let Err(error) = self.cursor.advance(seq)
         {
@@ -188,7 +198,8 @@ impl Events {
                 self.new_generation = Some(history_generation.clone());
                 Some(*inbox_cursor)
             }
-            // The cursor stays, but its first generation may have to be saved.
+            // The cursor stays, because 0 never advances it. But `advance` also saves the first
+            // generation that the session has learned.
             Some(Event::Connected { .. }) => Some(0),
             _ => None,
         };

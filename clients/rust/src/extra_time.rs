@@ -1,4 +1,7 @@
 //! The methods that take longer than the usual time limits.
+//!
+//! `Caller` allows a few seconds for an attempt, and then tries the next node. Without more time,
+//! it would cancel a slow method on each node in turn. `path` is the method's gRPC path.
 
 use std::time::Duration;
 
@@ -10,15 +13,18 @@ use prost::Message as _;
 /// Returns the time by which a request extends the limits of its call and of each attempt.
 pub(crate) fn extra_time(path: &str, request: &Bytes) -> Duration {
     let seconds = match path {
+        // A long poll: the node waits `wait_ms` for new entries. It rejects a malformed request at
+        // once, so that needs no extra time.
         v1::SyncRequest::PATH => {
             let sync = v1::SyncRequest::decode(request.clone()).unwrap_or_default();
             return Duration::from_millis(sync.wait_ms.into());
         }
-        // A node waits up to 12 s for a provider.
+        // A node waits up to 12 s for a push provider. With the 5 s of an attempt, 10 s cover that.
         v1::TestPushTargetsRequest::PATH => 10,
         // A leadership transfer waits for the new leader, and the audit log asks all shards.
         admin::TransferLeaderRequest::PATH | admin::ListAuditRecordsRequest::PATH => 10,
-        // A forced cancellation first waits for the claim.
+        // A forced cancellation first waits for the claim: the file in the object store that
+        // decides whether this cluster or its standby continues.
         admin::CancelDemotionRequest::PATH => 25,
         // These ask all nodes, and call the placement solver.
         admin::UpdateClusterSettingsRequest::PATH

@@ -4,6 +4,10 @@
 //!
 //! The session's task owns the state. Invariant: for each group, all entries through `delivered`
 //! were delivered, are ready, were left out of a page, or precede a `TimelineHead`.
+//!
+//! A `TimelineHead` is a frame with the last `seq` (position) of a group. This module has no I/O:
+//! the session feeds it with `head` and `add`, fetches each `missing` gap, and passes the page to
+//! `read`.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -72,7 +76,7 @@ impl Groups {
     pub(crate) fn add(&mut self, message: v1::Message) {
         let id = ConversationId::from(&message.conversation_id);
         if id.is_broadcast() {
-            // There is no `TimelineHead` before the first message of a broadcast.
+            // A broadcast, which goes to all users, has no `TimelineHead` before its first message.
             let before = message.seq.saturating_sub(1);
             self.groups.entry(id.into()).or_insert(Group {
                 delivered: before,
@@ -103,17 +107,19 @@ impl Groups {
 
     /// Returns missing entries to read, if there is capacity for them.
     pub(crate) fn missing(&self) -> Option<Gap> {
-        let room = READY_MAX
+        let capacity = READY_MAX
             .checked_sub(self.ready.len())
-            .filter(|room| *room > 0)?;
+            .filter(|capacity| *capacity > 0)?;
         let groups = self.groups.iter();
         let behind = groups.filter(|(_, group)| group.delivered < group.last_seq);
+        // `false` sorts first, so this takes the first group after `failed`, or else the first of
+        // all. A group that keeps failing thus blocks no other.
         let (id, group) = behind.min_by_key(|(id, _)| **id <= self.failed)?;
         Some(Gap {
             group: id.clone(),
             after: group.delivered,
             through: group.last_seq,
-            limit: u32::try_from(room).unwrap_or(u32::MAX),
+            limit: u32::try_from(capacity).unwrap_or(u32::MAX),
         })
     }
 
@@ -136,11 +142,13 @@ impl Groups {
                         self.ready.push_back(Event::TimelineMessage(message));
                     }
                 }
+                // The page is complete through `covered_to`, so its holes are no gaps.
                 group.delivered = group.delivered.max(page.covered_to);
                 if page.next_page_token.is_empty() {
                     // The user may not see the entries that the last page does not cover.
                     group.delivered = group.delivered.max(gap.through);
                 }
+                // A page without progress counts as a failure, so that the next read waits.
                 group.delivered > gap.after
             }
             // The user is no longer a member. An inbox entry reports this.
@@ -148,7 +156,9 @@ impl Groups {
                 self.groups.remove(id);
                 true
             }
-            // No retry helps. The application gets this error when it lists the earlier messages.
+            // The object store has lost these old messages, so no retry helps. A new `TimelineHead`
+            // tells the application of the jump. It gets this error when it lists the earlier
+            // messages.
             Err(error) if error.reason() == Some(Reason::SegmentLost.name()) => {
                 tracing::warn!(%error, conversation = id, "skipped lost messages of a group");
                 group.delivered = group.delivered.max(gap.through);

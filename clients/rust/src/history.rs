@@ -1,5 +1,12 @@
 //! Which requests name a `seq`. After a change of the history generation, that `seq` may name
 //! another message.
+//!
+//! A `seq` is the position of a message in its conversation. The history generation is a text that
+//! changes when the cluster may have lost data, as in a restore.
+//!
+//! `Caller` sends the generation with these requests, and the cluster rejects a stale one. A change
+//! then fails, because it could hit the wrong message. A reply is sent again without its reference,
+//! so that the user's text is not lost.
 
 use bytes::Bytes;
 use carillon_proto::client::Rpc;

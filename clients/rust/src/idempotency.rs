@@ -1,5 +1,9 @@
 //! Idempotency keys, with which a change takes effect once although its call is retried.
 //! `docs/sdks/protocol/idempotency.md` describes them.
+//!
+//! All attempts of a change have the same key, which is a time and a random text. The cluster
+//! rejects a key whose time is more than 10 minutes from its own. The device's clock may be wrong,
+//! so the time comes from `GetServerInfo`, plus the time since that answer.
 
 use std::sync::Arc;
 
@@ -20,7 +24,8 @@ const SERVER_INFO_KEPT_MS: u64 = 60_000;
 #[derive(Debug, Clone, Default)]
 pub struct IdempotencyKey(pub(crate) Arc<Mutex<Option<MetadataValue<Ascii>>>>);
 
-/// Whether the method at this path takes a key.
+/// Whether the method at this path takes a key. Reads, sends and read marks need none, and the
+/// admin API, whose paths have another prefix, takes none.
 pub(crate) fn takes_key(path: &str) -> bool {
     let method = path.strip_prefix("/carillon.v1.");
     let method = method.and_then(|method| method.split_once('/'));
@@ -50,6 +55,7 @@ impl KeySource {
         now_ms().abs_diff(self.answered_at_ms) < SERVER_INFO_KEPT_MS
     }
 
+    /// Returns `None` if the cluster accepts no keys.
     pub(crate) fn new_key(self) -> Option<MetadataValue<Ascii>> {
         let elapsed_ms = now_ms() - self.answered_at_ms;
         let time_ms = self.server_time_ms?.saturating_add(elapsed_ms);

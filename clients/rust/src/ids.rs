@@ -2,6 +2,10 @@
 //!
 //! The server defines which characters are valid (`docs/chat/ids.md`). The client does not check
 //! them, so that newer servers can allow more.
+//!
+//! Only a group has a free id, such as `team`. Other conversations have a prefix and derive their
+//! id from their users or their parent, so a client needs no lookup. A thread has the replies to
+//! one message, its root, whose position in the parent is `seq`.
 
 use std::fmt;
 

@@ -1,10 +1,13 @@
 //! The position of a session in the inbox, and the entries that are missing.
 //!
+//! A user's inbox numbers everything new for that user by `inbox_seq`, from 1 and without holes.
+//! Old entries expire. `Sync` is the call that reads the entries after a position.
+//!
 //! This module has no I/O. Entries arrive from the stream (`delivered`) and from `Sync` (`page`),
 //! possibly with duplicates and gaps. `next` returns them in order, without gaps and only once.
 //!
 //! Invariants:
-//! - `position` only increases, by one for each returned entry.
+//! - `position` only increases: by one for each returned entry, and past expired ones.
 //! - All entries in `buffered` are after `position`.
 //! - `target ≥ position`, unless the server's inbox ends before the cursor, which the session
 //!   checks.
@@ -72,13 +75,15 @@ impl Inbox {
     pub(crate) fn page(&mut self, from: u64, entries: Vec<InboxEntry>, cursor: u64) -> bool {
         let before = (self.position, self.buffered.len());
 
-        // If the page starts beyond the position, the entries between them have expired.
-        let first = entries.first().map_or(cursor, |entry| entry.inbox_seq - 1);
-        if from <= self.position && first > self.position {
-            let (after, _) = self.expired.unwrap_or((self.position, first));
-            self.expired = Some((after, first));
-            self.position = first;
-            self.buffered = self.buffered.split_off(&(first + 1));
+        // `before_page` is the entry before the page, or the end of an empty page. If that is
+        // beyond the position although the request was not, the entries between them have expired.
+        let before_page = entries.first().map_or(cursor, |entry| entry.inbox_seq - 1);
+        if from <= self.position && before_page > self.position {
+            // Extends a range that the session has not taken yet.
+            let (after, _) = self.expired.unwrap_or((self.position, before_page));
+            self.expired = Some((after, before_page));
+            self.position = before_page;
+            self.buffered = self.buffered.split_off(&(before_page + 1));
         }
 
         for entry in entries {
@@ -88,6 +93,7 @@ impl Inbox {
                 self.buffered.insert(entry.inbox_seq, entry);
             }
         }
+        // A skip may have moved the position beyond `target`.
         self.exists(self.position);
         before != (self.position, self.buffered.len())
     }

@@ -40,6 +40,9 @@
 //! # }
 //! ```
 //!
+//! A user's inbox numbers everything new for that user, and the cursor is the last entry that the
+//! application has processed. A `seq` is the position of a message in its conversation.
+//!
 //! # Guarantees
 //! * A send that returned `Ok` is stored. After [`ClientError::Timeout`] it may or may not be
 //!   stored. Send it again with the same [`ClientMessageId`] to find out; it is never stored twice.

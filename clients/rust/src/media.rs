@@ -1,5 +1,8 @@
 //! Files in messages. The client uploads and downloads them directly from the object store, over
 //! HTTP and with URLs that a node signs.
+//!
+//! So the bytes never pass through a node. A message has only a stable address, `media:…`, which a
+//! node exchanges for a signed URL at each download.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -45,6 +48,7 @@ impl Api {
             size_bytes,
         };
         let upload = self.call(request).await?;
+        // The data can be read only once, so both kinds of errors end this upload.
         send_file(&upload, size_bytes, data).await??;
         Ok(v1::Media {
             url: upload.url,
@@ -68,6 +72,7 @@ impl Api {
         let url = crate::api::present(urls.into_iter().next(), "get_media_urls")?;
         let request = Request::get(url).body(Body::empty()).map_err(unusable)?;
         let (host, status, mut body) = request_store("download", request).await?;
+        // The same error as from a node, so that an application has one case for a deleted file.
         if status == StatusCode::NOT_FOUND {
             return Err(ClientError::from_api_error(ApiError {
                 code: Code::FailedPrecondition,
@@ -179,6 +184,8 @@ fn unusable(error: impl Display) -> ClientError {
     ClientError::Protocol(format!("the node returned an invalid upload: {error}"))
 }
 
+/// The body of an upload: exactly the announced number of bytes. Shorter data is an error, and
+/// further data is not read.
 struct Upload<R> {
     data: R,
     /// The number of remaining bytes.

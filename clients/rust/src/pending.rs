@@ -12,6 +12,9 @@
 //!   sent again.
 //! - No frame is sent while an earlier message of its conversation is deferred and unanswered. The
 //!   server may defer that message again, and store the later one first.
+//!
+//! A send is a frame on the session's stream, and its response has the same request id. Sending it
+//! again is safe, because the cluster stores one message for each client message id.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
@@ -70,6 +73,7 @@ struct Entry {
 pub(crate) struct PendingSends {
     /// The sends by request id, which is the order in which they were added.
     entries: BTreeMap<u64, Entry>,
+    /// The sends that have no frame in flight: new ones, and those that wait for a retry.
     unsent: BTreeSet<u64>,
     /// The sends that the server has deferred at least once.
     deferred: BTreeSet<u64>,
@@ -123,9 +127,11 @@ impl PendingSends {
         }
 
         let capacity = in_flight_max.saturating_sub(self.in_flight());
+        // The conversations in which the scan has passed a deferred message.
         let mut waiting: HashSet<&str> = HashSet::new();
         let mut chosen = Vec::new();
-        // Earlier sends are in flight and not deferred, so they block nothing.
+        // The scan starts at the first deferred or unsent message. Earlier sends are in flight and
+        // not deferred, so they block nothing.
         let first = self.deferred.first().into_iter().chain(self.unsent.first());
         let first = first.min().copied().unwrap_or_default();
         for (request_id, entry) in self.entries.range(first..) {
@@ -137,6 +143,7 @@ impl PendingSends {
             if is_due && self.unsent.contains(request_id) && !waiting.contains(conversation) {
                 chosen.push(*request_id);
             }
+            // After the choice, so that a deferred message blocks only later ones.
             if self.deferred.contains(request_id) {
                 waiting.insert(conversation);
             }
@@ -167,7 +174,8 @@ impl PendingSends {
         }
     }
 
-    /// Makes all replies ordinary messages, because their `seq` may name another message now.
+    /// Makes all replies ordinary messages. The session calls this after the cluster may have lost
+    /// data, because their `seq` may name another message now.
     pub(crate) fn drop_replies(&mut self) {
         for entry in self.entries.values_mut() {
             entry.message.content.reply_to_seq = 0;
@@ -292,6 +300,8 @@ impl PendingSends {
     }
 }
 
+/// The cluster rejects a retry that is too old to recognise, so `first_attempt_ms` is converted to
+/// its clock.
 fn send_request(message: &OutgoingMessage, clock_offset_ms: i64) -> v1::SendMessageRequest {
     v1::SendMessageRequest {
         conversation_id: message.conversation.as_str().to_owned(),

@@ -1,5 +1,9 @@
 //! The nodes that a session has learned from its last `Welcome`, and the round trips to their zones.
 //! The session only measures: its node decides which zones are near.
+//!
+//! A session is the task that keeps a client connected, and `Welcome` is the first frame of each of
+//! its streams. The session reports the round trips, so that its node can redirect it to a nearer
+//! zone. It also tries a learned node when all configured endpoints have failed.
 
 use std::time::Duration;
 
@@ -23,6 +27,7 @@ pub(crate) struct Proximity {
     nodes: Vec<v1::NodeAddress>,
     /// The last result, with its time.
     measured: Option<(v1::RoundTrips, Instant)>,
+    /// The running measurement. The session polls it, and passes the result to `set_measured`.
     pub(crate) measuring: Option<BoxFuture<'static, v1::RoundTrips>>,
 }
 
@@ -58,6 +63,7 @@ impl Proximity {
     }
 }
 
+/// Measures all nodes at the same time. The result leaves out those that fail or time out.
 async fn measure_all(nodes: Vec<v1::NodeAddress>) -> v1::RoundTrips {
     let measured = join_all(nodes.into_iter().map(measure)).await;
     v1::RoundTrips {
@@ -73,6 +79,7 @@ async fn measure(node: v1::NodeAddress) -> Option<v1::RoundTrip> {
     })
 }
 
+/// Resolves the name first, so that the time of DNS does not count. Any failure yields `None`.
 async fn shortest_handshake(address: String) -> Option<Duration> {
     let addresses: Vec<_> = lookup_host(address).await.ok()?.collect();
     let mut shortest = Duration::MAX;

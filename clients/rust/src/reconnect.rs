@@ -45,6 +45,7 @@ impl OpenFailure {
 /// The failed attempts since the last healthy stream.
 #[derive(Debug, Default)]
 pub(crate) struct Attempts {
+    /// The failed rounds. The backoff grows with their number.
     rounds: u32,
     failed_in_round: usize,
     /// The longest retry delay that a node has named in this round.
@@ -59,6 +60,7 @@ impl Attempts {
         if let Some(spread) = failure.spread() {
             // The node is healthy, and its spread replaces the backoff.
             *self = Self {
+                // The first rejection keeps the endpoint. A second one in a row moves to the next.
                 stays: !self.stays,
                 ..Self::default()
             };
@@ -86,6 +88,8 @@ impl Attempts {
     }
 
     /// Counts a failed round, and returns the wait after it.
+    /// The wait is at least the nodes' retry delay. Its upper end is twice that delay if the
+    /// backoff is shorter, so that the clients still spread.
     pub(crate) fn end_round(&mut self) -> Duration {
         let shortest = std::mem::take(&mut self.retry_delay);
         let backoff = Backoff::CLIENT.whole_wait(self.rounds);

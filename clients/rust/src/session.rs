@@ -5,6 +5,13 @@
 //! command queue and the event queue, which are both bounded. The session ends when the last handle
 //! is dropped, when the application closes it, or when the server reports an error for which a
 //! reconnect does not help.
+//!
+//! Messages arrive in two ways. Most are entries of the inbox, the user's numbered list of all that
+//! is new. The call `Sync` reads the entries that the stream has missed. The messages of large
+//! groups are in no inbox, so the session fills their gaps from each group's timeline.
+//!
+//! The cursor is the last inbox entry that the application has processed. All such positions belong
+//! to one history generation, which changes when the cluster's data is rewound, as by a restore.
 
 mod link;
 mod read_marks;
@@ -100,7 +107,9 @@ pub(crate) struct Session {
     /// cursor follows when it has processed [`Event::HistoryChanged`].
     generation: String,
     inbox: Inbox,
+    /// Events about the connection, and ephemeral ones. They are delivered before all others.
     session_events: VecDeque<Event>,
+    /// The running `Sync`. It returns the position after which it began, and the page.
     sync: Option<BoxFuture<'static, (u64, Result<v1::SyncResponse, ClientError>)>>,
     /// Whether a `Sync` must check the cursor, even if no entries are known to be missing.
     sync_requested: bool,
@@ -113,11 +122,14 @@ pub(crate) struct Session {
     group_backoff: Backoff,
     /// The last cursor that was reported to the server.
     acked: u64,
+    /// When the session next compares the cursor with `acked`.
     ack_due: Option<Instant>,
+    /// Whether the user is using the app. An active device gets no notifications.
     is_active: bool,
 }
 
 enum End {
+    /// The application has ended the session. The sender tells `close` that the stream has ended.
     Closed(Option<oneshot::Sender<()>>),
     Failed(ClientError),
 }
@@ -235,6 +247,7 @@ impl Session {
 
     /// Sends a read mark if the stream can take it. A frame names no history generation, so only
     /// the call can reject a position of an earlier one.
+    /// If any condition fails, `reply` is dropped. The caller then makes the call `MarkRead`.
     fn mark_read(
         &mut self,
         request: v1::MarkReadRequest,
@@ -447,6 +460,9 @@ impl Session {
                     .events
                     .push(id, Event::RoomMessagesSkipped(skipped));
             }
+            // A head names the last entry of a timeline. Rooms have no members and tolerate gaps,
+            // so their frames go straight to the application. `groups` fills the gaps of all
+            // others.
             ServerFrame::TimelineHead(head) if self.watch.events.is_room(&head.conversation_id) => {
                 let id = head.conversation_id.clone();
                 self.watch.events.push(id, Event::TimelineHead(head));
@@ -469,6 +485,8 @@ impl Session {
         }
 
         if let Link::Up(connection) = &mut self.link {
+            // The node is alive. While sends are unanswered, the time limit for its next frame
+            // restarts.
             connection.record_activity(self.pending.in_flight() > 0);
         }
         Ok(())
@@ -503,6 +521,7 @@ impl Session {
     /// Reports the application's cursor to the server, if it has changed.
     fn ack_cursor(&mut self, now: Instant) {
         self.ack_due = None;
+        // A cursor of an earlier history generation counts as 0, so it is never reported.
         let processed = self.processed().unwrap_or(0);
         let Link::Up(connection) = &mut self.link else {
             return; // `opened` schedules it again
@@ -514,11 +533,14 @@ impl Session {
         {
             self.acked = processed;
         }
+        // The application has not processed all delivered entries, so its cursor will still move.
         if self.acked < self.inbox.position() {
             self.ack_due = Some(now + CURSOR_ACK_INTERVAL);
         }
     }
 
+    /// Queues a session event, and drops the oldest at the limit. `HistoryChanged` must reach the
+    /// application. It is always first, because a change of the generation clears this queue.
     fn push_event(&mut self, event: Event) {
         if self.session_events.len() >= SESSION_EVENTS_MAX {
             let first = self.session_events.front();
@@ -539,6 +561,8 @@ impl Session {
         let is_up = matches!(self.link, Link::Up(_));
         let next = [
             link,
+            // Only a stream can send the retry. Without one, a past time would fire the timer
+            // without end.
             self.watch.next_wake().filter(|_| is_up),
             self.pending.next_wake(),
             self.ack_due,

@@ -1,5 +1,9 @@
 //! Keeps a slow network from causing timeouts: records the progress of responses, and estimates
 //! the time of requests.
+//!
+//! A client leaves a node that does not answer in time. On a slow network, a healthy node looks the
+//! same. So calls and the stream extend their time limits while response bytes arrive
+//! ([`Progress`]), and while a large request may still be leaving ([`Uplink`]).
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -24,12 +28,14 @@ const BACKLOG_MAX: Duration = Duration::from_secs(60);
 
 /// Estimates when a client's large requests have left over the slowest uplink. A client cannot see
 /// them leave, because the operating system buffers them. Clones share the estimate.
+/// The value is the time at which the uplink will be idle.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Uplink(Arc<Mutex<Option<Instant>>>);
 
 impl Uplink {
     /// Records that a request is being sent. Returns its own time, in whole seconds.
     pub(crate) fn add(&self, request_bytes: usize) -> Duration {
+        // Rounding down is intended: a request below 8,000 bytes fits the ordinary time limits.
         let seconds = request_bytes as u64 / UPLINK_BYTES_PER_S;
         let time = Duration::from_secs(seconds).min(UPLOAD_TIME_MAX);
         if !time.is_zero() {
@@ -41,6 +47,7 @@ impl Uplink {
     }
 
     /// Returns how long after `since` the next request may still be leaving.
+    /// The result is capped, so that a client with many large requests still leaves a failed node.
     pub(crate) fn delay(&self, since: Instant) -> Duration {
         let idle_at = self.0.lock().unwrap_or(since);
         idle_at
@@ -70,6 +77,7 @@ pub(crate) struct Transport {
     /// The progress of this attempt's response.
     pub(crate) response: Progress,
     /// The progress of all slow responses of the endpoint.
+    /// Frames of the stream may wait behind them, so the stream counts this as a sign of life.
     pub(crate) slow_responses: Progress,
 }
 

@@ -4,6 +4,10 @@
 //!
 //! The session's task owns the state, which has no I/O. Invariant: `lists` are those of the last
 //! `WatchAck`, without the rooms that the node did not find.
+//!
+//! To watch is to ask the node for the live changes of a conversation, or for a user's presence. A
+//! room is a conversation without members, which a user enters by watching it. A renewal sends the
+//! unchanged lists to a new stream.
 
 mod events;
 
@@ -78,7 +82,9 @@ pub(crate) struct Watch {
 
 impl Watch {
     /// Queues a change, and drops the queued ones that it supersedes.
+    /// A queued change with a reply stays as long as its caller waits, because it needs an answer.
     pub(crate) fn change(&mut self, change: Change, reply: Option<WatchReply>) {
+        // The room's events end now, before the node confirms the change.
         if let Change::Leave(id) = &change {
             self.events.leave(id);
         }
@@ -133,6 +139,7 @@ impl Watch {
             change: Change::Renew,
             reply: None,
         });
+        // Each frame has the whole lists, so a waiting change also serves as the renewal.
         let request = self.waiting.pop_front().or(renewal)?;
         let lists = self.lists.with(&request.change);
         self.requests += 1;
@@ -172,6 +179,8 @@ impl Watch {
         self.needs_renewal = false;
         self.lists = self.lists.with(&change);
 
+        // A missing room leaves the list, so that no later frame enters it unasked. Any other
+        // conversation stays, because it may exist later.
         for id in &ack.not_found_ids {
             let was_room = self.events.room_lost(id, &ClientError::not_found(id));
             if was_room || matches!(&change, Change::Enter(entered) if entered == id) {
@@ -205,6 +214,8 @@ impl Watch {
         }
 
         let error = ClientError::from_api_error(error);
+        // A renewal has no change of the lists to undo. So the lists are dropped, because each
+        // later frame would repeat them.
         if request.change == Change::Renew {
             for id in std::mem::take(&mut self.lists).conversations {
                 self.events.room_lost(&id, &error);

@@ -1,4 +1,9 @@
 //! The handle of a chat.
+//!
+//! [`Chat`] is the entry point of the SDK, and has no logic of its own. `worker.run` executes a
+//! command on the thread that owns the store, the local database. `worker.call` goes straight to
+//! the cluster. The outbox is the stored queue of the user's writes that the cluster has not
+//! confirmed.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -117,6 +122,7 @@ impl Chat {
     /// `UNSENT` after `timeout`, or at once if the chat is suspended or closed. The message has the
     /// cause. The entries stay in the outbox.
     pub async fn flush(&self, timeout: Duration) -> Result<Unsent> {
+        // This brings the progress up to date, and reports a failure of the store.
         self.unsent().await?;
         let mut progress = self.worker.progress().clone();
         let waiting = self.worker.spawn(async move {
@@ -279,6 +285,8 @@ impl Chat {
             "" => String::new(),
             named => self.full_id(named),
         };
+        // The cluster copies the reported messages. The request has only the texts that it may
+        // lack.
         let (id, messages) = (conversation_id.clone(), report.messages);
         let seqs = messages.keys().copied().collect();
         let texts = (self.worker).run(move |engine| engine.unverified_texts(&id, messages));
@@ -310,6 +318,8 @@ impl Chat {
         let invalid =
             |error| Error::invalid(format!("the request of {method} is invalid: {error}"));
         let request = serde_json::from_str(request).map_err(invalid)?;
+        // `chat_methods!` passes the table of all methods to `dispatch`, which makes one `if` for
+        // each.
         macro_rules! dispatch {
             (unary { $($method:literal $name:ident($request:ty) -> $response:ty;)* } $($rest:tt)*) => {$(
                 if method == $method {
@@ -351,6 +361,7 @@ impl Chat {
     }
 }
 
+/// Fails only for a rejection. `Pending` is a success, because the chat keeps retrying.
 fn check_accepted(status: PushStatus) -> Result<()> {
     match status {
         PushStatus::Rejected { error } => Err(error),

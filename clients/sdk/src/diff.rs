@@ -1,4 +1,8 @@
 //! The difference between two contents of a view.
+//!
+//! A view is a live list that an app shows, such as a timeline. Its reader compares the last
+//! content with the new one, so that the app redraws only what has changed. From `abcde` to
+//! `eabcd`, the elements `abcd` stay, and `e` is removed and inserted.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -73,6 +77,7 @@ pub(crate) fn between<T: Keyed>(old: &[Arc<T>], new: &[Arc<T>]) -> Vec<Diff<T>> 
 
     // The longest sequence of elements that keeps its order stays. All others are removed or inserted.
     let staying = longest_increasing(sources.iter().flatten().copied());
+    // No element stays, so one reset is shorter than removing and inserting all.
     if staying.is_empty() && !old.is_empty() {
         return vec![reset(new)];
     }
@@ -100,6 +105,7 @@ pub(crate) fn between<T: Keyed>(old: &[Arc<T>], new: &[Arc<T>]) -> Vec<Diff<T>> 
 fn longest_increasing(numbers: impl Iterator<Item = usize>) -> Vec<usize> {
     // `ends[n]` is the smallest number that ends a subsequence of n + 1 numbers.
     let mut ends: Vec<usize> = Vec::new();
+    // For each number, the one before it in its subsequence. The result follows these links back.
     let mut previous = HashMap::new();
     for number in numbers {
         let length = ends.partition_point(|end| *end < number);

@@ -1,4 +1,8 @@
 //! The handle of a feed.
+//!
+//! The state is in the engine, on the chat's thread (`engine/feeds.rs`). The handle reads the last
+//! published snapshot, and sends commands. A write goes straight to the cluster, and then reads the
+//! window again, so that the caller sees its effect.
 
 use std::sync::Arc;
 

@@ -1,6 +1,11 @@
 //! The files of a chat: copies that the outbox uploads, and the file cache. All functions block.
 //!
 //! The cache needs no table: a file's name is its address, and its modification time its last use.
+//!
+//! The outbox is the queue of unsent messages. It uploads its own copy of each file, because the
+//! app may delete the original, and because pictures and videos lose their metadata. After the
+//! send, the copy moves into the cache. An address is the cluster's name for an uploaded file:
+//! `media:…`.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -33,7 +38,7 @@ pub(crate) enum FileKind {
 impl FileKind {
     pub(crate) fn of(mime_type: &str) -> Self {
         match mime_type.to_ascii_lowercase().split_once('/') {
-            // SVG is a document, which can have scripts.
+            // SVG is a document, which can have scripts. So it counts as a plain file.
             Some(("image", format)) if !format.starts_with("svg") => Self::Image,
             Some(("video", _)) => Self::Video,
             Some(("audio", _)) => Self::Audio,
@@ -225,6 +230,8 @@ impl Files {
     }
 
     /// Returns the place of an address in the cache.
+    /// Another user chose the address. Only hexadecimal digits pass, so it cannot leave the
+    /// directory.
     pub(crate) fn cache_path(&self, url: &str) -> Result<PathBuf> {
         let is_name =
             |name: &&str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -257,6 +264,8 @@ impl Files {
                 .flatten()
                 .filter_map(describe)
                 .collect();
+            // The oldest use comes first. A file that cannot be read or deleted is skipped, and
+            // stays.
             cached.sort();
             let mut total_bytes: u64 = cached.iter().map(|(_, bytes, _)| bytes).sum();
             for (_, bytes, other) in cached {
@@ -296,6 +305,7 @@ fn upload_type(mime_type: &str) -> &str {
 /// Returns a name that is no path, hides no file, and cannot disguise its extension. A long name
 /// loses its start, so that the extension stays.
 fn safe_name(name: &str) -> String {
+    // The two ranges are Unicode's controls of direction, which can show `gnp.exe` as `exe.png`.
     let is_unsafe = |one: char| {
         one.is_control()
             || r#"/\:*?"<>|"#.contains(one)

@@ -1,4 +1,8 @@
 //! The handle of the incoming messages.
+//!
+//! The engine stores a queue of them, numbered by position. An iterator keeps its own position only
+//! in memory, and starts at 0. Only an acknowledgement deletes a message, so a new iterator repeats
+//! all that the app has not handled.
 
 use crate::engine::NextIncoming;
 use crate::error::{Error, Result};
@@ -54,6 +58,8 @@ impl Incoming {
                     }));
                 }
                 Ok(NextIncoming::Wait { last_position }) => {
+                    // `wait_for` tests the present value first, so a message since the command is
+                    // not missed.
                     let changed = progress.wait_for(|now| {
                         now.incoming_position > last_position
                             || matches!(now.status, Status::Closed { .. })

@@ -1,6 +1,9 @@
 //! Exclusive locks of files, which end when the file is closed.
 //!
 //! The locks of the standard library fail on Android, so all Unix systems call `flock` directly.
+//!
+//! The store uses one to keep a second chat out of its directory. The decryption of notifications
+//! uses one to serialize processes.
 
 use std::fs::File;
 use std::io;

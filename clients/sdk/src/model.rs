@@ -1,4 +1,8 @@
 //! The plain data that views show and calls take.
+//!
+//! A view is a live list that the SDK keeps current: the conversation list, a timeline or a feed.
+//! Its window is the part that it holds. The contract is the cluster's protobuf API, `v1`. The
+//! outbox is the device's queue of writes that the cluster has not confirmed.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,6 +1,10 @@
 //! Removes the metadata of pictures, such as the place and the camera, without decoding them.
 //!
 //! Each format keeps only the parts that it needs to be shown, so unknown parts go, too.
+//!
+//! The SDK cleans each picture before it uploads it. A picture that it cannot clean is rejected, so
+//! that no place leaks. Only the orientation is written back, because viewers need it to show the
+//! picture upright.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -17,8 +21,10 @@ use crate::error::{Error, Result};
 const PICTURE_BYTES_MAX: u64 = 128 << 20;
 const ORIENTATION_TAG: u16 = 0x112;
 /// EXIF data whose only entry is the orientation, up to the low byte of its value.
+/// It has a big-endian TIFF header, the count 1, and the entry: tag 0x112, type SHORT, one value.
 const ORIENTATION_EXIF: &[u8] = b"MM\0\x2a\0\0\0\x08\0\x01\x01\x12\0\x03\0\0\0\x01\0";
 /// The names of the chunks that a picture keeps, four bytes each.
+/// They have the pixels, the transparency, the colour space and the animation.
 const PNG_CHUNKS: &[u8] = b"IHDRPLTEIDATIENDtRNSgAMAcHRMsRGBiCCPcICPsBITacTLfcTLfdAT";
 const WEBP_CHUNKS: &[u8] = b"VP8 VP8LVP8XALPHANIMANMFICCP";
 
@@ -35,6 +41,7 @@ impl Picture {
         let read =
             File::open(path).and_then(|file| file.take(PICTURE_BYTES_MAX).read_to_end(&mut bytes));
         let size_bytes = read.map_err(|error| Error::file("read", path, error))? as u64;
+        // A file that fills the limit may have been cut, so it is rejected.
         let picture = (size_bytes < PICTURE_BYTES_MAX).then(|| Self::clean(bytes.into()));
         picture.flatten().ok_or_else(|| {
             let message = format!(
@@ -66,8 +73,11 @@ impl Picture {
             let orientation = orientation_of(&jpeg);
             jpeg.segments_mut().retain(is_needed);
             jpeg.set_exif(exif_of(orientation));
+            // 2 is the marker at the start of the file. A segment's length leaves out the
+            // compressed pixels.
             let header_bytes = 2 + jpeg.segments().iter().map(JpegSegment::len).sum::<usize>();
-            // Phones append a video or further pictures, with metadata of their own.
+            // Phones append a video or further pictures, with metadata of their own. So the result
+            // ends at the first end marker after the headers.
             let bytes = jpeg.encoder().bytes();
             let end = (bytes.get(header_bytes..)?.windows(2))
                 .position(|pair| pair == [0xff, markers::EOI])?;
@@ -92,6 +102,7 @@ impl Picture {
     }
 }
 
+/// Keeps all segments but comments and application data. Of those, three define the colours.
 fn is_needed(segment: &JpegSegment) -> bool {
     match segment.marker() {
         markers::APP0..=markers::APP15 => ["JFIF\0", "ICC_PROFILE\0", "Adobe"]
@@ -115,6 +126,8 @@ fn orientation_of(picture: &impl ImageEXIF) -> u8 {
         };
         // The low half of the first directory's offset: EXIF data has at most 64 KiB.
         let start = usize::from(word(if is_little { 4 } else { 6 })?);
+        // The directory has a count of 2 bytes, and entries of 12 bytes with their value at offset
+        // 8.
         let mut entries = (0..usize::from(word(start)?)).map(|index| start + 2 + 12 * index);
         let entry = entries.find(|at| word(*at) == Some(ORIENTATION_TAG))?;
         u8::try_from(word(entry + 8)?).ok()
@@ -123,6 +136,7 @@ fn orientation_of(picture: &impl ImageEXIF) -> u8 {
 }
 
 fn exif_of(orientation: u8) -> Option<Bytes> {
+    // The low byte of the value, 2 bytes of padding, and 4 that say that no directory follows.
     let end = [orientation, 0, 0, 0, 0, 0, 0];
     (orientation > 1).then(|| Bytes::from([ORIENTATION_EXIF, &end[..]].concat()))
 }

@@ -2,6 +2,10 @@
 //!
 //! Only the codecs come from `image`. Its `DynamicImage` would add code for ten pixel types to each
 //! app, and its scaling ignores that transparent pixels have no colour.
+//!
+//! The SDK calls [`Reduced::of`] before it uploads a picture. The thumbnail is inside the message,
+//! and shows at once. The small version is a second file, which saves the download of the original.
+//! Both are optional, so each failure here yields none instead of an error.
 
 use std::io::Cursor;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -59,6 +63,7 @@ impl Reduced {
         let (mut decoder, is_animated) = open(&picture.bytes)?;
         // A profile for grey or CMYK does not fit the result, which is RGB.
         let profile = decoder.icc_profile().ok().flatten();
+        // Bytes 16 to 20 of an ICC profile name its colour space.
         let profile = profile.filter(|profile| profile.get(16..20) == Some(&b"RGB "[..]));
         let full = Raster::decode(decoder)?;
         let small = full.shrink(PREVIEW_PIXELS, picture.orientation);
@@ -71,6 +76,7 @@ impl Reduced {
         } else {
             small.png(profile).zip(Some("image/png"))
         };
+        // `small` is upright already, which is the orientation 1.
         let thumbnail = small.shrink(THUMBNAIL_PIXELS, 1);
         Some(Self {
             thumbnail: thumbnail.jpeg(THUMBNAIL_QUALITY, None)?,
@@ -124,6 +130,7 @@ impl Raster {
         bytes.try_reserve_exact(size_bytes).ok()?;
         bytes.resize(size_bytes, 0);
         decoder.read_image_boxed(&mut bytes).ok()?;
+        // The picture has 16 bits a channel. The high byte of each is enough.
         if color.bytes_per_pixel() > color.channel_count() {
             let high_byte = |pair: &[u8; 2]| u16::from_ne_bytes(*pair).to_be_bytes()[0];
             bytes = bytes.as_chunks::<2>().0.iter().map(high_byte).collect();
@@ -140,8 +147,12 @@ impl Raster {
     /// that of EXIF.
     fn shrink(&self, pixels: u64, orientation: u8) -> Self {
         let longer = self.width.max(self.height);
+        // Scales a side to the nearest pixel, and never enlarges it.
         let side = |length: u64| ((length * pixels.min(longer) + longer / 2) / longer).max(1);
         let (columns, rows) = (side(self.width), side(self.height));
+        // The orientations 5 to 8 swap the axes. The loop maps each pixel of the result back to its
+        // cell in the source: it swaps, and then mirrors the axes that the orientation has
+        // mirrored.
         let turn = |x: u64, y: u64| if orientation > 4 { (y, x) } else { (x, y) };
         let (width, height) = turn(columns, rows);
         let mut bytes = Vec::new();
@@ -164,6 +175,8 @@ impl Raster {
     }
 
     /// Returns the mean colour of one cell of a grid over the picture.
+    /// Each pixel counts by its area in the cell and by its alpha, so a transparent one adds no
+    /// colour.
     fn mean(&self, x: u64, y: u64, columns: u64, rows: u64) -> [u8; 4] {
         let (mut sums, mut opacity) = ([0_u64; 3], 0_u64);
         let across = covered(x, columns, self.width);
@@ -196,6 +209,7 @@ impl Raster {
 
     /// JPEG has no transparency, so the picture gets a white background.
     fn jpeg(&self, quality: u8, profile: Option<Vec<u8>>) -> Option<Vec<u8>> {
+        // `!value` is the distance from white, which the alpha scales.
         let on_white = |&[red, green, blue, alpha]: &[u8; 4]| {
             [red, green, blue].map(|value| !((u16::from(!value) * u16::from(alpha) / 255) as u8))
         };
@@ -231,6 +245,7 @@ impl Raster {
 
 /// Divides a line of `pixels` into `cells`. Returns the pixels that a cell covers, each with its
 /// share. The shares of a cell add up to `pixels`.
+/// It counts in units of 1/`cells` pixel, so all borders are whole numbers.
 fn covered(cell: u64, cells: u64, pixels: u64) -> impl Iterator<Item = (u64, u64)> + Clone {
     let (start, end) = (cell * pixels, (cell + 1) * pixels);
     (start / cells..end.div_ceil(cells))

@@ -1,4 +1,8 @@
 //! The handle of a timeline.
+//!
+//! The state is in the engine, on the chat's thread. The handle reads the last published snapshot,
+//! and sends all else there as commands. An item is one line of the timeline. The outbox is the
+//! stored queue of writes that the cluster has not confirmed.
 
 use std::sync::Arc;
 
@@ -250,6 +254,8 @@ impl Timeline {
                 format!("the message has {count} attachments; send at most {ATTACHMENTS_MAX}");
             return Err(Error::new("TOO_LARGE", message));
         }
+        // The files are copied outside the engine's thread. After an error, dropping a copy deletes
+        // it.
         let mut copies = Vec::new();
         for file in files {
             let kind = kind.unwrap_or_else(|| FileKind::of(&file.mime_type));

@@ -1,5 +1,8 @@
 //! How an app follows a view. The engine replaces the view's snapshot, and each reader compares it
 //! with the last one that it has read. So no queue can grow.
+//!
+//! A view is a live list, such as a timeline, with some further state `S`. A slow reader skips
+//! snapshots, and gets their sum as one batch.
 
 use std::sync::Arc;
 
@@ -81,6 +84,7 @@ impl<T: Keyed, S: Clone + PartialEq> Updates<T, S> {
             let diffs = match self.last.replace(new.clone()) {
                 None => vec![diff::reset(&new.values)],
                 Some(old) => match diff::between(&old.values, &new.values) {
+                    // The view has changed and changed back since the last batch.
                     diffs if diffs.is_empty() && old.state == new.state => continue,
                     diffs => diffs,
                 },

@@ -2,6 +2,10 @@
 //!
 //! The boxes of ISO/IEC 14496-12 with metadata become padding, because a file refers to its frames
 //! by their offsets. The rotation is no metadata, and stays.
+//!
+//! The SDK calls this on its own copy of a video, before the upload. A file is a sequence of boxes.
+//! Each has 4 bytes of size, 4 bytes of type, and a body, which may have further boxes. Metadata is
+//! at the top level, in the movie (`moov`), and in its tracks (`trak`). A `free` box is padding.
 
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
@@ -49,6 +53,8 @@ fn erase_boxes(
             1 => (LONG_HEADER_BYTES, number(&header[8..]).min(rest)),
             size => (HEADER_BYTES, size.min(rest)),
         };
+        // The file is damaged, and the next box cannot be found. The rest of the range stays
+        // unchanged.
         if size < header_bytes {
             break;
         }

@@ -2,6 +2,11 @@
 //!
 //! Its queue is bounded by its senders: each command has a caller that waits, each request has one
 //! response, and events need a permit.
+//!
+//! The engine has the chat's state and its store. The thread takes jobs from the queue: commands of
+//! the app, and inputs from the network. It runs each batch as a turn, which is one transaction.
+//! Only after the commit does it answer the commands, and start the effects, the engine's work for
+//! the network. [`Worker`] is the handle that all public types use.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -50,6 +55,7 @@ impl Job {
 }
 
 /// Returns the jobs of one turn. While all are timeline messages, it waits for more until `until`.
+/// Such messages come from rooms and large groups, and can be too many for one transaction each.
 fn gather(first: Option<Job>, queue: &mpsc::Receiver<Job>, until: Instant) -> Vec<Job> {
     let mut jobs = Vec::from_iter(first);
     while jobs.len() < JOBS_PER_TURN_MAX
@@ -185,6 +191,8 @@ impl Worker {
         let (sender, answer) = oneshot::channel();
         self.post(Job::Command(Box::new(move |engine| {
             let result = engine.and_then(command);
+            // Only a failure of the store fails the whole turn. Any other error is this command's
+            // own.
             let failure = result
                 .as_ref()
                 .err()
@@ -413,8 +421,11 @@ impl Thread {
     }
 
     fn run(mut self) {
+        // The first turn has no jobs. It lets the engine start to connect.
         let mut jobs = Vec::new();
         let error = loop {
+            // The jobs before a `Close` still run. Later ones are dropped, so their callers get
+            // `CLOSED`.
             let close_at = jobs.iter().position(|job| matches!(job, Job::Close));
             jobs.truncate(close_at.unwrap_or(jobs.len()));
             match self.turn(jobs) {
@@ -428,6 +439,7 @@ impl Thread {
         self.network.execute(crate::engine::Effect::Disconnect);
         drop(self.network);
         self.engine.close(error);
+        // This comes last, because it tells `Worker::close` that the store is released.
         drop(self.running);
     }
 
@@ -453,7 +465,8 @@ impl Thread {
             unix_ms: since_epoch.as_millis() as i64,
         };
 
-        // A suspended chat touches the store only for a command.
+        // A suspended chat touches the store only for a command. This error skips the turn's
+        // inputs, and is dropped at the end.
         let mut result = if self.engine.is_suspended() && !has_commands {
             Err(Error::new(Error::STORE_LOCKED, "the chat is suspended"))
         } else {

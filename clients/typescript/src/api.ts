@@ -1,4 +1,14 @@
 // The public interfaces. Fields in snake case belong to the contract (docs/reference/api.md).
+//
+// The SDK keeps a user's conversations in a local store, and follows the cluster over a stream. Views compute
+// their snapshots from the store, so they work offline. `openChat` returns the `Chat`. Terms:
+// - The outbox has this device's changes on disk until the cluster confirms them.
+// - The inbox is the cluster's numbered list of all that is new for a user. A device follows it to stay
+//   current.
+// - A `seq` is a message's position in its conversation. A row is one conversation in the user's list.
+// - A window is the consecutive rows or items that a view holds.
+// - A partial message is one that a bot is still writing. It arrives in pieces.
+// - A large group has too many members for inboxes, so they read its messages from its timeline.
 import type * as contract from "./contract.ts";
 import type { CarillonError } from "./errors.ts";
 import type { Store } from "./store/store.ts";

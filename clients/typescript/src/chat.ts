@@ -1,3 +1,6 @@
+// `openChat`, the entry point of the SDK. It checks options and ids, and builds the public `Chat` around a
+// `Device`, which owns the store and the connection. Changes go into the outbox, a queue on disk that the
+// device sends later.
 import type { Chat, ChatOptions, Limits } from "./api.ts";
 import { areEndpoints } from "./connection/wire.ts";
 import { Device } from "./device.ts";
@@ -16,11 +19,15 @@ const DEFAULT_LIMITS: Limits = {
   storeMessagesMax: 200_000,
 };
 
-/** The store's keys rely on these forms, and one invalid id would fail the `watch` of all views. */
+/**
+ * The store's keys rely on these forms. All views share one `watch` frame, which one invalid id would fail.
+ * A user's id has printable ASCII without spaces, commas and slashes.
+ */
 const USER = "(?:(?![,/])[!-~]){1,128}";
 const GROUP = "[\\w.-]{1,64}";
 const USER_ID = new RegExp(`^${USER}$`);
 const CONVERSATION_ID = new RegExp(`^(${GROUP}|(direct|support):${USER},${USER}|(broadcast|posts):${USER})$`);
+/** The conversations that can have threads. */
 const PARENT_ID = new RegExp(`^(${GROUP}|direct:${USER},${USER}|posts:${USER})$`);
 
 /** A direct conversation has its users in byte order. */
@@ -62,6 +69,8 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
   if (!(options.endpoints ? areEndpoints(options.endpoints) : globalThis.location))
     throw new TypeError("cannot open the chat: set `endpoints` to http:// or https:// URLs");
 
+  // The chat owns the store, so a failed start closes it. The start's error matters more than that of
+  // closing.
   const store = options.store ?? indexedDbStore(`carillon/${user}`);
   const device = await Device.open(options, store, limits).catch(async error => {
     await store.close().catch(() => {});
@@ -94,6 +103,8 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
         "durable",
       ),
     async call(method, request) {
+      // A `seq` in the request comes from the store. The history generation changes when a restore rewinds
+      // the cluster, which then rejects a change instead of applying it to another message with that `seq`.
       const generation = await device.read(async records => records.device.historyGeneration);
       const response = await call(method, request, generation);
       // The cluster announces no changes of profiles, so the views would keep the old one.
@@ -101,6 +112,7 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
 
       // Not each change causes an event, so the views of all tabs learn of the call, and read again.
       if (/^(Get|List|Search|Sync)/.test(method)) return response;
+      // With these ids, a list of users reads only their pages again.
       const { user_id, member_id, member_ids }: Record<string, string | string[]> = Object(request);
       const named = user_id ?? member_id ?? member_ids;
       device.post({ type: "called", method, users: named ? [named].flat() : undefined });

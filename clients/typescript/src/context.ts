@@ -1,10 +1,17 @@
 // What the parts of a chat share.
+//
+// `Device` implements `Context`, and the views and the synchronization use only this interface. All tabs with
+// the same store are one device. One of them leads: it holds the stream to the cluster, and writes its events
+// into the store. The tabs tell each other of changes with signals, and each view then reads the store again.
 import type { Delivery, Limits, Status } from "./api.ts";
 import type { Call, ConnectionEvent } from "./connection/api.ts";
 import type * as contract from "./contract.ts";
 import type { Changes, Records } from "./store/records.ts";
 
-/** A status whose error can pass between tabs. */
+/**
+ * A status whose error can pass between tabs. Copying would lose its class, so it has the
+ * constructor's arguments.
+ */
 export type PlainStatus = Omit<Status, "error"> & {
   error?: [
     code: string,
@@ -55,7 +62,7 @@ export interface Context {
   readonly listedIds: Set<string>;
   call: Call;
   read<Result>(work: (records: Records) => Promise<Result>): Promise<Result>;
-  /** Runs a transaction, and then signals its changes. */
+  /** Runs a transaction, and then signals its changes. With "durable" it resolves when the disk has them. */
   write<Result>(work: (records: Records) => Promise<Result>, mode?: "durable"): Promise<Result>;
   /** Runs the writes of a conversation in the order of the calls, although files take time to read. */
   inOrder<Result>(conversation: string, write: () => Promise<Result>): Promise<Result>;

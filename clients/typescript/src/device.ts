@@ -1,6 +1,10 @@
 // One tab's part of a device. All tabs with the same store are one device, and one leads: it holds the
 // stream, and stores the events. The others read the store, and get signals. A tab's turn lasts from when it
 // asks to lead until it is suspended, closes, or loses the lock to another tab.
+//
+// `openChat` creates the `Device`, and the views use it as their `Context`. A lock elects the leading tab. A
+// browser may pause that tab while it holds the lock, so waiting tabs ping it, and steal the lock if it does
+// not answer. The store names the last leader, which stops the writes of a paused one when it wakes.
 import { watchActivity } from "./activity.ts";
 import type { ChatOptions, Limits, Status, Unsent } from "./api.ts";
 import type { ConnectionOptions } from "./connection/api.ts";
@@ -43,6 +47,9 @@ export class Device implements Context {
   status: Status = { state: "connecting", features: [] };
   readonly listedIds = new Set<string>();
   readonly store: Store;
+  /**
+   * The values with which a transaction starts if the store has no record of the device. It is never updated.
+   */
   readonly #record: DeviceRecord;
   readonly #options: ConnectionOptions;
   readonly #onError: (error: Error) => void;
@@ -81,6 +88,7 @@ export class Device implements Context {
 
     // Only a new or an older store needs a write.
     let [record] = await load("read");
+    // A read returns `initial` if the store has no record, so the random id shows a new store.
     if (record.device === initial.device || record.version !== initial.version)
       [record] = await load("durable");
     if (record.user !== user) {
@@ -147,6 +155,7 @@ export class Device implements Context {
 
   write: Context["write"] = async (work, mode) => {
     const [result, changes] = await this.#run(mode ?? "write", work);
+    // `changes` has the flag `all`, and sets of ids.
     if (Object.values(changes).some(ids => ids === true || ids.size)) this.post({ type: "changed", changes });
     return result;
   };
@@ -219,7 +228,7 @@ export class Device implements Context {
 
   #receive(signal: Signal) {
     if (signal.type === "leading") this.#postWatch();
-    // A suspended tab follows only a sign-out.
+    // A suspended tab has no turn, and follows only a sign-out. Element 2 of the error is its reason.
     if (signal.type === "status" && (this.#turn || signal.status.error?.[2] === "SIGNED_OUT")) {
       this.#unansweredPings = 0;
       const { error } = signal.status;
@@ -244,6 +253,7 @@ export class Device implements Context {
     this.#isWatchPending = true;
     queueMicrotask(() => {
       this.#isWatchPending = false;
+      // Without a turn the lists are empty, so the leading tab stops watching for this one.
       const ids = (kind: string) =>
         [...this.#watched].flatMap(one => (one.kind === kind && this.#turn ? one.id : []));
       this.post({
@@ -264,13 +274,16 @@ export class Device implements Context {
   #start(steal = false) {
     const turn = (this.#turn = new AbortController());
     const { signal } = turn;
+    // Ends this turn and asks for a new one, unless the turn has ended already.
     const restart = (steals?: boolean) => signal.aborted || (turn.abort(), this.#start(steals));
     const onTabClosed = (tab: string, callback: () => void) => this.#tabs.onClosed(tab, signal, callback);
     const ping = () =>
       this.#unansweredPings++ < UNANSWERED_PINGS_MAX ? this.#tabs.post({ type: "ping" }) : restart(true);
 
     let hasWritten = false;
-    // A tab that wakes gets the frames of its old stream, maybe before it learns that it no longer leads.
+    // A tab that wakes gets the frames of its old stream, maybe before it learns that it no longer leads. So
+    // the first write of a turn records this tab as the leader, and later ones fail if another tab has done
+    // so.
     const write: Context["write"] = async (work, mode) => {
       const result = await this.write(async records => {
         if (hasWritten && records.device.leader !== this.#tabs.id) throw (restart(), closedError());
@@ -292,6 +305,7 @@ export class Device implements Context {
           if (signal.aborted) return;
           // The previous leader may have ended between a transaction and its signal.
           if (this.store.sharedName) this.post({ type: "changed", changes: { ...noChanges(), all: true } });
+          // The leader gets this device, but with the guarded `write`.
           const context = Object.assign(Object.create(this), { write });
           await new Leader(context, this.#options, signal, onTabClosed).run();
         });

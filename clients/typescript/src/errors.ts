@@ -1,3 +1,6 @@
+// The SDK's error type, and the delays of its retries. An error is transient if it has a retry delay, even
+// one of 0. All retry loops of the SDK decide by this rule, and not by the code.
+
 /** The shortest and the longest delay before a retry. */
 const RETRY_MS = 100;
 const RETRY_MS_MAX = 5_000;
@@ -27,6 +30,7 @@ export class CarillonError extends Error {
     this.code = code;
     this.reason = reason;
     this.metadata = metadata;
+    // `&&` keeps both `undefined` (final) and 0 (retry at once).
     this.retryDelayMs = retryDelayMs && Math.min(retryDelayMs, RETRY_MS_MAX);
   }
 
@@ -50,13 +54,18 @@ export function retryMs(tried: number, error?: CarillonError) {
 
 /**
  * The delay after this number of rounds in which no endpoint accepted a stream. It is uniformly random from
- * the nodes' `delayMs` on, so that clients that have failed together do not return together.
+ * the nodes' `delayMs` on, so that clients that have failed together do not return together. The upper end
+ * doubles with each round, is at least twice `delayMs`, and at most `RETRY_MS_MAX`. A round is one attempt at
+ * each endpoint.
  */
 export const reconnectMs = (rounds: number, delayMs: number) =>
   delayMs +
   Math.random() * (Math.min(RETRY_MS_MAX, Math.max(RETRY_MS * 2 ** (rounds - 1), 2 * delayMs)) - delayMs);
 
-/** The error of an unsent message to a thread, whose id may name another root after a restore. */
+/**
+ * The error of an unsent message to a thread. A thread's id has the position of its root, the message that it
+ * replies to. After a restore from a backup, that position may name another message.
+ */
 export function lostRootError() {
   const message = "cannot send the reply: the cluster was restored from a backup; check its root, and retry";
   return new CarillonError("failed_precondition", message, "HISTORY_CHANGED");

@@ -1,4 +1,7 @@
 // The live view of the user's feed. docs/sdks/feeds.md is the guide.
+//
+// This entry point has the public types, and views/feed.ts the logic. The window is the consecutive items
+// that the view holds.
 import type { Chat, TimelineItem, View } from "./api.ts";
 import type * as contract from "./contract.ts";
 import type { CarillonError } from "./errors.ts";

@@ -1,4 +1,9 @@
 // Transfers a file to the media store.
+//
+// The call `CreateUpload` returns a signed request for the store, which may be a bucket of another host.
+// `transfer` makes that request once, and its caller retries. An error with the retry delay 0 is transient,
+// and one without a delay is final. The timeout restarts with each progress, so a large file can take any
+// time.
 import type { CreateUploadResponse } from "./contract.ts";
 import { CarillonError } from "./errors.ts";
 
@@ -31,6 +36,7 @@ const transferWithXhr = ({ url, method, headers, bytes, onProgress, signal }: Tr
   });
 
 async function transferWithFetch({ url, method, headers, bytes, onProgress, signal }: Transfer) {
+  // `fetch` reports no progress. So the body is a stream, and each request for a chunk counts as progress.
   let sent = 0;
   const body = new ReadableStream({
     pull(controller) {
@@ -40,11 +46,13 @@ async function transferWithFetch({ url, method, headers, bytes, onProgress, sign
     },
   });
   const request = { method, headers: { ...headers, "content-length": String(bytes.length) }, signal };
-  // Browsers send streams only with HTTP/2, and come here only in a service worker.
+  // Browsers send streams only with HTTP/2, and come here only in a service worker. So only Node.js, which
+  // has `process`, gets the stream.
   const response = await fetch(url, {
     ...request,
     ...("process" in globalThis ? { body, duplex: "half" } : { body: bytes }),
   });
+  // An unread body would keep the connection busy.
   await response.body?.cancel();
   return response.status;
 }

@@ -1,4 +1,7 @@
 // Reports and slow mode. docs/sdks/moderation.md is the guide.
+//
+// The cluster copies reported messages into the report. Slow mode is a rule of a group: each ordinary member
+// must wait between two messages.
 import type { Chat, Delivery } from "./api.ts";
 import type { ReportReason, UnverifiedText } from "./contract.ts";
 import { randomId } from "./ids.ts";
@@ -41,7 +44,9 @@ export async function createReport(chat: Chat, report: NewReport): Promise<void>
   let room = UNVERIFIED_BYTES_MAX;
   for (const [index, seq] of seqs.entries()) {
     const [text, message] = [texts.get(seq)!, stored[index]];
+    // The cluster can copy this text: it equals the stored message, which will not expire.
     if (message?.content?.text === text && !message.expires_at_ms) continue;
+    // Texts beyond the limit are cut, because the cluster would reject the whole report.
     const part = startOf(text, room);
     room -= new TextEncoder().encode(part).length;
     if (part) unverified_texts.push({ seq, text: part });
@@ -61,5 +66,6 @@ function startOf(text: string, bytesMax: number) {
 export async function slowModeEndMs(chat: Chat, delivery: Delivery): Promise<number | undefined> {
   if (delivery.state !== "rejected" || delivery.reason !== "SLOW_MODE") return;
   const offsetMs = await deviceOf(chat).read(async records => records.device.clockOffsetMs ?? 0);
+  // `until_ms` is by the cluster's clock, which is `offsetMs` ahead.
   return Number(delivery.metadata?.until_ms ?? 0) - offsetMs;
 }

@@ -11,6 +11,7 @@ export { direct, randomId } from "./ids.ts";
 /** The content of a text message. */
 export const text = (body: string): Content => ({ text: body });
 
+/** A `Connection` that checks its options, because a plain script has no type checker, and can upload. */
 export class Chat extends Connection {
   constructor(options: ConnectionOptions) {
     if (!options.user || (options.endpoints && !areEndpoints(options.endpoints))) {
@@ -18,6 +19,7 @@ export class Chat extends Connection {
         "cannot create a Chat: set `user` and at least one endpoint with http:// or https://",
       );
     }
+    // The cursor is the last inbox entry that the caller has processed. The 0 only passes the check.
     const cursor = options.cursor === "now" ? 0 : Number(options.cursor ?? 0);
     if (!Number.isSafeInteger(cursor) || cursor < 0) {
       throw new TypeError('invalid `cursor`: pass a number or "now"');

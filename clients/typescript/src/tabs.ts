@@ -1,5 +1,8 @@
 // Makes the tabs with the same store one device. Web Locks elect the leading tab, and a BroadcastChannel
 // carries the signals. A store that is not shared has one tab, which always leads.
+//
+// The leading tab holds the connection. There are two kinds of locks: the leader holds `NAME`, and each tab
+// holds `NAME ID` while it is open. The browser releases the locks of a crashed tab, which the others notice.
 import type { Signal } from "./context.ts";
 import { randomId } from "./ids.ts";
 
@@ -50,11 +53,13 @@ export class Tabs {
     if (!this.#locks) return work();
     await this.#locks
       .request(this.#name, steal ? { steal } : { signal }, work)
+      // Both an aborted wait and a stolen lock reject the request. Neither is an error.
       .catch(error => signal.aborted || error.name === "AbortError" || Promise.reject(error));
   }
 
   /** Calls back when a tab has closed or crashed, unless `signal` aborts before. */
   onClosed(tab: string, signal: AbortSignal, callback: () => void) {
+    // The tab's own lock is granted when the tab ends. An aborted signal rejects the request.
     this.#locks?.request(`${this.#name} ${tab}`, { signal }, callback).catch(() => {});
   }
 

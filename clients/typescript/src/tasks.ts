@@ -32,12 +32,13 @@ export function pacer(intervalMs: number, burst: number, signal: AbortSignal) {
     // Browsers delay the timers of a hidden tab, which may lead for a visible one.
     if (globalThis.document?.hidden) return;
     const nowMs = performance.now();
+    // A token bucket: each call costs one interval, and idle time saves up at most `burst` of them.
     dueMs = Math.max(dueMs, nowMs - burst * intervalMs) + intervalMs;
     if (dueMs > nowMs) await pause(dueMs - nowMs, signal);
   };
 }
 
-/** Whether the cluster has rejected a request, so that a retry fails, too. */
+/** Whether the cluster has rejected a request, so that a retry fails, too. CLOSED is the SDK's own error. */
 export const isRejection = (error: unknown): error is CarillonError =>
   error instanceof CarillonError && !error.isTransient && error.reason !== "CLOSED";
 
@@ -50,6 +51,7 @@ export function batched<Value>(keysMax: number, load: (keys: string[]) => Promis
     if (!batch || batch.keys.length === keysMax) {
       const keys: string[] = [];
       const values = new Promise(resolve => setTimeout(resolve)).then(() => {
+        // Later keys need a new batch. A full batch has been replaced already.
         if (batch?.keys === keys) batch = undefined;
         return load(keys);
       });

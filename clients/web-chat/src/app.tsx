@@ -1,3 +1,4 @@
+// The layout of the demo chat: the conversation list, and beside it what the address names.
 import { threadRoot, type Chat } from "@carillon/client";
 import { useConversations, useStatus } from "@carillon/client/react";
 import { ChatProvider, deferred, JoinDialog, useChat } from "@carillon/client/react/components";
@@ -11,8 +12,10 @@ import { SignIn } from "./sign-in.tsx";
 /** From this width on, the list and the conversation are side by side, as in style.css. */
 const WIDE = "(width >= 44rem)";
 
+/** Loads on first use, so that the list shows sooner. */
 const Conversation = deferred(async () => (await import("./conversation.tsx")).Conversation);
 
+/** The keys reset an error boundary for another conversation. A thread has its parent's, which stays open. */
 export function App({ chat }: { chat: Chat }) {
   const texts = useTexts();
   const { id, seq, invitation } = useRoute();

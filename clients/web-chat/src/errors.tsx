@@ -1,3 +1,4 @@
+// The three ways in which the page shows an error: a toast, a line in a form, and in place of a failed part.
 import { IconButton } from "@carillon/client/react/components";
 import { Component, useEffect, useState, type ReactNode } from "react";
 import { ICONS } from "./icons.ts";
@@ -11,6 +12,7 @@ export function reportError(error: Error) {
   listeners.forEach(listener => listener(error));
 }
 
+/** Shows the last reported error. It is a popover, so that it lies above an open modal dialog. */
 export function ErrorToast() {
   const texts = useTexts();
   const [error, setError] = useState<Error>();

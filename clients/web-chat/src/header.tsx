@@ -33,8 +33,9 @@ export function Header({
   const chat = useChat();
   const texts = useTexts();
   const status = useStatus(chat);
-  // The user comes to an author's posts from a thread with comments.
+  // `posts:USER` has an author's posts. The user comes there from a thread with comments.
   const authorId = /^posts:(.*)/.exec(id)?.[1];
+  // Set if the conversation stands for one user: the partner of a direct conversation, or that author.
   const otherId = otherUser(id, chat.user) ?? authorId;
   const other = useProfile(chat, otherId);
   const presence = usePresence(chat, otherId);
@@ -42,6 +43,7 @@ export function Header({
 
   const [dialog, setDialog] = useState<"details" | "pins">();
   const close = () => setDialog(undefined);
+  // `row` is the conversation's entry in the user's list, if it has one. The id is the last resort.
   const known = other?.name || row?.title || otherId || group?.name || id;
   // The cluster does not tell a former member the group's name.
   const isOutside = usePermissions(chat, id).sendDenied === "not_member";
@@ -87,6 +89,7 @@ export function Header({
       {dialog === "details" && (
         <DetailsDialog
           id={id}
+          // With a `seq` the user has chosen a message here, otherwise another conversation.
           onSelect={(id, seq) => (seq ? scrollTo(seq) : open(id))}
           onLeft={() => navigate({})}
           onClose={close}

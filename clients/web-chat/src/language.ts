@@ -29,9 +29,12 @@ export async function applyLanguage(chosen = choice) {
   const tag = wishes.find(tag => LANGUAGES.has(tag.split("-")[0]!)) ?? "en";
   const code = tag.split("-")[0]!;
   const loaded = await LANGUAGES.get(code)![1]();
+  // The user has chosen another language while this one loaded.
   if (choice !== chosen) return;
+  // The whole tag, such as en-GB, gives dates the format of the user's region.
   texts = { ...loaded.texts, locale: loaded.texts.locale ?? tag };
   Object.assign(document.documentElement, { lang: texts.locale, dir: texts.dir ?? "ltr" });
+  // The service worker needs the language for notifications. Without it, they are English.
   storeLanguage(code).catch(console.warn);
   listeners.forEach(listener => listener());
 }

@@ -1,3 +1,4 @@
+// Browser notifications: their setup, a banner that offers them, and the switch in the settings.
 import type { Chat } from "@carillon/client";
 import { webPush, type WebPush } from "@carillon/client/push";
 import { usePush } from "@carillon/client/react";
@@ -10,8 +11,10 @@ import { readSetting, writeSetting } from "./storage.ts";
 
 const DISMISSED_KEY = "carillon-push-dismissed";
 
+/** main.tsx always provides the value. */
 export const PushContext = createContext<WebPush>(undefined!);
 
+/** `tokenUrl` is where the page gets the user's tokens. Development mode needs none. */
 export function startPush(chat: Chat, tokenUrl?: string): WebPush {
   // A scope has one subscription. With a scope for each user, alice and bob can share a browser.
   const scope = `push/${btoa(chat.user)}/`;

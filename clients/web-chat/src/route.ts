@@ -11,6 +11,7 @@ export interface Route {
   invitation?: { id: string; inviteCode: string };
 }
 
+/** Sets the address. It drops an invitation. With `replace`, the back button skips the previous address. */
 export function navigate({ id, seq }: Route, { replace = false } = {}) {
   const hash = `#${new URLSearchParams({ ...(id && { conversation: id }), ...(seq && { seq: String(seq) }) })}`;
   if (replace) location.replace(hash);

@@ -1,3 +1,4 @@
+// The settings dialog: the SDK's sections, and this page's language, theme, notifications and sign-out.
 import { signOut } from "@carillon/client/push";
 import { SettingsDialog, useChat } from "@carillon/client/react/components";
 import { reportError } from "./errors.tsx";
@@ -19,6 +20,7 @@ export function Settings({ onClose }: { onClose(): void }) {
   const texts = useTexts();
 
   function leave() {
+    // Otherwise the installed app would open this user's chat again at its next start.
     writeSetting(LAST_USER_KEY, "");
     signOut(chat).then(() => switchUser(), reportError);
   }

@@ -1,3 +1,4 @@
+// The demo has no passwords: the address names the user, as in ?as=alice, and a sign-in loads that address.
 import { parseInviteLink } from "@carillon/client/messenger";
 import { ErrorLine, reportError } from "./errors.tsx";
 import { applyLanguage, chosenLanguage, LANGUAGES, useTexts } from "./language.ts";
@@ -8,11 +9,13 @@ export const LAST_USER_KEY = "carillon-last-user";
 /** Opens the page as another user, or without one. An invite link goes along. */
 export function switchUser(user?: string) {
   const parameters = new URLSearchParams(location.search);
+  // `with` opens a conversation of the previous user, and `last` would select that user again.
   parameters.delete("with");
   parameters.delete("last");
   if (user) parameters.set("as", user);
   else parameters.delete("as");
   const query = `?${parameters}`;
+  // The invitation is in the hash. An address with a hash and the same query would not load the page again.
   if (!parseInviteLink(location.href)) location.assign(query);
   else if (query === location.search) location.reload();
   else location.assign(query + location.hash);

@@ -1,3 +1,9 @@
+/**
+ * The client of an application backend. The generated services get a transport that adds the
+ * headers, and retries each call on the nodes in turn. All attempts have the same message id or
+ * idempotency key, so a change takes effect once.
+ */
+
 import { setTimeout } from "node:timers/promises";
 import { create, toBinary } from "@bufbuild/protobuf";
 import * as connect from "@connectrpc/connect";
@@ -42,7 +48,9 @@ export interface Audit {
   actor?: string | undefined;
 }
 
+/** A header must be ASCII. Escapes `%`, spaces and each byte that is not printable. */
 function percentEncode(text: string): string {
+  // In latin1, each byte of the UTF-8 becomes one character for the pattern.
   const bytes = Buffer.from(text).subarray(0, AUDIT_TEXT_BYTES_MAX).toString("latin1");
   return bytes.replace(/[^!-$&-~]/g, (byte) => `%${Buffer.from(byte, "latin1").toString("hex")}`);
 }
@@ -125,11 +133,14 @@ export class Client {
         const headers = new Headers(callHeaders);
         for (const [name, value] of Object.entries(ownHeaders)) headers.set(name, value);
         const request = withRetryId(method.input, input);
-        // A request that cannot be encoded must not look like a broken connection.
+        // Throws here for a request that cannot be encoded. Within an attempt, that error would
+        // look like a broken connection, and be retried.
         toBinary(method.input, create(method.input, request));
         const path = `/${method.parent.typeName}/${method.name}`;
         const attempts = new Attempts(timeoutMs ?? this.#timeoutMs);
         return this.#retry(path, attempts, signal, async ({ transport }) => {
+          // A new key may need the cluster's time from a node, which can fail like any attempt.
+          // Later attempts find the key in `headers`.
           if (!headers.has(KEY_HEADER) && !TAKES_NO_KEY.test(method.name)) {
             const key = await this.#newKey(transport, signal, attempts.timeoutMs());
             if (key !== undefined) headers.set(KEY_HEADER, key);
@@ -142,6 +153,7 @@ export class Client {
     };
   }
 
+  /** Asks with only the API key, so that the audit log does not record a call of the user. */
   #newKey(transport: connect.Transport, signal: AbortSignal | undefined, timeoutMs: number) {
     const options = { headers: this.#headers, timeoutMs, ...(signal && { signal }) };
     return this.#keys.newKey(() =>
@@ -165,11 +177,13 @@ export class Client {
       } catch (cause) {
         signal?.throwIfAborted();
         const error = new CarillonError(connect.ConnectError.from(cause), path, node.endpoint);
+        // Changes to the next node, unless another call has done so.
         if (error.retryable && this.#current === index) {
           this.#current = (index + 1) % this.#nodes.length;
         }
         const waitMs = attempts.waitMs(error);
         if (waitMs === undefined) throw error;
+        // An aborted timer has its own error, but the caller expects the signal's reason.
         await setTimeout(waitMs, undefined, { signal }).catch(() => signal?.throwIfAborted());
       }
     }

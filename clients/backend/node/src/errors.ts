@@ -27,7 +27,8 @@ export class CarillonError extends Error {
     this.reason = info?.reason ?? "";
     this.metadata = info?.metadata ?? {};
 
-    // An error without details does not come from a node, so another attempt may succeed.
+    // Each error of a node has details, and a temporary one has a RetryInfo among them. An error
+    // without details comes from the connection, so another attempt may succeed.
     this.retryable = cause.details.length === 0 || retry !== undefined;
     this.retryDelayMs = retry?.retryDelay && durationMs(retry.retryDelay);
     this.requestId = cause.metadata.get("x-request-id") ?? "";

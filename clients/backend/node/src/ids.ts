@@ -1,7 +1,18 @@
+/**
+ * The ids that this package checks or generates.
+ *
+ * An attempt may succeed although its response is lost. The cluster stores one message,
+ * conversation or report for each id, so a call sets the id once, before its first attempt.
+ */
+
 import { randomUUID } from "node:crypto";
 import type { DescMessage } from "@bufbuild/protobuf";
 import * as v1 from "./v1.js";
 
+/**
+ * The cluster's rule. ',' and '/' are separators, for example in the conversation id
+ * direct:alice,bob.
+ */
 const USER_ID = /^(?:(?![,/])[!-~]){1,128}$/;
 /** The field by which the cluster recognises a repeated request. */
 const RETRY_ID_FIELDS = new Map<DescMessage, string>([

@@ -1,4 +1,9 @@
-/** Streams a message, as in docs/backend/streaming.md. */
+/**
+ * Streams a message, as in docs/backend/streaming.md.
+ *
+ * A bot uses this for text that a language model is still writing. A reader can ask the bot to
+ * stop; the cluster reports that only in its response to a piece of the text.
+ */
 
 import { createHash, randomUUID } from "node:crypto";
 import { clone, create, toBinary, type MessageInitShape } from "@bufbuild/protobuf";
@@ -10,7 +15,10 @@ const PIECE_INTERVAL_MS = 100;
 const REPEAT_INTERVAL_MS = 2_000;
 /** The contract's `content_bytes_max`, without the tag and the length of the text. */
 const TEXT_BYTES_MAX = 65_532;
-/** If the other fields leave less for the text, the node rejects the message. */
+/**
+ * A lower bound, so that splitting always advances. If the other fields leave less for the text,
+ * the node rejects the message.
+ */
 const TEXT_BYTES_MIN = 1_024;
 const STATUS_CHARACTERS_MAX = 64;
 
@@ -46,12 +54,14 @@ export async function streamMessage(
   const source = typeof chunks === "function" ? chunks(ended.signal) : chunks;
   const iterator = source[Symbol.asyncIterator]();
 
+  // The result of the last read, or `undefined` while that read is still waiting.
   let next: PromiseSettledResult<IteratorResult<Chunk>> | undefined;
   let wake = () => {};
   // The next chunk and the timer both wake the loop below.
   // `Promise.race` would keep a reaction for each interval of a long wait.
   async function read() {
     next = undefined;
+    // The inner function also turns a synchronous error of the iterator into a rejection.
     [next] = await Promise.allSettled([(async () => iterator.next())()]);
     wake();
   }
@@ -62,6 +72,7 @@ export async function streamMessage(
     void read();
     while (!(stopped = (await writer.show()).some((id) => mayStop(id)))) {
       if (!next) await new Promise<void>((resolve) => (wake = resolve));
+      // Only the timer has fired, so a piece may be due.
       if (!next) continue;
       if (next.status === "rejected" || next.value.done) break;
       await writer.add(next.value.value);
@@ -70,6 +81,7 @@ export async function streamMessage(
   } finally {
     clearInterval(timer);
     ended.abort();
+    // Not awaited: a generator that waits would delay the final message until its next chunk.
     void Promise.allSettled([iterator.return?.()]);
   }
 
@@ -91,9 +103,12 @@ class Writer {
   readonly #sent: v1.SendMessageResponse[] = [];
   #text = "";
   #status = "";
+  /** How much of `#text` the readers have, in UTF-16 code units. */
   #offset = 0;
   #changed = false;
+  /** The earliest time of the next piece. */
   #pieceAtMs = 0;
+  /** When the whole text is due again. 0 forces that, which also resets `#offset`. */
   #repeatAtMs = 0;
 
   constructor(chat: ChatCalls, request: v1.SendMessageRequest) {
@@ -138,6 +153,7 @@ class Writer {
     this.#changed = false;
 
     try {
+      // A piece must not delay the text for longer than its repetition would.
       const options = { timeoutMs: REPEAT_INTERVAL_MS };
       const response = await this.#chat.sendPartialMessage({ conversationId, partial }, options);
       return response.stoppedByIds;
@@ -150,6 +166,7 @@ class Writer {
     }
   }
 
+  /** Sends the rest. A message cannot be empty, so the last resort is an ellipsis. */
   async finish(): Promise<v1.SendMessageResponse[]> {
     await this.#send(wholeCharacters(this.#text) || this.#content.text || "…");
     return this.#sent;
@@ -158,12 +175,13 @@ class Writer {
   async #send(text: string): Promise<void> {
     const request = { ...this.#request, content: { ...this.#content, text } };
     this.#sent.push(await this.#chat.sendMessage(request));
-    // The next id follows from this one, so a bot that answers again sends no second copy.
+    // The next id is a hash of this one. A bot that crashes and answers again with the same first
+    // id thus repeats all ids, and the cluster stores no second copy.
     const hash = createHash("sha256").update(request.clientMessageId);
     this.#request.clientMessageId = hash.digest("hex");
     this.#repeatAtMs = 0;
   }
 }
 
-/** A chunk may end within a surrogate pair. */
+/** A chunk may end within a surrogate pair. Its first half then waits for the next chunk. */
 const wholeCharacters = (text: string) => text.replace(/[\ud800-\udbff]$/, "");

@@ -1,4 +1,9 @@
-/** User tokens, as in docs/backend/tokens.md. */
+/**
+ * User tokens, as in docs/backend/tokens.md.
+ *
+ * The application backend signs a JWT for a user, and the nodes verify it with the public key or
+ * the shared secret.
+ */
 
 import { createPrivateKey, createSecretKey, type KeyObject } from "node:crypto";
 import { SignJWT } from "jose";
@@ -39,6 +44,7 @@ function chooseAlgorithm(key: KeyObject): string {
   const { modulusLength = 0, namedCurve } = key.asymmetricKeyDetails ?? {};
   if ((key.symmetricKeySize ?? 0) >= SECRET_BYTES_MIN) return "HS256";
   if (key.asymmetricKeyType === "rsa" && modulusLength >= RSA_BITS_MIN) return "RS256";
+  // OpenSSL's name of P-256.
   if (namedCurve === "prime256v1") return "ES256";
   if (key.asymmetricKeyType === "ed25519") return "EdDSA";
   throw new TypeError(

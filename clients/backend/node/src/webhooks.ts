@@ -1,4 +1,9 @@
-/** The requests that a cluster posts to an application backend, as in docs/backend/webhooks.md. */
+/**
+ * The requests that a cluster posts to an application backend, as in docs/backend/webhooks.md.
+ *
+ * A node posts two kinds of signed requests: batches of events, and reviews. In a review, the
+ * backend accepts, rejects or replaces a message before the cluster stores it.
+ */
 
 import { create, fromJsonString, toJsonString } from "@bufbuild/protobuf";
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
@@ -22,8 +27,9 @@ export class WebhookError extends Error {
   }
 }
 
-/** Reads a secret as the nodes do. */
+/** Reads a secret as the nodes do: base64 after `whsec_`, and otherwise the bytes of the text. */
 function decodeSecret(secret: string): Uint8Array {
+  // `atob` throws for invalid base64, whereas `Buffer.from` would skip the bad characters.
   const key = secret.startsWith(SECRET_PREFIX)
     ? Buffer.from(atob(secret.slice(SECRET_PREFIX.length)), "latin1")
     : Buffer.from(secret);
@@ -67,12 +73,14 @@ export class WebhookVerifier {
     try {
       this.#verify(body, headers);
       const text = typeof body === "string" ? body : new TextDecoder().decode(body);
+      // A newer node may send more fields.
       return fromJsonString(schema, text, { ignoreUnknownFields: true });
     } catch (cause) {
       throw new WebhookError(cause);
     }
   }
 
+  /** Throws unless one of the secrets verifies the request. */
   #verify(body: Uint8Array | string, headers: WebhookHeaders): void {
     const entries = Symbol.iterator in headers ? [...headers] : Object.entries(headers);
     const plain = Object.fromEntries(entries.map(([name, value]) => [name, String(value ?? "")]));

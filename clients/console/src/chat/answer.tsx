@@ -1,4 +1,7 @@
 // An agent's conversation, in the SDK's components. The parts here leave out what an agent may not do.
+//
+// An agent is a person who answers customers on the page Support. Of the actions on a message, the agent gets
+// only Reply and Edit. Attachments use the console's own view, which loads nothing from other hosts.
 import type { Chat, contract } from "@carillon/client";
 import { useMediaUrl } from "@carillon/client/react";
 import { ChatProvider, DefaultMessage, type MessageProps } from "@carillon/client/react/components";
@@ -36,6 +39,7 @@ const PRESENTATION = {
   },
 };
 
+/** Provides the chat to its children. They read uploads as the agent's user, not as a moderator. */
 export function AgentChat({ chat, children }: { chat: Chat; children: ReactNode }) {
   const uploads = useMemo(
     (): Uploads => ({ useUrl: address => ({ url: useMediaUrl(chat, address) }) }),

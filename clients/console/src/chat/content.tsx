@@ -1,4 +1,8 @@
 // What users have written: all that the chat shows of it. Nothing becomes a link, and only uploads load.
+//
+// Moderators and agents read hostile content here. So the page shows each part in which a sender can hide
+// something, and asks no other host for a file. An upload is a file in the cluster's own store, with an
+// address "media:…".
 import { threadId } from "@carillon/client";
 import { MarkdownText, TextView, thumbnailOf, withoutMarks } from "@carillon/client/react/components";
 import { Eye, EyeOff, Paperclip } from "lucide-react";
@@ -35,6 +39,7 @@ const isUpload = (address = "") => /^media:[0-9a-f]{32}$/.test(address);
 /** The message whose content is shown. */
 const MessageContext = createContext<Message | undefined>(undefined);
 
+/** A user's text, or nothing if it is empty. */
 export const Written = ({
   children,
   styles,
@@ -52,6 +57,8 @@ export const Written = ({
 export function MessageView(props: { message: Message; actions?: ReactNode; children?: ReactNode }) {
   const { seq, sender_id, sent_at_ms, edited_at_ms, content, system, deletion } = props.message;
   const { conversation_id = "", annotations } = props.message;
+  // A system message reports a change, such as a new member. Apart from `size`, it has one field, which is
+  // named after its kind.
   const { size: _, ...change } = system ?? {};
   const [kind, details] = Object.entries(change)[0] ?? [];
   // The names of a system message's fields say enough, and a new kind needs no code here.
@@ -82,6 +89,7 @@ export function MessageView(props: { message: Message; actions?: ReactNode; chil
   );
 }
 
+/** Flattens nested fields into texts of the form "name: value". */
 const describe = (fields: object): string[] =>
   Object.entries(fields).flatMap(([name, value]) =>
     typeof value === "object" && !Array.isArray(value)
@@ -91,8 +99,10 @@ const describe = (fields: object): string[] =>
 
 export function ContentView({ content }: { content: Content }) {
   const { attachments = [], attributes = {}, reply_to_seq } = content;
+  // As the chat shows it: without the characters that mark a style.
   const { text, spans } = withoutMarks(content);
   const targets = new Set(spans.flatMap(span => span.link_url ?? []));
+  // Spoilers are open. A link becomes underlined text, and its target is listed below.
   const styles = spans
     .filter(span => span.emphasis !== "EMPHASIS_SPOILER")
     .map(({ link_url, ...span }) => (link_url ? { ...span, emphasis: "EMPHASIS_UNDERLINE" as const } : span));
@@ -132,6 +142,7 @@ const Details = ({ title, lines }: { title: string; lines: string[] }) =>
 export function AttachmentView({ attachment: { fallback, ...one } }: { attachment: Attachment }) {
   const { image, file, audio, video, link, sticker, location, contact, forwarded, repost } = one;
   const media = (image ?? file ?? audio ?? video ?? link?.image)?.media ?? (sticker && { url: sticker.url });
+  // All texts that the sender has chosen. An address on another host is one of them.
   const texts = [fallback, link?.url, link?.title, link?.description, location?.name, location?.address];
   const preview = (image ?? link?.image)?.preview_url;
   texts.push(link?.site_name, contact?.name, contact?.user_id, forwarded?.title, media?.name);
@@ -153,6 +164,7 @@ export function AttachmentView({ attachment: { fallback, ...one } }: { attachmen
           The original: seq {repost.seq} of {repost.conversation_id}
         </a>
       )}
+      {/* The chat ignores `markdown` in a forwarded copy, so this does too. */}
       {forwarded?.messages?.map(({ sender_id, content = {}, verified }, index) => (
         <div key={index}>
           <b>{sender_id}</b> {!verified && <Badge>unverified</Badge>}
@@ -194,7 +206,10 @@ export function Upload({
   );
 }
 
-/** A picture starts blurred. Another file is not read until the person asks for it. */
+/**
+ * One version of a file: an upload at `address`, or a thumbnail as the URL `inline`. A picture starts
+ * blurred. Another file is not read until the person asks for it.
+ */
 function Version(props: { address?: string; inline?: string; name: string; isPicture: boolean }) {
   const { address, inline, name, isPicture } = props;
   const { useUrl } = use(UploadsContext);
@@ -231,6 +246,7 @@ function Version(props: { address?: string; inline?: string; name: string; isPic
 
 function DeleteFile({ urls, hasThumbnail }: { urls: string[]; hasThumbnail: boolean }) {
   const { conversation_id, seq, sender_id } = use(MessageContext) ?? {};
+  // A thumbnail is stored inside its message, so it would outlive the file.
   const message = hasThumbnail && seq ? { conversation_id, seqs: [seq] } : undefined;
   return (
     <Action

@@ -1,4 +1,7 @@
 // The nodes' recent rejections, failed webhook requests and decisions about notifications.
+//
+// Each node keeps these entries in memory, and counts repetitions in one entry. The card fetches them
+// repeatedly, for the pages about users, conversations, messages and integrations.
 import { CircleCheck } from "lucide-react";
 import type { ReactNode } from "react";
 import { useCall, type Request } from "../api.ts";
@@ -11,7 +14,10 @@ import { flags, WATCH_MS } from "./parts.tsx";
 
 const ERRORS_MAX = 200;
 
-/** Most decisions about notifications are no failures. */
+/**
+ * The colour of an entry. PUSH is a decision about a notification, and most of those are no failures. They
+ * are critical if the provider has rejected the notification, and a warning if it could not be delivered.
+ */
 const toneOf = ({ kind, reason = "" }: RecentError) => {
   if (kind === "WEBHOOK" || (kind === "PUSH" && reason === "REJECTED")) return "critical";
   if (kind !== "PUSH" || /UNAVAILABLE|UNREGISTERED|BUSY|EXPIRED/.test(reason)) return "warning";

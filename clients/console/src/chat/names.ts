@@ -1,4 +1,7 @@
 // Finds the users and groups that a person means by a name.
+//
+// The filter forms take a name where a call needs an id. Names are not unique, and users choose them freely,
+// so a name must never silently replace an id.
 import { call, type Method } from "../api.ts";
 import { conversationId } from "../location.ts";
 
@@ -24,6 +27,7 @@ async function search(method: (typeof SEARCHES)[string], query: string) {
   let page_token: string | undefined;
   for (let pages = 0; pages < PAGES_MAX && (page_token || !pages); pages++) {
     const page = await call(method, { query, page_token }, { timeoutMs: SEARCH_MS });
+    // The JSON of an empty page has neither list.
     if ("groups" in page)
       found.push(...page.groups!.map(one => ({ id: one.conversation_id, name: one.name })));
     if ("users" in page)
@@ -44,9 +48,12 @@ export async function meaningsOf(
 ): Promise<Meaning[]> {
   const [method, id] = [SEARCHES[input], input === "conversation" ? conversationId(text) : text];
   if (!text || !method || !may(method)) return [{ id }];
+  // If the search fails or finds this very id, the text is the id.
   const found = await search(method, text).catch(() => undefined);
   if (!found || found.some(one => one.id === id)) return [{ id }];
   const exact = found.filter(one => one.name?.toLowerCase() === text.toLowerCase());
+  // Printable ASCII without spaces can be an id that the search does not know, such as a user without a
+  // profile. Any other text is a name, and exact matches displace partial ones.
   const meanings = /^[!-~]+$/.test(id) ? [{ id }, ...exact] : exact.length ? exact : found;
   return meanings.slice(0, CHOICES_MAX);
 }

@@ -11,6 +11,7 @@ import { meaningsOf, type Meaning } from "./names.ts";
 
 /** How often a list that others fill is fetched. The audit log counts each call. */
 export const WATCH_MS = 5_000;
+/** After this many empty pages in a row, only the button "Load more" continues. */
 const EMPTY_PAGES_MAX = 20;
 
 export const TONE_ICONS = {
@@ -43,6 +44,7 @@ export function Refresh() {
     </Button>
   );
 }
+/** Whether the audit log records a read. A query's key begins with its method. */
 const isRecorded = ({ queryKey: [method] }: { queryKey: readonly unknown[] }) =>
   /^(Backend|Moderation|Admin\.ListAudit)/.test(String(method));
 const refresh = () => queries.invalidateQueries({ predicate: isRecorded });
@@ -52,6 +54,7 @@ export function UrlForm({ submit, children }: { submit: string; children: ReactN
   const [values, change] = useUrlQuery();
   const form = useRef<HTMLFormElement>(null);
 
+  // The inputs are uncontrolled, so a change of the URL must be copied into them.
   useLayoutEffect(() => {
     for (const input of form.current!.querySelectorAll<HTMLInputElement>("[name]")) {
       input.value = values[input.name] ?? "";
@@ -71,11 +74,13 @@ export function UrlForm({ submit, children }: { submit: string; children: ReactN
       const text = value.trim();
       if (name in chosen || text === (values[name] ?? "")) continue;
       const meanings = await meaningsOf(name, text, may);
+      // The person has left or typed during the search, so its result is stale.
       if (!form.current || JSON.stringify(valuesOf(form.current)) !== typed) return;
       if (meanings.length !== 1)
         return setQuestion({ text, meanings, choose: id => apply({ ...chosen, [name]: id }) });
       chosen[name] = meanings[0]!.id!;
     }
+    // An unchanged URL would cause no read, so the button refreshes instead.
     if (Object.entries(chosen).every(([name, id]) => id === values[name])) void refresh();
     else change(chosen);
   }
@@ -128,6 +133,7 @@ export const PERIODS: [string, string][] = [
   ["7d", "7 days"],
   ["30d", "30 days"],
 ];
+/** The seconds of one of `PERIODS`, which are days or hours. No period gives 0. */
 export const secondsOf = (period = "") => (parseInt(period) || 0) * (period.endsWith("d") ? 86_400 : 3_600);
 
 /** The options of a command that have a value: `flags({ user: "bob" })` is " --user bob". */
@@ -140,7 +146,10 @@ export const flags = (values: Record<string, string | number | undefined>) =>
 export const enumWords = (value: string | undefined, prefixWords: number) =>
   words(value).split(" ").slice(prefixWords).join(" ");
 
-/** Like `usePages`, for a filtered list: it goes on while the last page is empty. */
+/**
+ * Like `usePages`, for a filtered list. A node scans a limited part for each page, so a page may be empty
+ * although later ones match. This goes on while the last page is empty.
+ */
 export function useFilteredPages<M extends Method>(
   method: M,
   request: Request<M>,
@@ -148,14 +157,17 @@ export function useFilteredPages<M extends Method>(
 ) {
   const query = usePages(method, request);
   const pages = (query.data ?? []) as Partial<Record<typeof list, unknown>>[];
+  // The number of empty pages at the end. The JSON of such a page lacks the list.
   const emptyPages = pages.length - 1 - pages.findLastIndex(page => page[list]);
   const isSearching = query.hasNextPage && !query.error && emptyPages > 0 && emptyPages < EMPTY_PAGES_MAX;
   useEffect(() => {
     if (isSearching && !query.isFetching) void query.fetchNextPage();
   }, [isSearching, query.isFetching, pages.length]);
+  // Until the first match, the page shows its placeholder instead of "nothing found".
   return isSearching && emptyPages === pages.length ? { ...query, data: undefined } : query;
 }
 
+/** Where a user or a conversation is stored. Its id hashes to a slot, and a shard holds a range of slots. */
 export function Place({ at = {} }: { at?: ShardLocation }) {
   return (
     <>

@@ -1,4 +1,7 @@
 // The actions that several pages offer to a moderator.
+//
+// Each function returns the props of an `<Action>`: a button with a dialog that confirms the call. `request`
+// and `command` get the values of the inputs in `children`.
 import { call, now } from "../api.ts";
 import type { Message } from "../contract/v1.ts";
 import type { ActionProps } from "../ui/action.tsx";
@@ -7,10 +10,12 @@ import { plural, sh } from "../ui/format.ts";
 import { Written } from "./content.tsx";
 import { Choice, flags, PERIODS, secondsOf } from "./parts.tsx";
 
+/** Only ends a loop that would otherwise have no limit. */
 const DELETION_CALLS_MAX = 10_000;
 
 export const ban = (user_id: string): ActionProps<"Backend.BanUser"> => ({
   method: "Backend.BanUser",
+  // The empty period gives 0 seconds, which is a ban without an end.
   request: ({ period, reason }) => ({ user_id, seconds: secondsOf(period), reason }),
   label: "Ban",
   title: `Ban ${user_id}`,
@@ -54,12 +59,14 @@ export const deletion = (
 
 export const deletionFrom = (sender_id: string): ActionProps<"Moderation.DeleteMessages"> => ({
   method: "Moderation.DeleteMessages",
+  // In the contract, a `since_ms` of 1 means all times.
   request: ({ since }) => ({ sender_id, since_ms: since === "all" ? 1 : now() - 1_000 * secondsOf(since) }),
   label: "Delete messages",
   title: `Delete the messages of ${sender_id}`,
   command: ({ since }) => sh`carillon user delete-messages ${sender_id} --since ${since}`,
   danger: true,
-  // One call deletes a part.
+  // One call deletes a part. `incomplete` says that it has left out old messages, whose file in the object
+  // store is lost.
   async run(request, reason) {
     let [deleted_messages, incomplete, page_token] = [0, false, undefined as string | undefined];
     for (let calls = 0; calls < DELETION_CALLS_MAX && (page_token || !calls); calls++) {

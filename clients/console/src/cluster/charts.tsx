@@ -1,4 +1,7 @@
 // The last hour of the main metrics.
+//
+// Each node keeps a point every 10 s in memory. `GetMetricHistory` returns them for one node, or combined for
+// the cluster. `node_counts` says how many nodes each point includes.
 import { useEffect, useRef, useState, useSyncExternalStore } from "react";
 import uPlot from "uplot";
 import { now, useCall } from "../api.ts";
@@ -58,7 +61,10 @@ const MORE: Metric[] = [
 export const useHistory = (node_id?: number) =>
   useCall("Admin.GetMetricHistory", { node_id }, { live: STEP_MS });
 
-/** The values of a series. A point without nodes, and a percentile of nothing, are gaps. */
+/**
+ * The values of a series, with `null` for a gap. A point without nodes is a gap. So is a 0 in a percentile
+ * such as "ack_p99_ms": it means that nothing was measured.
+ */
 export function pointsOf({ series, node_counts = [] }: GetMetricHistoryResponse, name: string) {
   const values = series?.find(one => one.name === name)?.values ?? [];
   return node_counts.map((nodes, at) =>
@@ -168,6 +174,7 @@ function optionsOf(metric: Metric, width: number, onPoint: (index?: number | nul
     height: HEIGHT_PX,
     padding: [8, 18, 0, 0],
     legend: { show: false },
+    // The charts share their pointer, so all captions show the same time.
     cursor: { y: false, drag: { x: false }, sync: { key: "metrics", scales: ["x", null] } },
     hooks: { setCursor: [({ cursor }) => onPoint(cursor.idx)] },
     scales: {
@@ -175,6 +182,7 @@ function optionsOf(metric: Metric, width: number, onPoint: (index?: number | nul
         range: (_, first, last) =>
           last ? [Math.min(first, last - PERIOD_S_MIN), last] : [now() / 1_000 - PERIOD_S_MIN, now() / 1_000],
       },
+      // 15 % of free space above the line. A series of zeros gets the range 0 to 1.
       y: { range: (_, __, highest) => [0, highest * 1.15 || 1] },
     },
     axes: [
@@ -182,6 +190,7 @@ function optionsOf(metric: Metric, width: number, onPoint: (index?: number | nul
         ...axis,
         size: 24,
         space: 60,
+        // The possible seconds between two labels.
         incrs: [60, 120, 300, 600, 900, 1_800],
         grid: { show: false },
         values: (_, all) => all.map(s => clock(s * 1_000)),
@@ -195,12 +204,14 @@ function optionsOf(metric: Metric, width: number, onPoint: (index?: number | nul
       },
     ],
     series: [
+      // uPlot's first series is the time, so the data of series `at` is at `at + 1`.
       {},
       ...Object.keys(metric.series).map((_, at) => ({
         stroke: COLOURS[at],
+        // Only the first series has an area. "1f" makes its colour 12 % opaque.
         fill: at ? undefined : `${COLOURS[0]}1f`,
         width: 1.75,
-        // A point between two gaps has no line.
+        // A point between two gaps has no line, so only such a point gets a dot.
         points: {
           show: false,
           size: 4,

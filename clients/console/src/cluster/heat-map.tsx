@@ -1,4 +1,7 @@
 // The load of each range of slots in each minute, on a canvas.
+//
+// Each user and conversation hashes to one of 4,096 slots, and a shard holds a range of them. So a busy
+// conversation shows as a bright row, and the labels beside it name its shard.
 import { useEffect, useRef, useState, type MouseEvent } from "react";
 import { now } from "../api.ts";
 import type { GetLoadResponse, ShardStatus } from "../contract/admin.ts";
@@ -6,6 +9,7 @@ import { bytes, compact } from "../ui/format.ts";
 import { clock, useIsDark } from "./charts.tsx";
 
 const SLOTS = 4_096;
+/** The page must request the load with this value, so that each cell of the response is one row. */
 export const SLOTS_PER_CELL = 64;
 const ROWS = SLOTS / SLOTS_PER_CELL;
 const MINUTE_MS = 60_000;
@@ -35,6 +39,7 @@ function gridOf(minutes: NonNullable<GetLoadResponse["minutes"]>, unit: Props["u
   const columns = Math.min(MINUTES_MAX, Math.max(MINUTES_MIN, age + 1));
   const timeOf = (column: number) => lastMs - (columns - 1 - column) * MINUTE_MS;
 
+  // A minute lists only its cells with load: `slots` and the values of `unit` are parallel lists.
   const cells = minutes.flatMap(({ at_ms = 0, slots = [], [unit]: values = [] }) =>
     slots.map((slot, at) => ({
       column: (at_ms - timeOf(0)) / MINUTE_MS,
@@ -65,7 +70,9 @@ export function HeatMap({ load: { minutes = [] }, unit, shards, selectedId, onSe
     }
   }, [minutes, unit, ramp, lastMs]);
 
+  // Shard 0 is the meta group, which stores the cluster's own data and has no slots.
   const owners = shards.filter(shard => shard.shard_id);
+  /** The shards whose slots overlap a row. A small shard shares its row with others. */
   const ownersOf = (row: number) =>
     owners.filter(
       ({ slot_first = 0, slot_last = 0 }) =>

@@ -1,4 +1,7 @@
 // The live map: zones hold nodes, and nodes hold the replicas of shards.
+//
+// It shows at a glance where the leaders are, what moves, and what has failed. Shard 0 is the meta group,
+// which stores the cluster's own data.
 import { useMemo, useState } from "react";
 import type { Move, NodeStatus, ShardStatus } from "../contract/admin.ts";
 import { to } from "../location.ts";
@@ -25,14 +28,17 @@ type Replica = { id: number; kind: keyof typeof KINDS };
 function replicasByNode(nodes: NodeStatus[], shards: ShardStatus[], moves: Move[]) {
   const byNode = new Map(nodes.map(node => [node.node_id, { isUp: node.up, replicas: [] as Replica[] }]));
   const moveOf = new Map(moves.map(move => [move.shard_id ?? 0, move]));
+  // `placed_replicas` are those that the cluster intends, and `replicas` those that Raft has now.
   for (const { shard_id: id = 0, replicas = [], placed_replicas = [], leader_node_id, available } of shards) {
     const { source_node_id, target_node_id } = moveOf.get(id) ?? {};
     for (const nodeId of new Set([
       ...[...placed_replicas, ...replicas].map(one => one.node_id),
       target_node_id,
     ])) {
+      // Without a move, `target_node_id` is undefined, and finds no node.
       const node = byNode.get(nodeId);
       const role = replicas.find(replica => replica.node_id === nodeId)?.role ?? "UNKNOWN";
+      // Each later line overrides the earlier ones. UNKNOWN is a replica that has not answered.
       let kind: Replica["kind"] = nodeId === leader_node_id ? "leader" : "follower";
       if (!available) kind = "stuck";
       if (role === "UNKNOWN") kind = "silent";
@@ -135,6 +141,7 @@ export function ClusterMap({
 function Dots({ replicas, most }: { replicas: Replica[]; most: number }) {
   const columns = Math.max(DOT_COLUMNS_MIN, Math.ceil(Math.sqrt(3 * most)));
   const order = Object.keys(KINDS);
+  // Each dot is a square of 0.8 in a grid of 1. `most` gives all nodes the same grid.
   const dots = replicas
     .toSorted((a, b) => order.indexOf(a.kind) - order.indexOf(b.kind))
     .map(({ kind }, at) => ({ kind, path: `M${at % columns} ${Math.floor(at / columns)}h.8v.8h-.8z` }));

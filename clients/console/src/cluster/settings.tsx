@@ -1,3 +1,7 @@
+// The cluster's settings, with a dialog to change each.
+//
+// On Kubernetes, the operator is the manager of some settings: it sets them from its resource `ImCluster`,
+// and would undo a change made here. For those, the dialog shows a `kubectl patch` instead.
 import { useCall } from "../api.ts";
 import type { ClusterSettings, UpdateClusterSettingsRequest } from "../contract/admin.ts";
 import { Action } from "../ui/action.tsx";
@@ -7,7 +11,7 @@ import { Table } from "../ui/table.tsx";
 import { useKubectl } from "./state.tsx";
 
 type Name = Exclude<keyof ClusterSettings, "rules" | "manager">;
-/** The field of the `ImCluster` that holds a setting, and its value there. */
+/** The field of the `ImCluster` that holds a setting, and its value there. By default that is a number. */
 type Spec = [path: string, value?: (text: string) => unknown];
 
 const zonesOf = (text: string) => text.split(/[\s,]+/).filter(Boolean);
@@ -30,11 +34,13 @@ const SETTINGS: Record<Name, [meaning: string, spec?: Spec]> = {
   finalize_upgrade_after_s: ["Seconds until an upgrade is finalized; 0: never", ["updateStrategy.finalizeAfter", seconds => (seconds === "0" ? "never" : `${seconds}s`)]],
 };
 
+/** A setting's value as text. The node's JSON leaves out false, an empty list and 0. */
 function textOf(settings: ClusterSettings, name: Name) {
   return String(settings[name] ?? { rebalance: false, preferred_leader_zones: "" }[name as string] ?? 0);
 }
 
 function requestOf(name: Name, text = ""): UpdateClusterSettingsRequest {
+  // The list is wrapped, so that a request can tell an empty list from an unchanged one.
   if (name === "preferred_leader_zones") return { [name]: { zones: zonesOf(text) } };
   return { [name]: name === "rebalance" ? text === "true" : Number(text) };
 }
@@ -42,6 +48,7 @@ function requestOf(name: Name, text = ""): UpdateClusterSettingsRequest {
 /** The patch of the `ImCluster`'s spec that gives a setting this value. */
 function specOf(name: Name, text = "") {
   const [path, value = Number] = SETTINGS[name][1]!;
+  // "a.b" becomes { a: { b: value } }.
   return path.split(".").reduceRight((inner, field) => ({ [field]: inner }), value(text)) as object;
 }
 

@@ -1,4 +1,7 @@
 // What the pages about the cluster share.
+//
+// These are the live reads, and the words for the states of nodes and shards. A drain moves leaders and
+// clients away from a node, and a decommission moves its replicas too.
 import { LIVE_MS, useCall, useCalls } from "../api.ts";
 import type { NodeStatus, ShardStatus } from "../contract/admin.ts";
 import { Badge, type Tone } from "../ui/blocks.tsx";
@@ -33,7 +36,8 @@ export function useShards() {
 export function useStateOf() {
   const [{ nodes = [] } = {}, { moves = [] } = {}] = [useNodes().data, useMoves().data];
   const oldestS = Math.max(0, ...nodes.map(node => node.uptime_seconds ?? 0));
-  // The state stays after the drain, and only GetDrain knows whether the node leads the meta group.
+  // A node's state stays the same when its drain ends. Its counts cannot prove the end either, because only
+  // GetDrain knows whether the node still leads the meta group (shard 0).
   const leaving = nodes.filter(({ up, state = "" }) => up && DONE[state]);
   const requests = leaving.map(({ node_id, state }) => ({ node_id, target_state: state }));
   const drains = useCalls("Admin.GetDrain", requests, { live: true });
@@ -47,6 +51,10 @@ export function useStateOf() {
     );
 }
 
+/**
+ * The first match wins, so faults come before planned states. `isReceiving`: a replica moves to the node.
+ * `isDone`: its drain has ended. `oldestS`: the longest uptime of any node.
+ */
 function stateOf(node: NodeStatus, isReceiving: boolean, isDone: boolean, oldestS: number): [Tone, string] {
   if (node.state === "NODE_STATE_LOST") return ["critical", "lost"];
   if (!node.up)
@@ -60,6 +68,8 @@ function stateOf(node: NodeStatus, isReceiving: boolean, isDone: boolean, oldest
   if (node.state && node.state !== "NODE_STATE_ACTIVE") return ["warning", words(node.state, "NODE_STATE_")];
   const { uptime_seconds = 0, replicas_placed } = node;
   const isNewer = oldestS - uptime_seconds > STARTED_TOGETHER_S;
+  // No node reports that it joins. A young node does if it has no replicas yet, or if it has started after
+  // the others and still gets some.
   if (((isNewer && isReceiving) || !replicas_placed) && uptime_seconds < JOINING_S)
     return ["info", "joining"];
   return isNewer && uptime_seconds < JUST_STARTED_S ? ["info", "just started"] : ["good", "up"];
@@ -86,7 +96,10 @@ export const ShardBadge = ({ shard: { state = "SHARD_STATE_UNSPECIFIED" } }: { s
   <Badge tone={SHARD_TONES[state]}>{words(state, "SHARD_STATE_")}</Badge>
 );
 
-/** Under the Kubernetes operator: makes the commands for the `ImCluster`. */
+/**
+ * Makes the `kubectl` commands for the cluster's resource `ImCluster`, short `imc`. Returns undefined unless
+ * the Kubernetes operator runs the cluster.
+ */
 export function useKubectl() {
   const { name = "", namespace } = useCluster().data?.kubernetes ?? {};
   const command = (words: string) => `kubectl ${words}${sh` --namespace ${namespace}`}`;

@@ -1,4 +1,7 @@
 // The tables that several pages about the cluster show.
+//
+// The node's JSON leaves out 0, false and empty lists, so an absent field means that value. Shard 0 is the
+// meta group, which stores the cluster's own data and has no slots.
 import { ArrowRight } from "lucide-react";
 import type { ListMovesResponse, NodeStatus, ShardStatus } from "../contract/admin.ts";
 import { Action } from "../ui/action.tsx";
@@ -9,6 +12,7 @@ import { SHARD_TONES, ShardBadge } from "./state.tsx";
 
 const NOTICES_MAX = 3;
 
+/** `SHARD_TONES` lists the worst state first. */
 const rankOf = (shard: ShardStatus) => Object.keys(SHARD_TONES).indexOf(shard.state ?? "");
 const rateOf = (shard: ShardStatus) => shard.replicas?.find(one => one.role === "LEADER")?.commands_per_s;
 
@@ -29,6 +33,7 @@ export function ShardTable({ shards = [] }: { shards?: ShardStatus[] }) {
         },
         {
           title: "Nodes",
+          // The nodes that the cluster intends. The meta group has only its actual replicas.
           cell: shard => (shard.placed_replicas ?? shard.replicas)?.map(one => one.node_id).join(", "),
         },
         {
@@ -93,6 +98,8 @@ export function Moves({ list = {}, shardId }: { list?: ListMovesResponse; shardI
       ) : (
         words(move.phase, "MOVE_PHASE_")
       ),
+      // A move can be cancelled only before it changes the voters, and a merge only before its commit. A
+      // split never can.
       cancel: move.phase === "MOVE_PHASE_CATCHING_UP" && ("move" as const),
     })),
     ...splits.map(split => ({
@@ -109,6 +116,7 @@ export function Moves({ list = {}, shardId }: { list?: ListMovesResponse; shardI
     })),
   ].filter(row => shardId === undefined || shardId === (row.shard_id ?? 0));
 
+  // Blockers say why work cannot start. They concern the whole cluster, so alone they show only there.
   if (!rows.length && (shardId !== undefined || !blockers.length)) return null;
 
   return (

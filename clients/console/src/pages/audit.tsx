@@ -1,4 +1,7 @@
 // Who did or read what?
+//
+// The page lists the audit log: the calls of API keys and operators. Its filter is in the URL. One record
+// counts equal calls, with the number of each result.
 import { ScrollText } from "lucide-react";
 import { useMemo } from "react";
 import { now } from "../api.ts";
@@ -8,12 +11,13 @@ import { Badge, Card, Command, Empty, Field, Loaded, Page, Time } from "../ui/bl
 import { count, sum } from "../ui/format.ts";
 import { More, Table } from "../ui/table.tsx";
 
-/** The start of an actor, which says how the caller has signed in. */
+/** The start of an actor, which says how the caller has signed in: "api-key" in "api-key/shop". */
 const KIND = /^((?:console\/)?[^/]+)\//;
 
 export function AuditPage() {
   const [filter] = useUrlQuery();
   const { target, by, since } = filter;
+  // The time is part of the request, so a new one on each render would repeat the read without end.
   const since_ms = useMemo(() => (since ? now() - 1_000 * secondsOf(since) : undefined), [since]);
   const query = useFilteredPages("Admin.ListAuditRecords", { target, actor: by, since_ms }, "records");
   /** A link that adds one value to the filter. */
@@ -49,6 +53,7 @@ export function AuditPage() {
                 },
                 {
                   title: "Who",
+                  // The credential proves `actor`. `on_behalf_of` is only what the caller claims.
                   cell: ({ actor = "", on_behalf_of: person, address }) => (
                     <div className="cause short">
                       {narrow("by", actor, actor.replace(KIND, ""))}

@@ -1,4 +1,12 @@
 // One conversation: who is in it, and what has happened?
+//
+// Without an id in the URL, the page searches groups. With one, it shows the members and the settings, and
+// offers a moderator's actions. The audit log records each read of content with the reason that the person
+// gives.
+//
+// A `seq` is the position of an entry in a conversation. `enumWords(value, 2)` drops the first two words of
+// an enum's value, as in CONVERSATION_KIND_GROUP. The node's JSON leaves out 0, false and empty lists, so an
+// absent field means that value.
 import { threadRoot } from "@carillon/client";
 import { Search, Users } from "lucide-react";
 import { now, useMay, usePages } from "../api.ts";
@@ -17,10 +25,14 @@ import { More, Table } from "../ui/table.tsx";
 
 const MESSAGES_PER_PAGE = 20;
 const QUERY_LENGTH_MAX = 500;
+/** Six hours. */
 const SLOW_MODE_S_MAX = 21_600;
 
 const kindOf = ({ kind }: Conversation) => enumWords(kind, 2);
-/** Names are not unique, so an action also shows the id. */
+/**
+ * Names are not unique, so an action also shows the id. U+2068 and U+2069 keep a right-to-left name from
+ * reordering the text around it.
+ */
 const titleOf = ({ name, conversation_id: id }: Conversation) => (name ? `\u2068${name}\u2069 (${id})` : id);
 /** Only these kinds have an owner, rules and moderation. */
 const isGroup = ({ kind = "CONVERSATION_KIND_UNSPECIFIED" }: Conversation) =>
@@ -115,6 +127,10 @@ function OneConversation({ id }: { id: string }) {
   );
 }
 
+/**
+ * The cluster copies each entry into its members' inboxes, and `outbox_lag` counts those that still wait. The
+ * members of a large group read the conversation instead.
+ */
 function Figures({ conversation: one = {}, last_entry_at_ms, outbox_lag }: InspectConversationResponse) {
   return (
     <div className="stats">
@@ -138,6 +154,7 @@ function Figures({ conversation: one = {}, last_entry_at_ms, outbox_lag }: Inspe
 
 function Settings({ id, conversation: one = {}, ...data }: InspectConversationResponse & { id: string }) {
   const may = useMay();
+  // A thread is the conversation with the replies to one message, its root.
   const root = threadRoot(id);
   const retention = [
     one.retention_days && plural(one.retention_days, "day"),
@@ -228,6 +245,10 @@ function Members({ id, pages }: { id: string; pages: InspectConversationResponse
   );
 }
 
+/**
+ * A mute of 0 seconds unmutes. A removal always bans for at least a day, so its choices lack the first
+ * period, one hour. A ban from a room has no end.
+ */
 function MemberActions({ id, group, member }: { id: string; group: Conversation; member: Member }) {
   const { user_id: member_id } = member;
   const method = "Moderation.ModerateGroup";

@@ -1,4 +1,7 @@
 // The words and domains that users may not show to others.
+//
+// A filter has one pattern, and an action that the cluster applies to each text with a match. The page lists,
+// adds and deletes filters, and tests a text against them.
 import { useMutation } from "@tanstack/react-query";
 import { ListFilter } from "lucide-react";
 import { useState } from "react";
@@ -147,6 +150,7 @@ function Trial({ version }: { version: number }) {
   );
 }
 
+/** `written` is the tested text, to which the positions of the matches refer. `text` is what others see. */
 function Outcome({ written, rejected, text, matches = [] }: TestFiltersResponse & { written: string }) {
   const isReported = matches.some(({ filter }) => filter?.action === "REPORT");
   const title = rejected

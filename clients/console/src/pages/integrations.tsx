@@ -1,4 +1,8 @@
 // Why do my tokens, webhooks or notifications fail?
+//
+// The page is for developers of an application backend. It tests the webhook, a user's token and a user's
+// notifications. It also lists the dead letters: the webhook events that the backend has rejected, which the
+// cluster keeps for a retry.
 import { useMutation } from "@tanstack/react-query";
 import { BellOff, CircleCheck, CircleX } from "lucide-react";
 import { call, now, queries, useCall, usePages } from "../api.ts";
@@ -188,6 +192,7 @@ function Token() {
 }
 
 function Push() {
+  // The URL has the recipient, so that the page of a user can link here.
   const [{ push = "" }, change] = useUrlQuery();
   const test = useMutation({ mutationFn: (user_id: string) => call("Backend.TestPushTargets", { user_id }) });
   return (
@@ -227,6 +232,7 @@ function Push() {
 function DeadLetters() {
   const query = usePages("Backend.ListDeadLetters", { page_size: DEAD_LETTERS_MAX });
   const letters = query.data?.flatMap(page => page.events ?? []) ?? [];
+  // One call takes a limited number of ids, so the buttons for the whole list may cover only its start.
   const first = letters.slice(0, DEAD_LETTERS_MAX).map(letter => letter.event?.id ?? "");
   const isAll = !query.hasNextPage && first.length === letters.length;
   const messageOf = ({ event }: DeadLetter) => event?.message_created ?? event?.message_missed?.message ?? {};
@@ -281,6 +287,7 @@ function DeadLetters() {
   );
 }
 
+/** `which` ends the labels: "", " all" or " the first 100". With " all", the command uses `--all`. */
 function LetterActions({ ids, which = "" }: { ids: string[]; which?: string }) {
   const command = (verb: string) =>
     `carillon webhooks dead-letters ${verb} ${which === " all" ? "--all" : ids.map(id => sh`${id}`).join(" ")}`;
@@ -320,6 +327,7 @@ function LetterActions({ ids, which = "" }: { ids: string[]; which?: string }) {
 function allAccepted(response: RetryDeadLettersResponse) {
   const left = response.events?.filter(({ result }) => result?.outcome !== "ACCEPTED") ?? [];
   if (!left.length) return response;
+  // An event without a result was not posted, because the call ran out of time.
   const why = left.find(({ result }) => result)?.result?.message ?? "The time was too short. Retry.";
   throw new Error(`${plural(left.length, "event")} not accepted. ${sentence(why)}`);
 }

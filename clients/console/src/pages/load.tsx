@@ -1,4 +1,8 @@
 // Who makes a shard hot?
+//
+// Load is counted in commands: the writes in the Raft log of a shard. A shard holds a range of slots, and
+// each conversation hashes to one slot. So a split helps against many busy conversations, but not against
+// one. The URL has the selected shard and the unit of the heat map.
 import { Moon } from "lucide-react";
 import type { ReactNode } from "react";
 import { useCall } from "../api.ts";
@@ -34,7 +38,10 @@ const NO_MINUTES_MS = Number.MAX_SAFE_INTEGER;
 
 type Rates = { id?: string; commands_per_s?: number; bytes_per_s?: number };
 
-/** Adds up the rates of each id over the shards, the busiest first. Hidden ids stay apart. */
+/**
+ * Adds up the rates of each id over the shards, the busiest first. A conversation also loads the shards of
+ * its members' inboxes. The node hides ids from viewers, and such rows stay apart.
+ */
 function merged(rows: Rates[]): Rates[] {
   return [...Map.groupBy(rows, row => row.id ?? row).values()]
     .map(parts => ({
@@ -157,6 +164,7 @@ function Conversations({ shards, isOneShard }: { shards: ShardLoad[]; isOneShard
 function HotConversation({ shards }: { shards: ShardLoad[] }) {
   const { id, commands_per_s = 0 } = conversationsOf(shards)[0] ?? {};
   if (commands_per_s < Math.max(HOT_COMMANDS_PER_S, HOT_SHARE * totalOf(shards))) return null;
+  // The shard that stores this conversation, if the conversation makes over half of its commands.
   const own = shards.find(
     shard => shard.split_cannot_help && shard.conversations?.[0]?.conversation_id === id,
   );

@@ -1,4 +1,8 @@
 // One message for one user: where did it stop?
+//
+// `ExplainDelivery` returns the steps from the send to the recipient's devices. The URL names the message in
+// one of three ways: by its seq (its position in the conversation), by its sender and client message id, or
+// not at all, which means the newest.
 import { CircleMinus, Route } from "lucide-react";
 import { useCall } from "../api.ts";
 import { RecentErrors } from "../chat/errors.tsx";
@@ -15,15 +19,17 @@ function toneOf({ outcome = "UNKNOWN", cause }: DeliveryStep): Tone {
   return cause === "DELIVERY_CAUSE_SHARD_UNAVAILABLE" ? "critical" : (TONES[outcome] ?? "neutral");
 }
 
-/** The tone of the step that the summary is about. */
+/** The tone of the step that the summary is about. Without a cause, nothing has stopped the message. */
 function verdictOf({ cause, steps = [] }: ExplainDeliveryResponse): Tone {
   return cause ? toneOf(steps.find(step => step.cause === cause) ?? { cause }) : "good";
 }
 
 export function MessagePage() {
   const [{ user = "", sender, client_message_id, ...url }] = useUrlQuery();
+  // A sender without a conversation means the direct conversation with the recipient.
   const conversation = conversationId(url.conversation ?? (sender ? `direct:${sender},${user}` : ""));
-  // People rarely know a seq, and mostly ask about the newest send.
+  // People rarely know a seq, and mostly ask about the newest send. The call cannot find the newest send of
+  // one sender, so in a group a sender needs a client message id.
   const isNewest = !url.seq && !client_message_id && (!sender || conversation.startsWith("direct:"));
   const message = url.seq ? { seq: Number(url.seq) } : !isNewest && { sender_id: sender, client_message_id };
   const enabled = !!(conversation && user && (isNewest || url.seq || (sender && client_message_id)));

@@ -1,4 +1,7 @@
 // One node: how is it, and may I stop it?
+//
+// A cordoned node gets no new replicas. A drain moves its leaders and clients away for a restart, and a
+// decommission moves its replicas too. A lost node is expected never to return.
 import { useCall } from "../api.ts";
 import { Charts } from "../cluster/charts.tsx";
 import { NodeBadge, useCluster, useKubectl, useNodes, useShards } from "../cluster/state.tsx";
@@ -77,6 +80,7 @@ function Details({ node }: { node: NodeStatus }) {
 /** Says whether the node may stop, and how far its drain is. */
 function Drain({ node: { node_id, state, up } }: { node: NodeStatus }) {
   const isLeaving = state === "NODE_STATE_DECOMMISSIONING";
+  // This changes nothing. It asks which safety checks that state would violate, also before a drain.
   const target_state = isLeaving ? state : "NODE_STATE_DRAINING";
   const query = useCall("Admin.GetDrain", { node_id, target_state }, { live: true, enabled: !!up });
   if (!up) {
@@ -132,6 +136,7 @@ function Drain({ node: { node_id, state, up } }: { node: NodeStatus }) {
 function Actions({ node }: { node: NodeStatus }) {
   const [kubectl, nodes = 1] = [useKubectl(), useCluster().data?.nodes];
   const { node_id, up, state = "NODE_STATE_ACTIVE" } = node;
+  // On Kubernetes, the address begins with the name of the Pod.
   const member = node.peer_address?.split(".")[0];
 
   /** The button that gives the node a state. `instead` is the `kubectl` command to use under the operator. */
@@ -151,6 +156,7 @@ function Actions({ node }: { node: NodeStatus }) {
       </Action>
     );
 
+  // Such a node can only return to service, be marked as lost, or be removed once it has no replicas.
   const isGone = state === "NODE_STATE_LOST" || state === "NODE_STATE_DECOMMISSIONING";
 
   // prettier-ignore

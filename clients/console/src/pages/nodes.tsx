@@ -1,4 +1,6 @@
 // What is where, and what moves?
+//
+// The page has three views, which the URL selects: the map of the nodes, the shards, and the settings.
 import { ClusterMap } from "../cluster/map.tsx";
 import { Settings } from "../cluster/settings.tsx";
 import { NodeBadge, useCluster, useMoves, useNodes, useShards } from "../cluster/state.tsx";
@@ -14,6 +16,7 @@ const MATRIX_NODES_MAX = 12;
 /** This long after its start, a node has measured its round trips. */
 const MEASURED_S = 15;
 const VIEWS = { Map: MapView, Shards: ShardsView, Settings };
+/** One empty list for all renders, so that the map can keep its memoized layout. */
 const NONE: never[] = [];
 
 export function NodesPage() {
@@ -46,7 +49,9 @@ export function NodesPage() {
 
 function MapView() {
   const [nodes, shards, moves] = [useNodes(), useShards(), useMoves()];
+  // The settings and placement rules that the cluster cannot meet now.
   const unmet = useCluster().data?.placement?.unmet ?? [];
+  // After a failed call, the old moves may have ended, so none are shown.
   const running = (!moves.error && moves.data) || undefined;
   return (
     <Loaded query={nodes}>
@@ -126,6 +131,10 @@ function ShardsView() {
   );
 }
 
+/**
+ * A matrix of the round trips. A node's `round_trips_us` has the order of `nodes`, so the groups hold
+ * indexes, and `nodes` must keep the order of the response. 0 means that the two nodes have no link.
+ */
 function RoundTrips({ nodes }: { nodes: NodeStatus[] }) {
   const isByNode = nodes.length <= MATRIX_NODES_MAX;
   const nameOf = ({ node_id, zone }: NodeStatus) =>

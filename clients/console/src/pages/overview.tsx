@@ -1,4 +1,7 @@
 // Is chat working, and what must I do?
+//
+// The start page shows the cluster's verdict on its health, its problems, main figures and events. Each
+// problem links to a runbook, which is built into the console and also shown by this file.
 import { BookOpen, CircleCheck, CircleHelp, OctagonAlert, TriangleAlert } from "lucide-react";
 import { useCall, useMay } from "../api.ts";
 import { Charts, pointsOf, useHistory } from "../cluster/charts.tsx";
@@ -60,6 +63,7 @@ const isCause = ({ kind = "PROBLEM_KIND_UNSPECIFIED" }: Problem) => Number(CAUSE
 export function OverviewPage() {
   const [problems, cluster] = [useCall("Admin.ListProblems", {}, { live: true }), useCluster()];
   const events = useCall("Admin.ListEvents", {}, { live: true });
+  // An old answer proves nothing, so the verdict is then "unknown".
   const isOld = useIsOld(problems);
   return (
     <Page
@@ -150,7 +154,10 @@ function ProblemRow({ problem }: { problem: Problem }) {
 
 function Figures({ cluster }: { cluster: GetClusterResponse }) {
   const [history, nodes, may] = [useHistory(), useNodes(), useMay()];
+  // A standby is a read-only copy of another cluster. A demotion stops all writes, so that a standby can take
+  // over.
   const { nodes_up = 0, shards = 0, shards_with_leader = 0, standby, demotion } = cluster;
+  // After a failed call the figures show a dash, because old ones would look current.
   const points = (name: string) => (history.data && !history.error ? pointsOf(history.data, name) : []);
   const last = (name: string, format: (value: number) => string) => {
     const value = points(name).at(-1);
@@ -199,6 +206,8 @@ function Figures({ cluster }: { cluster: GetClusterResponse }) {
 
 export function RunbookPage() {
   const name = useId() ?? "";
+  // The HTML comes from the build, so it is safe to insert. A `Map` keeps a name such as "constructor" from
+  // finding a property of all objects.
   const html = new Map(Object.entries(RUNBOOKS)).get(name);
   return (
     <Page title={name} about="Runbook">

@@ -1,4 +1,10 @@
 // The moderators' queue: what must I decide next?
+//
+// A user or a filter reports messages, a user or a conversation. The report keeps copies of them as evidence.
+// A moderator upholds or dismisses it, and the first decision is final.
+//
+// The page is made for the keyboard: j and k move, u upholds, d dismisses, x deletes, b bans, and s shows the
+// pictures. The URL has the report on the screen and the filter. Any `state` there means decided reports.
 import { useMutation } from "@tanstack/react-query";
 import { CircleCheck } from "lucide-react";
 import { useEffect, useRef, useState } from "react";
@@ -33,7 +39,7 @@ const REASONS = [
 ];
 /** The next page is read when fewer reports than this follow the open one. */
 const AHEAD_MIN = 5;
-/** The node takes 1,024 bytes. */
+/** The node takes 1,024 bytes, and a character has at most 4. */
 const COMMENT_LENGTH_MAX = 256;
 
 const reasonOf = ({ reason }: { reason?: ReportReason }) => sentence(enumWords(reason, 2));
@@ -42,6 +48,7 @@ const decisionOf = ({ decision }: ReportResolution) => enumWords(decision, 2);
 /** Presses the button with this `aria-keyshortcuts`, unless the person types or a dialog is open. */
 function pressShortcut(event: KeyboardEvent) {
   const { key, target, ctrlKey, metaKey, altKey, repeat } = event;
+  // Only j and k repeat while held, so that a held key cannot decide several reports.
   if (ctrlKey || metaKey || altKey || !/^[a-z]$/.test(key) || (repeat && !"jk".includes(key))) return;
   if ((target as Element).closest("input, textarea, select") || document.querySelector("dialog[open]"))
     return;
@@ -62,6 +69,8 @@ export function ReportsPage() {
     return () => removeEventListener("keydown", pressShortcut);
   }, []);
 
+  // With `mayRestart`, the button also works at the end of the list. It then removes the id from the URL,
+  // which opens the first undecided report.
   const step = (key: string, label: string, report?: Report, mayRestart = false) => (
     <Button aria-keyshortcuts={key} disabled={!report && !mayRestart} onClick={() => show(report)}>
       {label}
@@ -145,6 +154,7 @@ function useQueue(id: string | undefined, filter: Record<string, string | undefi
   const urlOf = (report?: Report) => href("reports", report?.report_id, filter);
   const show = (report?: Report) => navigate(urlOf(report), { replace: true });
 
+  // During a fetch the list may be stale, so the first report opens only after it.
   const first = state ? reports[0] : open[0];
   useEffect(() => void (!id && first && !query.isFetching && show(first)));
 

@@ -1,4 +1,10 @@
 // One shard: its replicas, and the changes of its placement.
+//
+// A shard is a Raft group that holds a range of slots, the hash values of ids. Shard 0 is the meta group,
+// which stores the cluster's own data and has no slots. It cannot be split, and its replicas cannot be moved
+// here.
+//
+// The node's JSON leaves out 0, false and empty lists, so an absent field means that value.
 import { useCall } from "../api.ts";
 import { useSettings } from "../cluster/settings.tsx";
 import { ShardBadge, useKubectl, useMoves, useNodes } from "../cluster/state.tsx";
@@ -123,6 +129,8 @@ function Actions({
   nodes: NodeStatus[];
 }) {
   const [kubectl, { manager, shards_min = 1 } = {}] = [useKubectl(), useSettings().data?.settings];
+  // A split raises `shards_min`. If the Kubernetes operator manages that setting, the node rejects the split,
+  // so the dialog shows a `kubectl` command instead.
   const withShards = (shards: number) =>
     manager?.settings?.includes("shards_min") ? kubectl?.patch({ shards }) : undefined;
   const name = shard_id ? `shard ${shard_id}` : "the meta group";
@@ -131,6 +139,7 @@ function Actions({
   const free = nodes.filter(
     node => node.up && node.state === "NODE_STATE_ACTIVE" && !holders.includes(node.node_id),
   );
+  // Each of these changes needs a quorum of the shard.
   if (!shard.available) return null;
 
   return (

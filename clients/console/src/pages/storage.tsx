@@ -1,4 +1,7 @@
 // To which time can I restore, and how full are the disks?
+//
+// A backup restores one point in time. The log archive has copies of the Raft logs, and restores any point
+// after its base backup. The cold tier is an object store for old messages, whose files are called segments.
 import { useCall } from "../api.ts";
 import { useKubectl, useNodes } from "../cluster/state.tsx";
 import { Disk, diskUsed } from "../cluster/tables.tsx";
@@ -19,7 +22,7 @@ import {
 import { bytes, count, plural, sum } from "../ui/format.ts";
 import { Table } from "../ui/table.tsx";
 
-/** A node reads the stores at most this often. */
+/** A node reads the object stores at most this often, so a shorter interval would show nothing new. */
 const EVERY_MS = 30_000;
 
 export function StoragePage() {

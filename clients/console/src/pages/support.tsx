@@ -1,4 +1,10 @@
 // An agent's desk: who waits, and how long?
+//
+// A customer writes to a support team, in the conversation support:TEAM,CUSTOMER. It waits in the team's
+// queue until an agent takes it, and is then open until the agent releases or closes it.
+//
+// Unlike other pages, this one acts as a user, through the chat SDK. A second stream reports changes of the
+// queue. While that stream is not live, the page polls.
 import { openChat, type Chat, type contract } from "@carillon/client";
 import { memoryStore } from "@carillon/client/memory";
 import { useConversations, useProfile, useStatus } from "@carillon/client/react";
@@ -27,6 +33,7 @@ const PAGED = {
   getNextPageParam: (page: { next_page_token?: string }) => page.next_page_token,
 };
 
+/** Reads the queues and the chosen conversation again: their keys all begin with "support". */
 const refresh = () => queries.invalidateQueries({ queryKey: ["support"] });
 
 export function SupportPage() {
@@ -93,11 +100,15 @@ async function teamsOf(chat: Chat) {
 function Desk({ user }: { user: string }) {
   const [id, [{ as, team: chosen }]] = [useId(), useUrlQuery()];
   const [firstTeam, setFirstTeam] = useState<string>();
+  // The team of the chosen conversation, else that of the URL, else the agent's first one.
   const team = /^support:([^,]+),/.exec(id ?? "")?.[1] ?? chosen ?? firstTeam;
   const stream = useQueueStream(user, team, refresh);
-  // If the cluster allows a user only one device, the later stream stays. That must be the chat's.
+  // If the cluster allows a user only one device, the later stream stays. That must be the chat's, so the
+  // chat opens after the first attempt of the queue's stream.
   const { chat, error } = useAgentChat(user, stream !== "connecting");
   const teams = useQuery({ queryKey: ["teams", user], queryFn: () => teamsOf(chat!), enabled: !!chat });
+  // This is state because of a cycle: the stream needs the team, but the teams come from the chat, which
+  // opens after the stream.
   if (firstTeam !== teams.data?.[0]?.conversation_id) setFirstTeam(teams.data?.[0]?.conversation_id);
   const pollMs = stream === "live" ? undefined : WATCH_MS;
 
@@ -183,6 +194,7 @@ function Queue({ team, state, pollMs }: { team: string; state: "WAITING" | "OPEN
     refetchInterval: pollMs,
   });
 
+  // Only the agent's own list of conversations has the unread counts.
   const { rows: own } = useConversations(chat);
   const isOwn = (one: contract.SupportConversation) => Number(one.support?.agent_id === chat.user);
   const title = state === "OPEN" ? "Being answered" : "Waiting";
@@ -261,6 +273,7 @@ function Customer({ id, team, pollMs }: { id: string; team: string; pollMs?: num
   const { state, agent_id, rating } = query.data?.conversation?.support ?? {};
   const isOwn = state === "SUPPORT_STATE_OPEN" && agent_id === chat.user;
 
+  // An assignment without an agent returns the conversation to the queue.
   type Change = [
     "AssignSupportConversation" | "CloseSupportConversation",
     contract.AssignSupportConversationRequest,

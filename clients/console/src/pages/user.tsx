@@ -1,4 +1,11 @@
 // One user: why can't she connect, and why is the badge 3?
+//
+// Without an id in the URL, the page searches users. With one, it shows the account, the unread conversations
+// that make up the app's badge, and the devices.
+//
+// A user's inbox numbers everything new for that user, and `inbox_head` is its last entry. A device's cursor
+// is the last entry that the device has processed. `enumWords(value, n)` drops the first n words of an enum's
+// value. The node's JSON leaves out 0, false and empty lists, so an absent field means that value.
 import { BellOff, Search, Smartphone } from "lucide-react";
 import { now, useCall, useMay } from "../api.ts";
 import { PushAnswer, RecentErrors } from "../chat/errors.tsx";
@@ -100,6 +107,7 @@ function toneOf({ user, presence }: InspectUserResponse) {
 
 type Inspected = InspectUserResponse & { id: string };
 
+/** A minute of the day as "HH:MM". */
 const clock = (minute = 0) => new Date(minute * 60_000).toJSON().slice(11, 16);
 
 function Details({ id, user = {}, presence = {}, settings = {}, ...data }: Inspected) {
@@ -125,7 +133,9 @@ function Details({ id, user = {}, presence = {}, settings = {}, ...data }: Inspe
           Tags: user.tags?.join(", "),
           "Accepts messages from": enumWords(settings.can_message, 1),
           "May be added by": enumWords(settings.can_add, 1),
+          // A level with an end time no longer applies after it. `Facts` hides a row that is false.
           Notifications: (chosen?.until_ms ?? Infinity) > now() && enumWords(chosen?.level, 2),
+          // Equal times mean that the user has no quiet hours.
           "Quiet hours":
             quiet?.from_minute !== quiet?.to_minute &&
             `${clock(quiet?.from_minute)} to ${clock(quiet?.to_minute)}, ${settings.time_zone || "UTC"}`,

@@ -1,3 +1,5 @@
+// The root of the console: the login, or the frame with the navigation and the page of the URL. Hiding a
+// section is only a convenience, because the node checks each call.
 import { Bell, Compass, Lock, LogOut } from "lucide-react";
 import { Component, useEffect, useRef, type ReactNode } from "react";
 import { matchRoute, Redirect, Route, Switch, useLocation, useRouter } from "wouter";
@@ -12,6 +14,8 @@ import { Search } from "./search.tsx";
 export function App() {
   const { data } = useSessionQuery();
   const [path] = useLocation();
+  // Without a session, the node returns the ways to sign in, which have no roles. A login link also works
+  // during a session.
   if (!data || !("roles" in data) || path.startsWith("/login")) return <Login />;
   return (
     <SessionContext value={data}>
@@ -28,6 +32,7 @@ function Shell() {
   const session = useSession();
   const [[path], { parser }] = [useLocation(), useRouter()];
   const allowed = SECTIONS.filter(({ needs }) => [...session.methods, ...session.roles].includes(needs));
+  // Among all sections, so that a forbidden page gets another message than an unknown one.
   const current = SECTIONS.find(({ pages }) =>
     Object.keys(pages).some(one => matchRoute(parser, one, path)[0]),
   );

@@ -1,4 +1,8 @@
 // The session: signing in, renewing and signing out.
+//
+// The node keeps the session in a cookie. A person signs in through an identity provider (OIDC), with an API
+// key, or with a link that `carillon console` prints. Only the provider can renew a session, and that
+// redirect reloads the page.
 import { useMutation, useQuery } from "@tanstack/react-query";
 import { Bell } from "lucide-react";
 import { useEffect, useMemo } from "react";
@@ -24,6 +28,7 @@ export const useSessionQuery = () =>
     retryOnMount: false,
     async queryFn(): Promise<Session | Ways> {
       const response = await send("session");
+      // 401 is no failure: its body has the ways to sign in.
       if (!response.ok && response.status !== 401) throw await errorOf(response);
       // The next person must not see what this one has read.
       if (!response.ok) queries.removeQueries({ predicate: query => query.queryKey[0] !== "session" });
@@ -47,6 +52,7 @@ export function Login() {
     async mutationFn(credential: { api_key: string } | { link: string }) {
       const response = await send("session", { method: "POST", body: JSON.stringify(credential) });
       if (!response.ok) throw await errorOf(response);
+      // A check that began before the sign-in must not overwrite the new session.
       await queries.cancelQueries();
       queries.setQueryData(["session"], await response.json());
       if (location.hash.startsWith("#/login")) navigate("/", { replace: true });
@@ -119,7 +125,10 @@ export function Login() {
   );
 }
 
-/** Anyone can write a URL, so the page shows none of its text. */
+/**
+ * The texts for the `error` in the URL, with which the node reports a failed sign-in. Anyone can write a URL,
+ * so the page shows none of its text.
+ */
 const LOGIN_ERRORS = new Map(
   Object.entries({
     NO_ROLE: "You have no role in this console. Ask its operator to add one of your groups to console.roles.",
@@ -148,7 +157,8 @@ export function Renewal() {
     if (minutes <= 0) checkSession();
     const inputs = document.querySelectorAll<HTMLInputElement>("main textarea, main input:focus");
     const isBusy = document.querySelector("dialog[open]") || [...inputs].some(input => input.value);
-    // One attempt for each session, so that a provider that is down leaves its last minutes.
+    // One attempt for each session. If the provider is down, the person can go back and use the remaining
+    // minutes without another redirect.
     if (isDue && login === "oidc" && !isBusy && sessionStorage.renewed !== String(expires_at_ms)) {
       sessionStorage.renewed = expires_at_ms;
       location.assign(providerUrl());

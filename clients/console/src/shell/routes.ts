@@ -21,7 +21,7 @@ export interface Section {
   group: string;
   title: string;
   icon: icons.LucideIcon;
-  /** A method that the session needs, or a role. */
+  /** A method that the session needs, or a role. A support agent calls as a user, so no method marks one. */
   needs: Method | "agent";
   /** The pages by their paths. The navigation opens the first. */
   pages: Record<string, ComponentType>;

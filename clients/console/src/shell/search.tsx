@@ -1,4 +1,6 @@
 // One box that opens a user, a conversation, a message, a node or a shard.
+//
+// It makes no call: it guesses from the form of the text, and offers a link for each meaning.
 import { SearchIcon } from "lucide-react";
 import { useEffect, useRef, useState, type KeyboardEvent as ReactKeyboardEvent } from "react";
 import { useMay, type Method } from "../api.ts";
@@ -15,18 +17,22 @@ function targets(text: string, may: (method: Method) => boolean): Target[] {
   const found: Target[] = [];
   const add = (method: Method, kind: string, name: string, href: string) =>
     may(method) && found.push({ kind, name, href });
+  // "node 2", "shard-7", or "2", which can be both.
   const [, word, number] = /^(node|shard)?[ -]?(\d{1,9})$/i.exec(text.toLowerCase()) ?? [];
   if (number && word !== "shard") add("Admin.ListNodes", "Node", number, to.node(+number));
   if (number && word !== "node") add("Admin.ListShards", "Shard", number, to.shard(+number));
+  // A message by its position: "team 42", "team#42" or "team, seq 42", and optionally "for bob".
   const [, conversation, seq, user] =
     /^(\S+?)(?:,? seq | ?#| )(\d{1,15})(?:,? (?:for )?(\S+))?$/.exec(text) ?? [];
   if (conversation) {
     const name = `${conversation}, seq ${seq}${user ? `, for ${user}` : ""}`;
     add("Backend.ExplainDelivery", "Message", name, to.message(conversation, Number(seq), user));
   }
+  // A user id has no space, "," or "/". It may have a ":", but these prefixes mean conversations.
   if (/^[^\s,/]+$/.test(text) && !/^(posts|broadcast):/.test(text)) {
     add("Backend.InspectUser", "User", text, to.user(text));
   }
+  // The id of a group, or one with the prefix of another kind of conversation.
   if (/^([\w.-]+|(direct|support|posts|broadcast):\S+)$/.test(text)) {
     add("Backend.InspectConversation", "Conversation", text, to.conversation(text));
   }
@@ -66,7 +72,7 @@ export function Search() {
   function onKeyDown(event: ReactKeyboardEvent) {
     const stops = [...event.currentTarget.querySelectorAll<HTMLElement>("input, a")];
     const at = stops.indexOf(event.target as HTMLElement);
-    // In the input, the first link counts as selected.
+    // Stop 0 is the input, where the first link counts as selected. So the arrows skip stop 1.
     if (event.key === "ArrowDown") stops[Math.max(1, at) + 1]?.focus();
     else if (event.key === "ArrowUp") stops[at > 2 ? at - 1 : 0]?.focus();
     else if (event.key === "Enter" && !at && !event.nativeEvent.isComposing) stops[1]?.click();

@@ -1,4 +1,6 @@
 // Each change goes through one dialog: it confirms, asks for a reason, and shows the equal command.
+//
+// The audit log records the reason. The command is what does the same in a shell, for scripts.
 import { useMutation } from "@tanstack/react-query";
 import { Check, Lock } from "lucide-react";
 import { useLayoutEffect, useRef, useState, type ReactNode } from "react";
@@ -9,7 +11,10 @@ import { callCommand, sh } from "./format.ts";
 
 const TOAST_MS = 6_000;
 const REASON_LENGTH_MAX = 200;
-/** The reads that an action does not repeat. Decided reports would leave the queue under the person's hands. */
+/**
+ * The reads that an action does not repeat. Decided reports would leave the queue under the person's hands.
+ * "name" is the key of the names of groups, each of which costs an audit record.
+ */
 const KEPT: unknown[] = ["Moderation.ListReports", "name"];
 
 /** The values of the dialog's named inputs, and `reason`. */
@@ -45,7 +50,8 @@ export function Action<M extends Method>(props: ActionProps<M>) {
   // The dialog keeps the target and the choices that the person saw, also if the page changes behind it.
   const [opened, setOpened] = useState<ActionProps<M>>();
   if (!useMay()(props.method)) return null;
-  // The page may learn only later that an operator manages the target.
+  // The page may learn only later that the Kubernetes operator manages the target. So this one prop stays
+  // current, while the same title shows that the target is the same.
   const kubectl = opened?.title === props.title ? props.kubectl : opened?.kubectl;
   return (
     <>
@@ -172,10 +178,11 @@ export function WithReason({ title, children }: { title: string; children: (reas
   );
 }
 
-/** Says briefly that something has succeeded. */
+/** Says briefly that something has succeeded. `<Toasts>` sets this function. */
 export let toast: (text: string) => void = () => {};
 
 export function Toasts() {
+  // An object, so that the same text again restarts the timer.
   const [shown, setShown] = useState<{ text: string }>();
   useLayoutEffect(() => {
     toast = text => setShown({ text });

@@ -1,4 +1,7 @@
 // The parts that pages are made of.
+//
+// `Loaded` has the main rule: during an outage a page keeps its last data, and says how old it is. `now()` is
+// the node's clock, whereas the times of a query are by the browser's.
 import { Check, CircleAlert, Copy, History, Inbox, type LucideIcon } from "lucide-react";
 import { useEffect, useState, useSyncExternalStore, type ComponentProps, type ReactNode } from "react";
 import { now, useGroupName, useMay, type CallError } from "../api.ts";
@@ -100,6 +103,7 @@ export function Loaded<Data>(props: {
   const isOld = useIsOld(props.query, props.everyMs);
   // A query without data has no error during each new attempt, so this keeps the last one on the screen.
   const [lastError, setLastError] = useState(error);
+  // Stores each new error, and clears it only once data has arrived.
   if (error ? error !== lastError : data !== undefined && lastError) setLastError(error);
   if (data === undefined) {
     if (!isEnabled) return null;
@@ -267,9 +271,13 @@ export function Command({ children }: { children: string }) {
   );
 }
 
-/** A text of the node, with its commands as code. */
+/**
+ * A text of the node, with its commands as code. It gets a capital letter, unless `asIs` is set: a text that
+ * starts with an id must keep its case.
+ */
 export function Prose({ children = "", asIs }: { children?: string; asIs?: boolean }) {
-  // A text that starts with an id must keep its case.
+  // A command begins with "carillon" or "kubectl", and ends at a quote or at punctuation. `split` puts the
+  // commands at the odd indexes.
   return children
     .split(/['`]?\b((?:carillon|kubectl) (?:(?!, |\. )[^'`;)])+)['`]?/)
     .map((part, index) =>

@@ -13,6 +13,7 @@ export const percent = (part = 0, whole = 0) => `${whole ? Math.round((100 * par
 export const sum = <T>(items: T[] = [], value: (item: T) => number | undefined) =>
   items.reduce((total, item) => total + (value(item) ?? 0), 0);
 
+/** Uses the largest unit that fits, with one decimal below 10 of it. `units` must ascend. */
 function scaled(value: number, units: [name: string, size: number][]) {
   const [name, size] = units.findLast(([, size]) => value >= size) ?? units[0]!;
   return `${Number((value / size).toFixed(value < 10 * size ? 1 : 0))} ${name}`;
@@ -25,7 +26,10 @@ export const bytes = (value = 0) =>
     ["B", "KiB", "MiB", "GiB", "TiB"].map((name, power) => [name, 1024 ** power]),
   );
 
-/** 2.5 ms, 40 s, 3 min, 5 h, 2 d */
+/**
+ * 2.5 ms, 40 s, 3 min, 5 h, 2 d. From 10 s on it rounds down to whole seconds, and then to whole minutes, so
+ * that it never shows "60 s".
+ */
 export const duration = (ms = 0) =>
   scaled(ms < 10_000 ? ms : ms - (ms % (ms < 60_000 ? 1_000 : 60_000)), [
     ["ms", 1],
@@ -46,7 +50,7 @@ export function time(ms: number) {
   });
 }
 
-/** `words("NODE_STATE_LOST", "NODE_STATE_")` is "lost". */
+/** `words("NODE_STATE_LOST", "NODE_STATE_")` is "lost". UNDER_REPLICATED gets a hyphen. */
 export const words = (value = "", prefix = "") =>
   value
     .replace(prefix, "")

@@ -1,3 +1,4 @@
+// The table of all pages. It sorts only the rows that it has: `<More>` fetches further ones from the node.
 import { ChevronDown, ChevronUp } from "lucide-react";
 import { useState, type ReactNode } from "react";
 import { Button } from "./blocks.tsx";
@@ -15,6 +16,7 @@ export interface Column<Row> {
 interface TableProps<Row> {
   label: string;
   rows: Row[] | undefined;
+  /** `false` leaves a column out. Titles must be unique. */
   columns: (Column<Row> | false)[];
   /** Needed if rows have state, such as an open dialog, and change their order. */
   rowKey?: (row: Row) => string | number | undefined;
@@ -27,6 +29,7 @@ interface TableProps<Row> {
 export function Table<Row>({ label, rows = [], rowKey, empty, step = 50, ...props }: TableProps<Row>) {
   const columns = props.columns.filter(column => !!column);
   const [shown, setShown] = useState(step);
+  // `sign` is 1 for ascending. A click reverses it; a first click on numbers puts the largest first.
   const [order, setOrder] = useState({ title: "", sign: 1 });
   if (!rows.length) return empty;
 

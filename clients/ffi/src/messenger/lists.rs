@@ -1,4 +1,7 @@
 //! The records that the `Messenger` returns: members, invitations, contacts, devices and their pages.
+//!
+//! UniFFI generates the bindings for Kotlin, Swift and Python from these records. `twin!` maps each
+//! listed variant of an enum to the one with the same name.
 
 use carillon_proto::twin;
 use carillon_sdk::{self as sdk, proto};
@@ -86,6 +89,7 @@ impl From<MemberRole> for proto::MemberRole {
 
 impl From<proto::MemberRole> for MemberRole {
     fn from(role: proto::MemberRole) -> Self {
+        // A role that this SDK does not know gets the fewest rights.
         twin!(role, proto::MemberRole => Self { Member, Admin, Owner; Unspecified => Self::Member })
     }
 }

@@ -1,6 +1,10 @@
 //! The calls of a messenger besides its list and timelines: groups, members, contacts and settings.
 //!
 //! Apps use `Messenger` directly, so that the layer of each language need not wrap these calls.
+//!
+//! UniFFI generates the bindings for Kotlin, Swift and Python from this file. The argument `id`
+//! is a conversation, and `seq` is the position of a message in it. The interface has only signed
+//! integers, because Java has no unsigned ones. So `unsigned` converts them.
 
 mod lists;
 mod permissions;
@@ -67,6 +71,8 @@ macro_rules! export {
     };
 }
 
+// Passes the SDK's list of simple changes to `export!`. The SDK makes its own methods from the same
+// list, so a new one needs no code here.
 sdk::messenger_changes!(export);
 
 #[uniffi::export]
@@ -175,6 +181,7 @@ impl Messenger {
     #[uniffi::method(default(page_token = ""))]
     pub async fn contacts(&self, part: ContactFilter, page_token: String) -> Result<ContactPage> {
         let filter = match part {
+            // The contract has no value for this: a request without a filter lists the contacts.
             ContactFilter::Contacts => proto::ContactFilter::Unspecified,
             ContactFilter::Received => proto::ContactFilter::RequestsReceived,
             ContactFilter::Sent => proto::ContactFilter::RequestsSent,

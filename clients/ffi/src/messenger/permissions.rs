@@ -1,4 +1,10 @@
 //! What a user may do. `carillon_sdk::Permissions` documents the fields.
+//!
+//! An app uses this to hide the controls that the cluster would reject. The object holds one read
+//! of the conversation, and its methods make no call.
+//!
+//! `uniffi::remote` exports a type of the SDK, and must repeat its definition exactly.
+//! `ConversationPermissions` is a copy instead, because its role needs the interface's enum.
 
 use carillon_sdk::{self as sdk, MemberPermissions, MessagePermissions, SendDenied};
 

@@ -1,4 +1,10 @@
 //! The plain data that views show.
+//!
+//! A view is a list that the SDK keeps current, and its window is the part that it holds. UniFFI
+//! generates the bindings for Kotlin, Swift and Python from these records, and copies their doc
+//! comments. The interface has only signed integers, because Java has no unsigned ones. Fields that
+//! end in `_json` have a whole message of the contract, the protobuf API, for what the records
+//! omit.
 
 mod threads;
 mod timeline;

@@ -1,4 +1,8 @@
 //! Threads and reposts.
+//!
+//! A thread is the conversation with the replies to one message, its root. A repost is a post that
+//! refers to another one, its original. `seq` is the position of a message in its conversation.
+//! UniFFI generates the bindings for Kotlin, Swift and Python from this file.
 
 use carillon_sdk::{ConversationId, json, proto};
 
@@ -75,6 +79,7 @@ impl From<&proto::Message> for MessagePreview {
             seq: long(message.seq),
             sender_id: message.sender_id.clone(),
             sent_at_ms: message.sent_at_ms,
+            // A message that is deleted or unreadable has no content.
             is_deleted: text.is_none(),
             text: text.unwrap_or_default(),
             message_json: json::to_value(message).to_string(),

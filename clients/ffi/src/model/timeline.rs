@@ -1,4 +1,10 @@
 //! The plain data that a timeline shows.
+//!
+//! A timeline is the live view of one conversation, and its window is the part that it holds.
+//! UniFFI generates the bindings for Kotlin, Swift and Python from these records, and copies their
+//! doc comments. `uniffi::remote` exports a type of the SDK, and must repeat its definition
+//! exactly. The interface has only signed integers, because Java has no unsigned ones. So `int` and
+//! `long` convert.
 
 use carillon_sdk::proto::attachment::Kind;
 use carillon_sdk::{self as sdk, ItemKind, PartialProgress, PartialState, User, json, proto};
@@ -219,7 +225,8 @@ pub struct TimelineState {
 }
 
 impl TimelineItem {
-    /// Returns the message. It has no content if the app has damaged the JSON.
+    /// Returns the message of an item that the app passes back, to forward it or for its
+    /// permissions. It has no content if the app has damaged the JSON.
     pub(crate) fn to_message(&self) -> proto::Message {
         let message =
             serde_json::from_str(&self.message_json).and_then(json::from_value::<proto::Message>);
@@ -252,6 +259,8 @@ impl From<sdk::Delivery> for Delivery {
     }
 }
 
+/// Callers pass 0 for what their kind lacks. [`attachments_of`] sets `preview_url` later, because
+/// that needs the whole content.
 fn media(media: Option<proto::Media>, width: u32, height: u32, duration_ms: u32) -> Option<Media> {
     media.map(|media| Media {
         url: media.url,
@@ -344,6 +353,7 @@ impl From<sdk::TimelineItem> for TimelineItem {
             edited: item.edited,
             is_deleted_by_moderator,
             is_unavailable,
+            // Positions start at 1, so the contract uses 0 for "no reply".
             reply_to_seq: (content.reply_to_seq != 0).then(|| long(content.reply_to_seq)),
             attachments: attachments_of(&content),
             reactions: reactions.collect(),

@@ -1,4 +1,9 @@
-"""One user's chat on one device."""
+"""One user's chat on one device.
+
+This wraps the native library `carillon_ffi`, which has the store, the connection and the outbox:
+the writes that the cluster has not confirmed. A view is a list that the library keeps current.
+`checked` turns the library's errors into `ChatError`.
+"""
 
 import asyncio
 import json
@@ -38,7 +43,8 @@ async def _serve_tokens(requests: ffi.TokenRequests, chat: "weakref.ref[Chat]") 
             request.succeed(await asyncio.wait_for(fetch(), TOKEN_SECONDS_MAX))
         except (Exception, asyncio.CancelledError) as error:
             request.fail(repr(error))
-            # The callback may have awaited another task, which was cancelled.
+            # A `CancelledError` may come from another task that the callback has awaited. Only a
+            # cancellation of this task ends the loop.
             if (task := asyncio.current_task()) and task.cancelling():
                 raise
 
@@ -146,6 +152,7 @@ class Chat:
             zone=zone,
             limits=limits or ffi.Limits(),
         )
+        # The constructor blocks while it opens the database, so it runs in a thread.
         return cls(await checked(asyncio.to_thread(ffi.ChatHandle, options)), token, flush_seconds)
 
     @property
@@ -161,6 +168,7 @@ class Chat:
     @property
     def status(self) -> ffi.Status:
         """The present status of the connection."""
+        # `take` returns None unless the status has changed since the last read.
         self._status = self._updates.take() or self._status
         return self._status
 

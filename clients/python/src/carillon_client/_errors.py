@@ -21,6 +21,8 @@ class ChatError(Exception):
     def __init__(
         self, message: str, reason: str, is_transient: bool, request_id: str | None = None
     ) -> None:
+        # All values go into `args`, so that copying and pickling can recreate the error. `__str__`
+        # then shows only the message.
         super().__init__(message, reason, is_transient, request_id)
         self.reason = reason
         self.is_transient = is_transient

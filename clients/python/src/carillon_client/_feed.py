@@ -1,4 +1,9 @@
-"""The live view of the user's feed."""
+"""The live view of the user's feed.
+
+Its window is the part that it holds. The native library keeps it current, and this class applies
+the library's diffs whenever `snapshot` is read. So a view needs no background task, and shows the
+effect of a call at once.
+"""
 
 from typing import NamedTuple
 

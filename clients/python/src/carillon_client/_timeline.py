@@ -1,4 +1,12 @@
-"""The live view of one conversation."""
+"""The live view of one conversation.
+
+Its window is the part that it holds. The native library keeps it current, and this class applies
+the library's diffs whenever `snapshot` is read. So a view needs no background task, and shows the
+effect of a call at once.
+
+The outbox has the writes that the cluster has not confirmed, on disk. A `seq` is the position of a
+sent message, and an item's id also names an unsent one.
+"""
 
 import json
 import os

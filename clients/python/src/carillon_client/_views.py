@@ -1,4 +1,10 @@
-"""What live views have in common, the conversation list, and the presence list."""
+"""What live views have in common, the conversation list, and the presence list.
+
+A view is a list that the native library keeps current. `take` returns the library's diffs so far
+without waiting, and `changed` waits for more. A view applies the diffs whenever `snapshot` is read,
+so it needs no background task. An unchanged snapshot stays the same object, which `follow` relies
+on.
+"""
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable

@@ -1,4 +1,7 @@
 //! Calls about conversations and their members.
+//!
+//! These are shortcuts for [`Api::call`], which retries them. `seq` is the position of a message in
+//! its conversation.
 
 use carillon_proto::limits::MEMBERS_CHANGED_MAX;
 use carillon_proto::v1;
@@ -63,6 +66,7 @@ impl Api {
             conversation_id: id.map(String::from).unwrap_or_default(),
             name: name.to_owned(),
             member_ids: owned(members),
+            // All attempts have this id, so a retry creates no second conversation.
             request_id: random_hex(),
             kind: kind.into(),
             update: None,
@@ -131,6 +135,7 @@ impl Api {
         let request = v1::RemoveMembersRequest {
             conversation_id: conversation.into().into(),
             member_ids: owned(members),
+            // The shortest ban: a removed user cannot join again for a day.
             ban_seconds: 0,
         };
         self.call(request).await

@@ -2,6 +2,10 @@
 //!
 //! A node that is being drained sends its streams away to other nodes. The application does not see such
 //! a handover as a disconnect, unless it takes too long.
+//!
+//! The first frame of a stream, `Welcome`, names the history generation. That text changes when the
+//! cluster's data is rewound, as by a restore, and old positions may then name other messages. The
+//! cursor is the last inbox entry that the application has processed.
 
 use std::time::Duration;
 
@@ -139,6 +143,7 @@ impl Session {
         self.is_handover = false;
         self.attempts.opened();
 
+        // This comes first, because it may clear the waiting events and replace the inbox.
         self.check_generation(&connection.welcome);
         self.push_event(Event::Connected {
             endpoint: connection.endpoint.clone(),
@@ -152,6 +157,7 @@ impl Session {
         // If the inbox ends before the position, either this information is outdated, or the inbox
         // belongs to another cluster. A `Sync` finds out.
         self.sync_requested = connection.welcome.inbox_head < self.inbox.position();
+        // The server lacks the cursor, or the application has yet to move it to this generation.
         if self.processed().is_none_or(|cursor| cursor > self.acked) {
             self.ack_due
                 .get_or_insert(Instant::now() + CURSOR_ACK_INTERVAL);
@@ -173,6 +179,7 @@ impl Session {
             return;
         }
         self.parts.cursor.set_stream_generation(generation.clone());
+        // The session learns its first generation. That is no change, so its positions stay.
         if std::mem::replace(&mut self.generation, generation.clone()).is_empty() {
             self.parts.cursor.adopt(generation.clone());
             return;
@@ -202,6 +209,8 @@ impl Session {
 
         let wait = self.attempts.failed(&failure, self.parts.endpoints.len());
         let is_late = |at: &mut Instant| at.elapsed() + wait >= HANDOVER_TIME_MAX;
+        // Taking `sent_away_at` and `is_starting` reports each of these failures only once. Other
+        // failures need no event, because `lost` has reported the disconnect already.
         let mut is_reported = self.sent_away_at.take_if(is_late).is_some();
         self.next_index = self.attempts.next_index(self.next_index);
         if self.attempts.is_round_over() {
@@ -215,6 +224,7 @@ impl Session {
         // The application gets the node's own reason, so that it does not skip the wait with a new session.
         let error = match (failure.spread(), failure.rejection) {
             (Some(_), Some(rejection)) => {
+                // A handover that is still within its time stays invisible.
                 is_reported |= self.sent_away_at.is_none();
                 ClientError::from_api_error(*rejection)
             }

@@ -1,7 +1,8 @@
 //! The `mark_read` frames that wait for their acknowledgements.
 //!
-//! A frame is one attempt. After any failure its reply is dropped, and the caller makes the call,
-//! which has the retries and the errors.
+//! A read mark moves the user's read position. The client first tries a frame on its open stream.
+//! A frame is one attempt. After any failure its reply is dropped. The caller then makes the unary
+//! call `MarkRead`, which retries and reports errors.
 
 use std::collections::HashMap;
 
@@ -11,6 +12,7 @@ use tokio::sync::oneshot;
 use crate::connection::READ_MARKS_IN_FLIGHT_MAX;
 
 /// The first request id of `mark_read` frames: above those of sends, and below those of `Watch`.
+/// An error frame has only the request id, so the range tells which kind of request has failed.
 const FIRST_REQUEST: u64 = 1 << 62;
 
 /// The channel for the response to a frame.
@@ -30,6 +32,7 @@ impl ReadMarks {
 
     /// Returns the request id for a new frame, unless too many are in flight.
     pub(super) fn add(&mut self, reply: Reply) -> Option<u64> {
+        // Frames whose callers have stopped waiting do not count toward the limit.
         self.replies.retain(|_, reply| !reply.is_closed());
         if self.replies.len() >= READ_MARKS_IN_FLIGHT_MAX {
             return None;

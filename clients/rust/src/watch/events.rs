@@ -5,6 +5,11 @@
 //!   known gap. The session does not read the room messages that it missed.
 //! - A watched thread counts as a room: a user who is no member gets its replies in the same way.
 //! - The last revision of a conversation and the last presence of a user are never dropped.
+//!
+//! The session adds the frames of its stream here, and takes events when the application has
+//! capacity. A slow application must not stop the stream, so each kind has a limit and its own way
+//! to drop events. A room is a conversation without members, whose messages are in no inbox. A
+//! revision is the number of a change of a message, such as an edit, in its conversation.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -33,6 +38,7 @@ pub(crate) struct WatchEvents {
     rooms: BTreeMap<String, Room>,
     /// The events of rooms, each with the id of its room.
     ready: VecDeque<(String, Event)>,
+    /// Early copies of new messages, which also arrive later as inbox entries.
     live: VecDeque<v1::Message>,
     updates: VecDeque<v1::MessagesUpdated>,
     /// The presences, the ends of rooms, and a change of the feed.
@@ -102,6 +108,8 @@ impl WatchEvents {
     }
 
     /// Adds an event of a room.
+    /// At the limit, the oldest event of any room is dropped. Its messages count as skipped in that
+    /// room, and `next_of_room` reports them.
     pub(crate) fn push(&mut self, id: String, event: Event) {
         if self.rooms.get(&id).is_none_or(|room| room.has_left) {
             return;
@@ -127,6 +135,7 @@ impl WatchEvents {
 
     /// Adds changes of messages. If too many wait, replaces those of the conversation with a frame
     /// without messages, as a node does after missed changes.
+    /// The application then sees a revision without its changes, and reads them with a call.
     pub(crate) fn update_messages(&mut self, mut update: v1::MessagesUpdated) {
         if self.updates.len() >= UPDATES_MAX {
             self.updates
@@ -167,6 +176,7 @@ impl WatchEvents {
         event.or_else(|| self.updates.pop_front().map(Event::MessagesUpdated))
     }
 
+    /// Returns the oldest event of a room. If messages were dropped before it, reports those first.
     fn next_of_room(&mut self) -> Option<Event> {
         let (id, _) = self.ready.front()?;
         let skipped = match self.rooms.get_mut(id) {

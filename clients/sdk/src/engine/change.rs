@@ -1,5 +1,9 @@
 //! What an outbox entry does to a message or a row before the cluster reports it. Applying an entry
 //! twice is the same as applying it once, because the report may come before the response.
+//!
+//! An outbox entry is a write of the user that the cluster has not confirmed. A row is one
+//! conversation in the user's list. Views apply the entries on top of the stored data, so that the
+//! user sees a change at once.
 
 use carillon_proto::v1;
 use carillon_proto::v1::message::Body;
@@ -71,10 +75,12 @@ fn set_reaction(message: &mut v1::Message, name: &str, own: bool) {
             own: Some(own),
         }),
     }
+    // This also removes what the last arm adds for the deletion of an unknown reaction.
     reactions.retain(|reaction| reaction.count > 0);
 }
 
-/// Sets only `own`, for a copy whose count has the change already. A frame may lack `own`.
+/// Marks a reaction as the user's own or not, in a message whose count has the change already. The
+/// cluster's report of that change may lack `own`.
 pub(super) fn set_own(action: &Action, message: &mut v1::Message) {
     let (name, own) = match action {
         Action::React { reaction, .. } => (reaction, true),
@@ -116,6 +122,8 @@ pub(super) fn apply_to_row(entry: &OutboxEntry, row: &mut StoredRow) {
         Action::Draft { text } => {
             state.draft = (!text.is_empty()).then(|| v1::Draft {
                 text: text.clone(),
+                // The SDK sends only the text of a draft, so the cluster's copy has no reply
+                // either.
                 reply_to_seq: 0,
                 updated_at_ms: entry.written_at_ms,
             });

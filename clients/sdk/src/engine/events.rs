@@ -1,4 +1,7 @@
 //! Ephemeral events that the application defines. Their data is JSON.
+//!
+//! An ephemeral event goes only to the users who have the conversation open, and is never stored.
+//! So it bypasses the outbox, and nothing retries it.
 
 use carillon_proto::limits::CUSTOM_TYPE_BYTES_MAX;
 use carillon_proto::v1;
@@ -49,6 +52,8 @@ impl Engine {
         Ok(timeline.events.get_or_insert_with(create).subscribe())
     }
 
+    /// Returns false if the event is dropped because there is no connection. Checks the sizes here,
+    /// because the cluster would not report them.
     pub(crate) fn send_event(&mut self, view: ViewId, custom: v1::Custom) -> Result<bool> {
         let (conversation, _) = self.timeline(view)?;
         if custom.r#type.is_empty() {

@@ -3,6 +3,11 @@
 //! The cluster tells only that the feed has changed, so each read replaces the whole window. The
 //! request has a digest of each message that the view already has, and the response leaves those
 //! messages out. A view has one read in flight, and a change during a read causes one more.
+//!
+//! A feed has the posts of the user and of followed users, newest first. The window is the part
+//! that a view shows. One read may need several pages. Only page tokens can address a position. So
+//! a full window moves to older items in two steps: it reads the items that it drops, only to get
+//! the token after them, and then reads its new content.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -83,7 +88,7 @@ pub(super) struct FeedView {
     messages: Vec<Arc<Post>>,
     has_older: bool,
     has_newer: bool,
-    /// Whether that read was at another position, or there was none.
+    /// Whether `messages` are not yet those of `position`: before the first read, and after a move.
     is_moving: bool,
     /// Whether the feed may have changed since the last read began.
     is_stale: bool,
@@ -156,6 +161,7 @@ impl Engine {
         let (newest, size_max) = (self.newest_of_feed(), self.limits.window_items_max as usize);
         let feed = (self.feeds.get_mut(&view)).ok_or_else(|| Error::closed("feed"))?;
         let (read, result) = oneshot::channel();
+        // There is nothing older. Returning drops `read`, which ends the caller's wait at once.
         if to == FeedMove::Older && !feed.has_older && !feed.is_moving {
             return Ok(result);
         }
@@ -165,6 +171,7 @@ impl Engine {
         match to {
             // An app may ask again for each frame that it draws. The running move answers all calls.
             FeedMove::Older if feed.is_moving && feed.error.is_none() => return Ok(result),
+            // The last move has failed. The read repeats it, and does not move further.
             FeedMove::Older if feed.is_moving => {}
             FeedMove::Older => {
                 let wanted = feed.position.size + newest.size;
@@ -209,6 +216,7 @@ impl Engine {
 
     /// Updates the views, and starts the reads that are due.
     pub(super) fn advance_feeds(&mut self) -> Result<()> {
+        // The views leave `self` for the loop, whose methods borrow the whole engine.
         let mut feeds = std::mem::take(&mut self.feeds);
         let mut users = HashMap::new();
         let result = feeds.iter_mut().try_for_each(|(view, feed)| {
@@ -227,6 +235,7 @@ impl Engine {
             && feed.retry.is_due(&self.clock)
         {
             feed.is_stale = false;
+            // A request may name at most one page of digests. Further messages come in full.
             let known = feed.messages.iter().filter(|post| !post.digest.is_empty());
             let read = FeedRead {
                 known: known.take(PAGE_ENTRIES_MAX as usize).cloned().collect(),
@@ -258,6 +267,7 @@ impl Engine {
         self.request(Purpose::Feed(read), Request::Feed(request));
     }
 
+    /// Requests the next page until the window is full, and then replaces the view's messages.
     pub(super) fn feed_page_arrived(&mut self, mut read: FeedRead, result: Result<Response>) {
         let Some(feed) = self.feeds.get_mut(&read.view) else {
             return;
@@ -266,6 +276,7 @@ impl Engine {
             Ok(Response::Feed(page)) => page,
             other => {
                 let error = other.err().unwrap_or_else(unexpected);
+                // After any other error, only a command or a change of the feed starts a read.
                 if error.is_transient || error.needs_token() {
                     feed.is_stale = true;
                     feed.retry.fail(&self.clock, &mut self.random);
@@ -290,6 +301,7 @@ impl Engine {
             return self.read_feed_page(token, read);
         }
 
+        // At `PAGES_MAX` the read ends with what it has, and `has_older` lets the app continue.
         position.skipped = 0;
         (feed.has_older, feed.has_newer) = (!token.is_empty(), !position.start.is_empty());
         (feed.position, feed.messages) = (read.position, read.messages);
@@ -297,6 +309,7 @@ impl Engine {
         (feed.is_moving, feed.has_read_ended, feed.is_dirty) = (false, true, true);
     }
 
+    /// Publishes the items and the state. The waiting calls end only after that, so they see both.
     fn refresh_feed(&self, feed: &mut FeedView, users: &mut Users) -> Result<()> {
         let has_expired = (feed.expires_at_ms).is_some_and(|at| self.clock.has_reached_unix(at));
         let items = if std::mem::take(&mut feed.is_dirty) || has_expired {

@@ -3,6 +3,12 @@
 //! On each connection, the engine first checks the stored messages: it reads their changes since the
 //! stored revision. If it cannot rely on those, it replaces the messages with a new page. After the
 //! check, it reads the pages that the timelines' windows wait for.
+//!
+//! A conversation is open while the app has a timeline on it, and a window is the part that a
+//! timeline shows. A revision numbers the changes of a conversation's messages, such as edits.
+//! `revision_head` is the highest one that is known to exist. If it passes the stored revision,
+//! changes are missing, and the check runs again. A span is a range of `seq` that the store has
+//! completely.
 
 use carillon_proto::v1;
 use carillon_proto::v1::list_messages_request::Start;
@@ -21,7 +27,7 @@ enum Fetch {
     Page(Page),
     /// Replaces all stored messages with a page, and takes its revision.
     Replace(Page),
-    /// Updates the stored messages.
+    /// Reads the changes after `revision` of the messages from `min_seq`, the oldest stored one.
     Changes { revision: u64, min_seq: u64 },
 }
 
@@ -64,7 +70,10 @@ impl Engine {
                 .map(Fetch::Page));
         }
 
-        // Only the inbox reports hidden messages. After skipped inbox entries, changes are not enough.
+        // Only the user's inbox reports that the user has hidden a message. `inbox_skips` counts
+        // how often the device has skipped inbox entries. If it has grown since the last `Replace`,
+        // changes are not enough. An empty store needs a `Replace`, too, with the page of the
+        // newest view.
         let oldest = self
             .store
             .seqs(id, Span::new(0, Span::SEQ_MAX), Order::OldestFirst, 1)?;
@@ -134,6 +143,8 @@ impl Engine {
         };
 
         // The response replaces the end that was known before the call, but not one learned since.
+        // So `last_seq` can go down, which it must if the cluster has lost the end of the
+        // conversation.
         let learned = if open.last_seq > call.last_seq {
             open.last_seq
         } else {
@@ -177,6 +188,7 @@ impl Engine {
                     self.merge_message(id, message, Source::Change)?;
                 }
                 self.set_first_seq(id, response.first_seq)?;
+                // With further pages, the next call starts at the new revision.
                 response.next_page_token.is_empty()
             }
         };
@@ -237,6 +249,8 @@ impl Engine {
         if error.is_transient || error.needs_token() {
             open.retry.fail(&self.clock, &mut self.random);
         } else {
+            // A retry cannot help, for example if the user is no member. A new connection or a new
+            // entry of the conversation lifts the block.
             open.is_blocked = true;
             self.show_error(id, Some(error));
         }
@@ -245,6 +259,8 @@ impl Engine {
 
 /// Returns the range of which a response has all messages. The last page reaches to the end of the
 /// conversation, also over entries that it leaves out.
+/// Pages after a position run forward, so their last one reaches `last_seq`. All others run
+/// backward, and reach `first_seq`. `covered_to` is 0 if the cluster names no range.
 fn covered(page: Page, response: &v1::ListMessagesResponse) -> Option<Span> {
     let is_last = response.next_page_token.is_empty();
     let reported =

@@ -1,5 +1,10 @@
 //! The form of ids (`docs/chat/ids.md`). The cluster rejects a whole watch for one invalid id, so
 //! no view may have one.
+//!
+//! A watch is the one request that names all conversations and users on the screen. So the engine
+//! checks each id here before it opens a view. The rules copy those of the cluster. Examples:
+//! `team`, `direct:ann,bob`, `support:help,ann`, `posts:ann`, `broadcast:everyone`, and
+//! `thread:42,team` for the replies to message 42 of `team`.
 
 use carillon_client::ConversationId;
 use carillon_proto::limits::{ID_BYTES_MAX, USER_ID_BYTES_MAX};
@@ -12,6 +17,7 @@ fn is_user(id: &str) -> bool {
     (1..=USER_ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_allowed)
 }
 
+/// Whether `id` has only letters, digits and `signs`, and a valid length.
 fn is_name(id: &str, signs: &[u8]) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || signs.contains(&byte);
     (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_allowed)
@@ -49,6 +55,7 @@ fn is_main_conversation(id: &str) -> bool {
     let is_group = |id: &str| is_name(id, b"._-");
     match id.split_once(':') {
         None => is_group(id),
+        // The users are sorted, so that a pair has one id. Equal users name a user's own notes.
         Some(("direct", users)) => users
             .split_once(',')
             .is_some_and(|(one, other)| is_user(one) && is_user(other) && one <= other),

@@ -4,6 +4,11 @@
 //! messages are read as pages, until the cursor has reached the end of the conversation's row. So
 //! the queue depends on no inbox entry: it also covers large groups, and a skipped or expired inbox.
 //! A message and its cursor are stored in one transaction.
+//!
+//! A bot uses the queue to get each message of other users until it acknowledges it. A row is the
+//! conversation's record in the user's list, with its last `seq` and its unread count. A cursor has
+//! three states. Without `seq`, its start is not known. With `unread` above 0, it reads backward to
+//! find the first unread message. Otherwise it reads forward, and queues what follows `seq`.
 
 use carillon_proto::v1;
 use carillon_proto::v1::list_messages_request::Start;
@@ -24,7 +29,9 @@ const CALLS_MAX: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct IncomingQueue {
     is_started: bool,
+    /// The number of unacknowledged messages.
     count: usize,
+    /// The queue's number of the last message that was added.
     pub(super) last_position: u64,
     /// The conversation of the last call. Those after it go first, so that none waits for long.
     last_read: String,
@@ -71,6 +78,7 @@ impl Engine {
 
         while let Some((position, mut message)) = self.store.incoming_after(after)? {
             Expiry::new(&self.clock).apply(&mut message);
+            // The message has expired in the queue, so the app never gets it.
             if message.content().is_none() {
                 self.ack_incoming(position)?;
                 continue;
@@ -108,13 +116,18 @@ impl Engine {
         let (id, state) = (row.summary.conversation_id.as_str(), &row.state);
         let old = self.store.incoming_cursor(id)?;
         let mut cursor = old;
+        // A hidden row is not in the list. The user may have left the group, but cannot leave a
+        // direct one.
         if state.hidden && !is_direct(id) {
             // The messages until the user joins again are not for the user.
             (cursor.seq, cursor.last_seq, cursor.unread) = (None, 0, 0);
         } else {
             cursor.last_seq = cursor.last_seq.max(state.last_seq);
             if cursor.seq.is_none() {
-                // The read position of a new member is 0, but the earlier messages are not unread.
+                // The cursor starts at the read position only if all later entries are unread.
+                // Otherwise it starts at the end, and moves back over the unread messages. For
+                // example, the read position of a new member is 0, but the earlier messages are not
+                // unread.
                 (cursor.seq, cursor.unread) = if is_new && is_direct(id) {
                     (Some(0), 0)
                 } else if state.read_seq + u64::from(state.unread) >= state.last_seq {
@@ -138,6 +151,8 @@ impl Engine {
         }
         let id = entry.conversation_id.as_str();
         let mut cursor = self.store.incoming_cursor(id)?;
+        // The first message of a direct conversation can start its cursor. All others wait for the
+        // row.
         let Some(seq) = cursor
             .seq
             .or((is_direct(id) && entry.seq == 1).then_some(0))
@@ -154,6 +169,8 @@ impl Engine {
     /// Moves the cursor over an entry, and queues it if it is another user's message.
     fn take_entry(&mut self, cursor: &mut IncomingCursor, entry: &v1::Message) -> Result<()> {
         cursor.seq = Some(entry.seq);
+        // After a restore of the cluster, cursors start again. The time excludes what the queue has
+        // had.
         if self.counts_as_unread(entry) && entry.sent_at_ms > cursor.skipped_through_ms {
             cursor.sent_at_ms = entry.sent_at_ms;
             self.incoming.last_position = self.store.add_incoming(entry)?;
@@ -236,6 +253,8 @@ impl Engine {
                 return;
             }
         }
+        // The conversation may begin before the count is used up. The cursor then reads forward
+        // from here.
         if page.next_page_token.is_empty() {
             cursor.unread = 0;
         } else {

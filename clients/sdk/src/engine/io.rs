@@ -1,4 +1,9 @@
 //! What the engine asks of the network, and what it gets back.
+//!
+//! The engine holds a chat's state and makes all decisions, but has no network, so that tests can
+//! drive it. It returns [`Effect`]s, and `network` executes them. Each result returns as an
+//! [`Input`] with the id of its request or session. The engine ignores an id that it no longer
+//! waits for.
 
 use carillon_client::{Event, IdempotencyKey};
 use carillon_proto::v1;
@@ -24,6 +29,7 @@ pub(crate) enum Effect {
     Request(CallId, Request),
     /// Stops waiting for a response. The request may still take effect.
     Cancel(CallId),
+    /// Sends an event that is not stored, such as typing. It has no result.
     Ephemeral {
         conversation: String,
         kind: v1::ephemeral_event::Kind,
@@ -42,11 +48,14 @@ pub(crate) enum Request {
     Feed(v1::ListFeedRequest),
     Profiles(v1::GetProfilesRequest),
     Receipts(v1::ListReceiptsRequest),
+    /// Names the conversations and users whose changes the stream must bring.
     Watch(v1::Watch),
+    /// Uploads the file `name` of the outbox's directory.
     Upload {
         name: String,
         media: v1::Media,
     },
+    /// Sends a write of the user. `key` is the same in all attempts, so that it takes effect once.
     Outbox {
         conversation: String,
         action: Action,
@@ -76,6 +85,7 @@ pub(crate) enum Response {
 
 #[derive(Debug)]
 pub(crate) enum Input {
+    /// An event of the session with this id.
     Event(CallId, Box<Event>),
     /// The session has ended, or could not start.
     Ended(CallId, Error),

@@ -1,4 +1,10 @@
 //! The connection: when a session starts and ends, and what its events mean.
+//!
+//! A session is a `carillon_client` task that keeps a stream open, and reconnects until it ends. It
+//! delivers the inbox, the user's numbered list of all that is new, after the stored cursor. A new
+//! device has no cursor. It gets one by a login, which reads the first page of the conversation
+//! list. The history generation changes when the cluster's data is rewound, as by a restore. All
+//! stored positions are then invalid.
 
 use carillon_client::Event;
 use carillon_proto::errors::Reason;
@@ -64,6 +70,7 @@ impl Engine {
             Status::Offline { error } => error.reason == Reason::Overloaded.name(),
             _ => false,
         };
+        // Ending the session also ends its backoff, so the next attempt starts in this turn.
         if !self.is_connected() && !is_turned_away {
             self.stop_session(Link::Idle);
             self.link_retry = Retry::default();
@@ -98,6 +105,8 @@ impl Engine {
 
     /// Handles the end of a session, or a failure before its start.
     pub(super) fn link_failed(&mut self, error: Error) -> Result<()> {
+        // The cursor is past the end of the inbox, so the store cannot be of this cluster's
+        // history.
         if error.reason == "CURSOR_BEYOND_HEAD" {
             return self.start_over();
         }
@@ -145,6 +154,8 @@ impl Engine {
     }
 
     /// Moves the cursor over entries that the device will not read.
+    /// Their effects must come from elsewhere, so the list and the open conversations are read
+    /// again.
     pub(super) fn skip_inbox(&mut self, through: u64) {
         self.account.inbox_cursor = self.account.inbox_cursor.max(Some(through));
         self.account.inbox_skips += 1;
@@ -196,13 +207,18 @@ impl Engine {
                 self.apply_entry_to_row(&entry)?;
                 self.account.inbox_cursor = self.account.inbox_cursor.max(Some(entry.inbox_seq));
                 if let Some(message) = entry.message {
+                    // This plans a read of the sender's profile. `false`: the message is not of a
+                    // large group.
                     self.people.message_arrived(&message, false);
                     self.follow_entry(&message)?;
+                    // `true`: the store takes each message of the inbox, also for a closed
+                    // conversation.
                     self.apply_entry(message, true)?;
                 }
             }
             Event::LiveMessage(message) => self.apply_live_message(message)?,
             Event::InboxExpired { through, .. } => self.skip_inbox(through),
+            // A head names the last entry of a conversation whose messages bypass the inbox.
             Event::TimelineHead(head) => {
                 self.apply_head_to_broadcasts(&head.conversation_id, head.last_seq);
                 self.apply_head_to_row(&head.conversation_id, head.last_seq)?;
@@ -241,6 +257,7 @@ impl Engine {
             self.account.history_generation = history_generation;
         }
         (self.account.clock_offset_ms, self.clock.offset_ms) = (clock_offset_ms, clock_offset_ms);
+        // Messages expire by the cluster's clock, whose offset may have changed.
         self.invalidate_items(|_| true);
         self.touch_all();
 
@@ -267,7 +284,7 @@ impl Engine {
         self.follow_entry(&message)?;
 
         // A large group costs no space until the user opens it. After that, the store also takes
-        // messages that continue the stored ones.
+        // messages in or directly after a span, a range of positions that it has completely.
         let id = &message.conversation_id;
         let is_open = self.conversations.contains_key(id);
         if is_open {

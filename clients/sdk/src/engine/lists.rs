@@ -1,4 +1,8 @@
 //! The views of the conversation list.
+//!
+//! A row is one conversation in the list, and its preview is its last message. A view shows the
+//! first `size` rows of the store, its window. A change only marks the view as dirty. The refresh
+//! after the transaction reads the order again, but builds only the rows that were touched.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -71,6 +75,8 @@ impl Engine {
     }
 
     /// Records the last entry of a conversation, if it is a broadcast.
+    /// A broadcast reaches all users, and has no row until the user reads it. So it has its own
+    /// view.
     pub(super) fn apply_head_to_broadcasts(&self, id: &str, last_seq: u64) {
         if !id.starts_with("broadcast:") {
             return;
@@ -100,6 +106,7 @@ impl Engine {
     }
 
     pub(super) fn refresh_lists(&mut self) -> Result<()> {
+        // The views leave `self` for the loop, whose method borrows the whole engine.
         let mut lists = std::mem::take(&mut self.lists);
         let mut dirty = lists.values_mut().filter(|list| list.is_dirty);
         let result = dirty.try_for_each(|list| self.refresh_list(list));
@@ -108,7 +115,8 @@ impl Engine {
     }
 
     fn refresh_list(&self, list: &mut ListView) -> Result<()> {
-        // One row beyond the window shows whether there are more.
+        // One row beyond the window shows whether there are more. While the first download of the
+        // list still runs, a full window may have more rows in the cluster.
         let mut ids = self.store.row_ids(list.archived, list.size + 1)?;
         let has_more =
             ids.len() > list.size || ids.len() == list.size && !self.account.is_list_complete;
@@ -118,6 +126,8 @@ impl Engine {
         let mut expiry = Expiry::new(&self.clock);
         let mut rows = Vec::with_capacity(ids.len());
         for id in ids {
+            // `expiry` notes reused rows, too, because it must find the first expiry of the whole
+            // window.
             let row = match unchanged.remove(&id) {
                 Some(row) => row,
                 None => {

@@ -2,6 +2,11 @@
 //!
 //! Copies of one message arrive in any order, from pages, new entries and reports of changes. The copy
 //! with the highest revision wins. A span is a range of positions for which the store has all messages.
+//!
+//! A revision is the number of a change, such as an edit, in its conversation. A conversation is
+//! open while the app shows it. Its check (`is_checked`) reads the changes that the store has
+//! missed, and runs again when `revision_head` passes the stored revision. A live message is an
+//! early copy of a message that also arrives as an entry of the user's inbox.
 
 use std::cmp::Ordering;
 
@@ -43,11 +48,13 @@ impl Engine {
         let (id, seq) = (entry.conversation_id.clone(), entry.seq);
         self.entry_exists(&id, seq);
         if let Some(open) = self.conversations.get_mut(&id) {
-            // The sender may have begun to type again since the live message.
+            // A message ends its sender's typing. If its live copy has done that, the sender may
+            // have begun to type again since.
             if seq > open.live_seq {
                 open.typing.remove(&entry.sender_id);
             }
-            // A page in flight may replace the changed message with an older copy.
+            // A page in flight may replace the changed message with an older copy. The higher
+            // `revision_head` then causes another check, which repairs it.
             if let Some(changed) = entry.changed_message().filter(|_| !open.is_checked) {
                 open.revision_head = open.revision_head.max(changed.revision());
             }
@@ -64,6 +71,7 @@ impl Engine {
             self.merge_message(&id, changed.clone(), Source::Change)?;
         }
 
+        // The user's own message is always stored, because it replaces its unsent item.
         let is_in_outbox = self.position_of(&id, &entry.client_message_id).is_some();
         if (is_wanted || is_in_outbox) && seq >= self.store.timeline(&id)?.first_seq {
             self.merge_message(&id, entry, Source::Entry)?;
@@ -128,6 +136,7 @@ impl Engine {
         if let Some(position) = item_id.as_ref().and_then(|item| self.position_of(id, item)) {
             self.remove_entry(position)?;
         }
+        // The message may be the root of a thread, which has its own copy of it.
         if source == Source::Change || message.thread().is_some() {
             self.update_root(&message)?;
         }
@@ -154,12 +163,15 @@ impl Engine {
             self.store.save_timeline(id, record)?;
         }
 
+        // No timeline shows an unlisted entry, such as the report of an edit, or a body of a newer
+        // kind.
         if message.unlisted || message.body.is_none() {
             return Ok(());
         }
 
         match self.store.message(id, message.seq)? {
             Stored::Message(mut stored) => {
+                // After the swap, `message` is the newer copy, and `stored` the older one.
                 if stored.revision() > message.revision() {
                     std::mem::swap(&mut *stored, &mut message);
                 }
@@ -207,7 +219,8 @@ impl Engine {
     pub(super) fn set_first_seq(&mut self, id: &str, first_seq: u64) -> Result<()> {
         let mut record = self.store.timeline(id)?;
         let first_seq = first_seq.max(record.hidden_through_seq + 1);
-        // If it moves back, the span below ends at an entry that was never read.
+        // If `first_seq` moves back, the deletion still reaches to the old value. It removes the
+        // span that the last call added below that value, whose entry was never read.
         self.store
             .delete_through(id, first_seq.max(record.first_seq) - 1)?;
         record.first_seq = first_seq;
@@ -235,6 +248,7 @@ impl Engine {
                 self.pruning.after = Some(id);
             }
         }
+        // The pass may not have ended, so it continues in a turn of its own.
         self.clock.wake_at(self.clock.after(1));
         Ok(())
     }
@@ -253,6 +267,7 @@ impl Engine {
             .conversations
             .get(id)
             .and_then(|open| open.oldest_needed_seq());
+        // `shown_from` is 0 while a window moves. Then nothing is dropped.
         match shown_from.map_or(Some(through), |from| from.checked_sub(1)) {
             Some(limit) => {
                 self.touch(id);

@@ -4,6 +4,10 @@
 //! transaction, so an inbox entry and the cursor are stored together. Views change, and effects
 //! run, only after the commit. An effect is work for the network, such as a request; its result
 //! returns as an input. The `advance_…` methods start the work that is due at the end of a turn.
+//!
+//! The thread in `worker.rs` drives the turns. A command is a call of the app, and a view is a live
+//! list that the app shows. Without a network and a clock, tests can replay any order of events.
+//! Each module below adds the methods of one topic to [`Engine`].
 
 mod change;
 mod events;
@@ -98,6 +102,7 @@ pub(crate) struct Engine {
     /// The requests in flight. A response to any other request is ignored.
     calls: BTreeMap<CallId, Purpose>,
     last_call: CallId,
+    /// The state of the session, the task that keeps a stream to the cluster.
     link: Link,
     link_retry: Retry,
     /// Whether the store is released between turns.
@@ -109,10 +114,12 @@ pub(crate) struct Engine {
     connections: u64,
     progress: watch::Sender<Progress>,
     incoming: IncomingQueue,
+    /// The progress of reading the conversation list from the cluster.
     list_sync: ListSync,
     lists: HashMap<ViewId, ListView>,
     feeds: BTreeMap<ViewId, FeedView>,
     broadcasts: Publisher<v1::TimelineHead, ()>,
+    /// The conversations on which the app has a timeline.
     conversations: BTreeMap<String, OpenConversation>,
     /// A copy of the store's outbox, by position.
     outbox: BTreeMap<u64, Pending>,
@@ -175,6 +182,7 @@ impl Engine {
     fn load(&mut self) -> Result<()> {
         self.store.open()?;
         self.account = self.store.account()?;
+        // The other process has seen a restore of the cluster, so the views' positions are invalid.
         if self.account.history_generation != self.saved_account.history_generation {
             self.reset_positions();
         }
@@ -201,6 +209,7 @@ impl Engine {
     /// Starts a turn. One with commands changes the views at once, and is durable unless the store
     /// is temporary.
     pub(crate) fn begin(&mut self, now: Now, has_commands: bool) -> Result<()> {
+        // This clears the time of the next turn. Each timer that still waits sets it again.
         self.clock = Clock::default();
         self.clock.now = now;
         if !self.store.is_open() {
@@ -221,6 +230,7 @@ impl Engine {
             Input::Ended(session, error) if self.link.has_session(session) => {
                 self.link_failed(error)
             }
+            // These are late inputs of a session that the engine has stopped.
             Input::Event(..) | Input::Ended(..) => Ok(()),
             Input::Progress {
                 call,
@@ -261,6 +271,7 @@ impl Engine {
 
     /// Starts what is due, commits, and updates the views. Returns the effects of the turn.
     pub(crate) fn finish(&mut self) -> Result<Vec<Effect>> {
+        // These steps precede the commit, because some of them write. The steps after it only read.
         self.advance_link();
         self.advance_list();
         self.advance_outbox()?;
@@ -281,6 +292,7 @@ impl Engine {
 
         self.publish_status();
         self.publish_progress()?;
+        // A suspended app must hold no lock. `begin` opens the store again for the next command.
         if self.is_suspended() {
             self.store.release();
         }

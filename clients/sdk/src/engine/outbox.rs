@@ -3,6 +3,11 @@
 //! An entry is one action that the cluster has not confirmed: a message, an edit, a deletion, a reaction,
 //! a read position or a draft. Its position is its number in the outbox, and orders the entries.
 //! `sending.rs` sends them.
+//!
+//! Stored messages and rows, the records of the conversation list, stay as the cluster has them.
+//! Views apply the entries on top, so removing a rejected entry undoes its change. A read position
+//! or a draft is a state: only its newest value matters. `seq` is a position in a conversation, not
+//! in the outbox.
 
 use std::path::PathBuf;
 
@@ -43,7 +48,8 @@ pub(super) struct Pending {
     pub(super) failed_uploads: u32,
     /// Whether this is a draft that the cluster does not take. It stays until the next one.
     pub(super) is_local: bool,
-    /// After `RETRY_TOO_OLD`: the position through which the conversation lacks the message.
+    /// Set after `RETRY_TOO_OLD`, when the cluster can no longer detect a duplicate. The engine
+    /// then searches the conversation for the message, and has not found it through this `seq`.
     pub(super) searched_seq: Option<u64>,
     /// Whether the cluster has reported the user's state during the attempt.
     pub(super) is_state_replaced: bool,
@@ -82,6 +88,7 @@ impl Pending {
 }
 
 /// Returns the files that the SDK uploads for a message: the name of each copy, and its description.
+/// The files are the first attachments, so they pair up in order. The small versions follow.
 pub(super) fn files_of(outgoing: &Outgoing) -> impl Iterator<Item = (&String, &v1::Media)> {
     let attachments = (outgoing.request.content.iter()).flat_map(|content| &content.attachments);
     let media = attachments.filter_map(|attachment| match attachment.kind.as_ref()? {
@@ -194,6 +201,7 @@ impl Engine {
             rejection: None,
         };
         self.add_entry(&id, Action::Send(Box::new(outgoing)))?;
+        // Only now does an entry refer to the copies. An earlier error drops and so deletes them.
         files.into_iter().for_each(Copied::keep);
 
         let (_, timeline) = self.timeline(view)?;
@@ -222,6 +230,7 @@ impl Engine {
                 format!("{id} has no stored content at {seq}; edit a message of the window");
             return Err(Error::new("MESSAGE_NOT_FOUND", message));
         };
+        // The styles refer to offsets in the old text, so they go.
         let content = v1::Content {
             text,
             styles: Vec::new(),
@@ -236,6 +245,8 @@ impl Engine {
         let newest = Self::newest_item_seq(timeline);
         let state = self.own_state(&id)?;
         let is_room = self.conversations[&id].is_room;
+        // A room has no read positions. Without a newer message, the entry only clears
+        // `marked_unread`.
         match newest.filter(|seq| !is_room && (*seq > state.read_seq || state.marked_unread)) {
             Some(seq) => self.change(
                 view,
@@ -291,6 +302,7 @@ impl Engine {
             .outgoing()
             .and_then(upload_of)
             .is_some();
+        // An upload can be cancelled, but a send in flight may already be stored.
         if self.is_in_flight(position) && !is_upload {
             let message = "the message is being sent; delete it once it is sent";
             return Err(Error::new("ALREADY_SENDING", message));
@@ -310,7 +322,8 @@ impl Engine {
     fn add_entry(&mut self, id: &str, action: Action) -> Result<()> {
         self.check_not_closed()?;
         let limit = self.limits.outbox_entries_max;
-        // A conversation has at most two read positions and two drafts, so these are not counted.
+        // A conversation has at most two read positions and two drafts: one in flight, and one that
+        // waits. So these are not counted.
         let counted = self
             .outbox
             .values()
@@ -368,6 +381,8 @@ impl Engine {
         self.lists
             .values_mut()
             .for_each(|list| list.touch(&entry.conversation));
+        // Saving the unchanged row computes its share of the unread total again, with the outbox
+        // applied.
         if change::is_state(&entry.action)
             && let Some(row) = self.store.row(&entry.conversation)?
         {
@@ -376,7 +391,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Removes the entries that name a message, because its position may mean another one now.
+    /// Runs after a restore of the cluster. Removes the entries that name a message, because its
+    /// `seq` may mean another one now.
     /// For the same reason an unsent reply becomes an ordinary message, and one in a thread is
     /// rejected.
     pub(super) fn drop_entries_with_positions(&mut self) -> Result<()> {
@@ -450,6 +466,7 @@ impl Engine {
         )
     }
 
+    /// The store generates the device's id with 32 hexadecimal digits, so it is long enough.
     fn id_prefix(&self) -> &str {
         &self.account.device[..ID_PREFIX_LENGTH]
     }
@@ -505,6 +522,7 @@ impl Engine {
                     total_bytes,
                 }
             }
+            // It stays `Queued` during its retries, so that the item does not flicker.
             (None, None) if pending.retry.has_failed() => Delivery::Queued,
             (None, None) if self.is_connected() && self.is_in_flight(position) => Delivery::Sending,
             (None, None) => Delivery::Queued,

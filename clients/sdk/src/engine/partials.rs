@@ -3,6 +3,10 @@
 //! A sender, such as a bot, streams the text in pieces, and then sends the finished message. Each
 //! timeline keeps its partial messages in memory, and compares them with the items that it is about to
 //! show. So a message replaces its partial item in one update, however it has reached the store.
+//!
+//! An item is one line of a timeline. The finished message takes over the id of its partial item,
+//! so that the app updates that line in place. A partial message is interrupted when its pieces
+//! stop. It stays on the screen until its sender writes another message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,6 +48,7 @@ struct Partial {
     /// The uptimes of the interruption, and of the next repetition of a stop.
     interrupted_at_ms: u64,
     stop_due_ms: u64,
+    /// Whether the app has seen the partial item, and so knows its id.
     was_shown: bool,
 }
 
@@ -128,9 +133,11 @@ impl Partials {
         if let Some(index) = all.iter().position(|one| one.item_id == item_id) {
             return all.get_mut(index);
         }
+        // The start of the text was missed, or this is a late piece of a finished message.
         if piece.offset > 0 || self.finished.values().any(|id| *id == item_id) {
             return None;
         }
+        // Only an interrupted item gives way. Without one, the new message gets no partial item.
         if all.len() == PARTIALS_MAX {
             let index = all
                 .iter()
@@ -233,6 +240,7 @@ impl Engine {
         mut user_of: impl FnMut(&str) -> Result<User>,
     ) -> Result<Vec<Arc<TimelineItem>>> {
         partials.finish(&mut items, window.has_older);
+        // Partial items come last, so only a window at the newest messages shows them.
         for partial in partials.unfinished.iter_mut().filter(|_| window.follows) {
             partial.was_shown = true;
             let sender = user_of(&partial.sender)?;

@@ -1,5 +1,10 @@
 //! What the views show about other users: profiles, presence, typing and receipts. Also the watch
 //! that brings them: the request that tells the node which conversations and users are on the screen.
+//!
+//! Profiles are stored. Presence, typing and receipts, the read positions of other members, are
+//! only in memory. No event reports a changed profile. So the engine reads one again when its user
+//! writes, when a timeline opens, and after an hour. The `advance_…` methods run after each batch
+//! of inputs, and send the requests that are due.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -28,6 +33,7 @@ const LARGE_SENDERS_INTERVAL_MS: u64 = 30_000;
 /// Time between two typing events of the user.
 const TYPING_INTERVAL_MS: u64 = 3_000;
 /// Time for which a typing event of another user shows.
+/// It is twice the interval, so that a late event does not end the indicator.
 const TYPING_SHOWN_MS: u64 = 6_000;
 
 struct PresenceView {
@@ -39,7 +45,7 @@ struct PresenceView {
 pub(super) struct People {
     views: BTreeMap<ViewId, PresenceView>,
     presences: HashMap<String, Arc<v1::Presence>>,
-    /// The last watch that was sent on this connection.
+    /// The last watch that was sent on this connection. `None` makes the engine send it again.
     watch: Option<v1::Watch>,
     /// The conversations that the cluster did not find for it.
     not_found: Vec<String>,
@@ -164,6 +170,8 @@ impl Engine {
         else {
             return Ok(());
         };
+        // `typing_due_ms` is set while the others see the user typing. Only then does a stop need
+        // an event.
         let needs_event = match open.typing_due_ms {
             Some(due_ms) => !is_typing || due_ms <= self.clock.now.uptime_ms,
             None => is_typing,
@@ -187,6 +195,7 @@ impl Engine {
             Some(Kind::Partial(piece)) => {
                 return self.apply_piece(&event.conversation_id, &user_id, &piece);
             }
+            // The user's other devices send events, too. Of those, only partial messages show.
             _ if user_id == self.user => return,
             Some(Kind::Typing(typing)) => {
                 if typing.stopped {
@@ -234,11 +243,13 @@ impl Engine {
         Ok(match self.store.profile(id)? {
             Some((profile, fetched_at_ms)) => {
                 let (now_ms, before_ms) = (self.clock.now.unix_ms, self.people.outdated_before_ms);
-                // After the clock was set back, no fetch would be late enough.
+                // After the clock was set back, `before_ms` is in the future. It is then ignored,
+                // because even a new fetch would count as outdated.
                 let is_outdated = (fetched_at_ms < before_ms && before_ms <= now_ms)
                     || now_ms.abs_diff(fetched_at_ms) > PROFILE_AGE_MAX_MS;
                 (render::user(&profile), is_outdated)
             }
+            // An empty id means that no user made the entry, so there is no profile to fetch.
             None => (render::user(&empty_profile(id.to_owned())), !id.is_empty()),
         })
     }
@@ -307,6 +318,7 @@ impl Engine {
     /// Sends the watch if it has changed. Above the limit, it has the conversations that were opened last.
     fn advance_watch(&mut self) {
         let mut open: Vec<_> = self.conversations.iter().collect();
+        // The ids of views increase, so the highest one tells when a conversation was last opened.
         open.sort_by_key(|(_, open)| Reverse(open.views.keys().next_back()));
         let newest = open.into_iter().take(WATCHED_CONVERSATIONS_MAX);
         let watch = v1::Watch {
@@ -328,6 +340,7 @@ impl Engine {
     pub(super) fn watch_answered(&mut self, result: Result<Response>) {
         let ack = match result {
             Ok(Response::Watch(ack)) => ack,
+            // `people.watch` stays set, so the same watch is not sent again on this connection.
             Err(error) if !error.is_transient => {
                 return tracing::warn!(%error, "the cluster rejected the watch");
             }
@@ -388,13 +401,15 @@ impl Engine {
         };
         self.people.profile_retry = Retry::default();
         profiles.into_iter().try_for_each(|mut profile| {
-            // Only the pages of a broadcast have the profile of a sender of another tenant.
+            // The cluster returns an empty profile for a user of another tenant. A page of a
+            // broadcast may have brought the real one, so the stored profile stays.
             if profile == empty_profile(profile.user_id.clone()) {
                 profile = self
                     .store
                     .profile(&profile.user_id)?
                     .map_or(profile, |known| known.0);
             }
+            // Views show only the name and the picture, so the store does not need the attributes.
             profile.attributes.clear();
             self.save_profile(profile)
         })

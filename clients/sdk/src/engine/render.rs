@@ -1,4 +1,8 @@
 //! Turns the contract's values into rows and items.
+//!
+//! The contract is the cluster's protobuf API. A row is one conversation in the app's list, and an
+//! item is one line of a timeline or a feed. Views call these functions at each refresh. One
+//! [`Expiry`] sees all messages of a refresh, and tells when the next refresh is due.
 
 use carillon_client::ConversationId;
 use carillon_proto::v1;
@@ -21,6 +25,7 @@ impl<'a> Expiry<'a> {
         }
     }
 
+    /// An `expires_at_ms` of 0 means that the message never expires.
     pub(super) fn has_expired(&self, message: &v1::Message) -> bool {
         message.content().is_some()
             && (1..=self.clock.cluster_ms()).contains(&message.expires_at_ms)
@@ -29,6 +34,8 @@ impl<'a> Expiry<'a> {
     /// Removes the content of a message that has expired.
     pub(super) fn apply(&mut self, message: &mut v1::Message) {
         if self.has_expired(message) {
+            // The reactions and the pin go. The summary of the thread stays, because its replies
+            // remain.
             message.annotations = message.thread().cloned().map(|thread| {
                 Box::new(v1::Annotations {
                     thread: Some(thread),
@@ -55,6 +62,7 @@ impl<'a> Expiry<'a> {
     /// Returns when the first noted message expires, and asks for a turn then.
     pub(super) fn next_ms(&self) -> Option<i64> {
         self.next_unix_ms.inspect(|at_ms| {
+            // Only the side effect matters: a test of a future time sets the engine's timer.
             self.clock.has_reached_unix(*at_ms);
         })
     }
@@ -78,6 +86,7 @@ pub(crate) fn row(summary: v1::ConversationSummary) -> ConversationRow {
     });
     let id = ConversationId::from(summary.conversation_id.as_str());
     let parent = id.thread_root().map(|(parent, _)| parent.to_owned());
+    // The last choice for the title is an id: that of the conversation, or of a thread's parent.
     let unnamed = parent.as_ref().unwrap_or(&summary.conversation_id);
     ConversationRow {
         id: summary.conversation_id.clone(),

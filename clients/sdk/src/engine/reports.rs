@@ -1,4 +1,8 @@
 //! What a report says about its messages.
+//!
+//! A user reports messages to the moderators, and the cluster copies them into the report. If it
+//! may lack the text that the user has seen, the device sends that text. It counts as unverified,
+//! because the reporter could have invented it.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +19,7 @@ const UNVERIFIED_BYTES_MAX: usize = 16_384;
 impl Engine {
     /// Returns the texts that the cluster may not have: those of encrypted, deleted and
     /// disappearing messages. They are cut to the contract's limit.
+    /// `messages` has the texts that the app has shown, by `seq`. The oldest use the limit first.
     pub(crate) fn unverified_texts(
         &self,
         id: &str,
@@ -23,6 +28,8 @@ impl Engine {
         let (mut texts, mut room_bytes) = (Vec::new(), UNVERIFIED_BYTES_MAX);
         for (seq, mut text) in messages {
             check_seq(seq)?;
+            // The cluster has this very text, and it does not expire. An app that encrypts shows
+            // another text.
             if let Stored::Message(stored) = self.store.message(id, seq)?
                 && stored.expires_at_ms == 0
                 && stored.content().is_some_and(|content| content.text == text)

@@ -11,6 +11,10 @@
 //!
 //! Both ways run at the same time. Each row therefore stores the last inbox entry that it includes.
 //! An older entry or listed row does not change it.
+//!
+//! The inbox is the user's numbered list of all that is new. Its head is its last entry, and the
+//! cursor is the last entry that this device has applied. The messages of a large group are in no
+//! inbox. A hidden row is one that the user has left, or has hidden until the next message.
 
 use carillon_proto::backoff::Backoff;
 use carillon_proto::v1;
@@ -233,6 +237,7 @@ impl Engine {
             Listing::FirstPage => self.list_sync.has_first_page = true,
             Listing::All if is_done => {
                 self.account.is_list_complete = true;
+                // Rows may have changed while the pages were read.
                 self.list_sync.is_stale = true;
                 self.lists
                     .values_mut()
@@ -291,6 +296,7 @@ impl Engine {
         let id = &row.summary.conversation_id;
         if let Some(stored) = self.store.row(id)? {
             // The messages of a large group bypass the inbox, so its `last_seq` counts as well.
+            // A hidden row is exempt, so that leaving the group always takes effect.
             let is_large = stored.state.large && row.state.large && !row.state.hidden;
             if row.inbox_seq < stored.inbox_seq
                 || is_large && row.state.last_seq < stored.state.last_seq
@@ -313,6 +319,7 @@ impl Engine {
         }
         self.follow_row(&row, self.account.is_list_complete)?;
 
+        // The unread total includes the user's unsent read position. The stored row does not.
         let unread = self.with_outbox(row.clone()).state.unread;
         self.store.save_row(row, unread)?;
 
@@ -343,11 +350,14 @@ impl Engine {
                 let is_new = message.seq > row.state.last_seq;
                 // The user can read a live message before its entry arrives.
                 let is_read = message.seq <= row.state.read_seq;
-                // An entry from `Sync` has 0 instead of the counts.
+                // The stream's entries have the row's new counts. One that the session has read
+                // later, with `Sync`, has 0 instead.
                 if is_new && !is_read && entry.unread > 0 {
                     (row.state.unread, row.state.mentions) = (entry.unread, entry.mentions);
                 }
                 self.add_to_row(&mut row, message)?;
+                // The counts are exact if the entry has brought them, or if the message leaves them
+                // alone.
                 is_read || entry.unread > 0 || !self.counts_as_unread(message)
             }
             (None, Some(state)) => {
@@ -396,6 +406,8 @@ impl Engine {
     /// only if it directly follows the row's last entry. Otherwise a listing must bring the row.
     pub(super) fn apply_timeline_message_to_row(&mut self, message: &v1::Message) -> Result<()> {
         let id = &message.conversation_id;
+        // An unlisted entry shows in no timeline. One about members changes neither counts nor
+        // preview.
         let is_about_members = message.unlisted
             && matches!(
                 change_of(message),
@@ -478,6 +490,8 @@ fn is_ordinary(row: &StoredRow) -> bool {
 
 /// Whether the device can tell what an entry does to its row.
 fn has_known_effect(entry: &v1::Message) -> bool {
+    // `size` is set if the group turns large or small, or if a large one gets members. The row's
+    // `large` may then change.
     let keeps_size = entry.system().is_none_or(|system| system.size == 0);
     match change_of(entry) {
         Some(Change::MessageEdited(edit)) => keeps_size && edit.message.is_some(),

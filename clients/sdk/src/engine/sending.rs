@@ -3,6 +3,14 @@
 //! Each conversation has two queues: its messages, and its other entries. So an upload delays no
 //! reaction. A queue has one attempt in flight, because the cluster may defer one request and accept
 //! the next. An entry leaves the outbox in the transaction that stores its result.
+//!
+//! The outbox has the user's writes that the cluster has not confirmed, ordered by position. A row
+//! is a conversation's record in the user's list. A span is a range of `seq` that the store has
+//! completely. A revision is the number of a change, such as an edit, in its conversation.
+//!
+//! A message must be stored once. The cluster detects a repeated one only for a limited time after
+//! `first_attempt_ms`, and then answers `RETRY_TOO_OLD`. The engine then searches the conversation,
+//! and sends the message again only if it is not there.
 
 use std::collections::HashSet;
 
@@ -73,6 +81,8 @@ impl Engine {
                 .outgoing()
                 .is_some_and(|outgoing| outgoing.rejection.is_some());
             let waits_for_row = self.waits_for_row(&pending.entry)?;
+            // `insert` comes last: it takes the queue for this entry, or finds that an earlier one
+            // has it.
             if is_rejected || pending.is_local || waits_for_row || !busy.insert(queue_of(position))
             {
                 continue;
@@ -230,6 +240,7 @@ impl Engine {
             _ => {
                 // The entry has set a state, such as a draft. A state that the cluster has reported
                 // meanwhile may be newer, so it stays. If it is older, another report follows.
+                // A read position only moves forward, so it is always safe to apply.
                 let is_current =
                     !is_state_replaced || matches!(entry.action, Action::MarkRead { .. });
                 match self.store.row(id)? {
@@ -289,6 +300,8 @@ impl Engine {
             .store
             .message(id, change::target(action).unwrap_or(0))?
         {
+            // An older copy lacks the change. An equal one has it, but may lack the mark of the
+            // user's own reaction. A newer one stays as it is.
             if message.revision() < revision {
                 change::apply_to_message(entry, &self.user, &mut message);
             } else if message.revision() == revision {
@@ -392,6 +405,8 @@ impl Engine {
             && !self.entries_of(&entry.conversation).any(is_newer)
     }
 
+    /// Marks a message as rejected. It stays until the user retries or discards it. `until_ms`
+    /// changes from the cluster's clock to the device's.
     fn reject(&mut self, position: u64, mut error: Error) -> Result<()> {
         error.until_ms = (error.until_ms).map(|ms| ms.saturating_sub(self.clock.offset_ms));
         self.outbox
@@ -425,9 +440,12 @@ impl Engine {
         if next.is_some() {
             Ok(())
         } else if page.first_seq > outgoing.after_seq + 1 {
+            // The entries directly after `after_seq` are gone, and the message may have been among
+            // them.
             let message = "the conversation no longer shows whether the message was sent; retry or discard it";
             self.reject(position, Error::new("RETRY_TOO_OLD", message))
         } else {
+            // The message was never stored, so the next attempt counts as the first.
             self.update_outgoing(position, |outgoing| outgoing.request.first_attempt_ms = 0)
         }
     }

@@ -1,5 +1,9 @@
 //! The roots of threads: the messages to which they reply. Apart from its root, the engine treats a
 //! thread like a small group, or like a room if the user only watches it.
+//!
+//! A root is a message of another conversation, the parent. The device may have three copies: in
+//! the thread's row of the conversation list, in the open thread, and among the parent's stored
+//! messages. The copy with the highest revision, the number of its last change, is the newest.
 
 use carillon_client::ConversationId;
 use carillon_proto::v1;
@@ -52,7 +56,8 @@ impl Engine {
         };
         let listed = self.store.row(id)?.and_then(|row| row.summary.root);
         // Of equal copies the last one counts: the parent's has the user's own reactions. A trimmed
-        // root has no revision, so a deletion counts first.
+        // root, which retention has removed, has no revision. So a deletion counts before the
+        // revision.
         let copies = [listed, open.root.clone(), stored].into_iter().flatten();
         let newest = copies.max_by_key(|copy| (is_gone(copy), copy.revision()));
         let Some(mut root) = newest else {

@@ -1,13 +1,19 @@
 //! The engine's view of time.
+//!
+//! The engine reads no clock and keeps no timers. It works in turns, and gets the time at the start
+//! of each. Testing a future time with [`Clock::has_reached`] also records it. After the turn, the
+//! worker thread sleeps until the earliest recorded time, or until an input arrives.
 
 use std::cell::Cell;
 
 use carillon_proto::backoff::Backoff;
 use rand::Rng;
 
-/// An upload that the store rejects counts against the user's daily budget, so retries wait longer.
+/// An upload that the object store rejects counts against the user's daily budget, so retries wait
+/// longer.
 const UPLOAD_BACKOFF: Backoff = Backoff::from_millis(2_000, 3_600_000);
-/// Maximum wait for a time of day. The uptime stands still while the device sleeps.
+/// Maximum wait for a time of day. The uptime stands still while the device sleeps, so a longer
+/// timer could fire much too late.
 const TIME_OF_DAY_WAIT_MAX_MS: u64 = 5_000;
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -43,6 +49,7 @@ impl Clock {
     }
 
     /// Like [`Clock::has_reached`], for a time of the cluster.
+    /// The cap only causes an earlier turn: the result is true only if no wait remains.
     pub(super) fn has_reached_unix(&self, at_ms: i64) -> bool {
         let wait_ms = at_ms
             .saturating_sub(self.cluster_ms())
@@ -69,6 +76,7 @@ pub(super) struct Retry {
 }
 
 impl Retry {
+    /// Returns a pause that counts as no failure.
     pub(super) fn not_before(at_ms: u64) -> Self {
         Self { failures: 0, at_ms }
     }

@@ -3,6 +3,11 @@
 //! A timeline is one view of the app on a conversation. It shows a window of the stored messages, and
 //! the user's unsent ones. A change only marks its conversation as dirty; a refresh then builds the
 //! items and publishes them.
+//!
+//! An item is one line of a timeline. Its id must stay the same when its message is sent. So a
+//! message of this device keeps the id from the outbox, the queue of unsent writes. Other messages
+//! are named `#seq`. A window that `follows` is at the newest messages, and only such a window
+//! shows unsent ones. A partial item is a message that a bot is still writing.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -45,6 +50,7 @@ pub(super) struct OpenConversation {
     pub(super) last_seq: u64,
     pub(super) revision_head: u64,
     /// The last live message that was stored.
+    /// A live message is an early copy of one that also arrives through the user's inbox.
     pub(super) live_seq: u64,
     /// Whether the stored messages were compared with the cluster's on this connection.
     pub(super) is_checked: bool,
@@ -61,6 +67,7 @@ pub(super) struct OpenConversation {
     /// The uptime from which the user's next key sends an event.
     pub(super) typing_due_ms: Option<u64>,
     pub(super) receipts: BTreeMap<String, v1::Receipt>,
+    /// Whether the engine has decided on this connection about reading the receipts.
     pub(super) has_receipts: bool,
     error: Option<Error>,
     /// When the first shown message expires, since the Unix epoch.
@@ -78,6 +85,7 @@ impl OpenConversation {
         self.is_dirty = true;
     }
 
+    /// Drops all that came from the cluster, after its data was rewound. The views stay open.
     pub(super) fn start_over(&mut self) {
         let views = std::mem::take(&mut self.views);
         *self = Self {
@@ -261,6 +269,7 @@ impl Engine {
     }
 
     pub(super) fn refresh_timelines(&mut self) -> Result<()> {
+        // The conversations leave `self` for the loop, whose method borrows the whole engine.
         let mut all = std::mem::take(&mut self.conversations);
         let mut users = HashMap::new();
         let mut dirty = all.iter_mut().filter(|(_, open)| open.is_dirty);
@@ -285,6 +294,8 @@ impl Engine {
         open: &mut OpenConversation,
         users: &mut Users,
     ) -> Result<()> {
+        // A window that has been current reads a gap of up to its own size, so that the user keeps
+        // the place. A newly opened one jumps to the newest page if more than a page is missing.
         let gap_max = if open.was_current {
             self.limits.window_items_max.into()
         } else {
@@ -352,6 +363,7 @@ impl Engine {
         users: &mut Users,
     ) -> Result<Vec<Arc<TimelineItem>>> {
         let window = &view.window;
+        // The span from 1 to 0 is empty.
         let range = window.range.unwrap_or(Span::new(1, 0));
         let items_max = self.limits.window_items_max as usize;
         let mut seqs = self.store.seqs(id, range, Order::OldestFirst, items_max)?;
@@ -373,6 +385,8 @@ impl Engine {
         let mut item_ids: HashSet<String> = HashSet::new();
         for seq in seqs {
             let replaced_id = view.partials.replaced_id(seq);
+            // The cached item serves if its id is still right, it has not expired, and its id is
+            // unique here. An id `#seq` is always unique.
             if let Some(item) = view.rendered.get(&seq)
                 && replaced_id.is_none_or(|id| *id == item.id)
                 && !expiry.has_expired(&item.message)
@@ -419,7 +433,7 @@ impl Engine {
             }
         }
 
-        // The items without a position come last, in the order of their ids.
+        // The items without a position come last. Their ids sort in the order of writing.
         let sent = items.partition_point(|item| item.seq.is_some());
         items[sent..].sort_by(|one, other| one.id.cmp(&other.id));
         Ok(items)

@@ -6,6 +6,10 @@
 //!
 //! Invariant: after [`Window::settle`], the range is within one span, and has at most `items_max`
 //! messages. So a window never shows both sides of a gap.
+//!
+//! Positions are not items: a span also covers entries that no timeline shows. So the window counts
+//! the stored messages instead of subtracting positions. Each refresh of a timeline calls `settle`,
+//! and the engine then fetches the returned page.
 
 use super::PAGE_SIZE;
 use crate::error::{Error, Result};
@@ -42,6 +46,7 @@ pub(super) enum Page {
 pub(super) struct History<'a> {
     pub(super) store: &'a Store,
     pub(super) id: &'a str,
+    /// The first entry that the user can see; at least 1.
     pub(super) first_seq: u64,
     pub(super) last_seq: u64,
     /// The largest gap at the end that is filled. After a larger one the window jumps.
@@ -117,6 +122,7 @@ impl Window {
     }
 
     /// Makes the window jump to a page that has arrived, if the page is for it. `span` has the page.
+    /// A window that already ends inside that span needs no jump, unless it waits for one.
     pub(super) fn page_arrived(&mut self, page: Page, span: Option<Span>) {
         let is_inside = self
             .range
@@ -145,6 +151,7 @@ impl Window {
                 None => target_page = Some(self.first_page()),
             }
         }
+        // The store has nothing to show yet, so the window waits for the page of its target.
         let (Some(span), Some(mut range)) = (span, self.range) else {
             self.follows = self.target == Some(Target::Newest);
             self.has_older = false;
@@ -161,6 +168,7 @@ impl Window {
             Order::NewestFirst,
             1,
         )?;
+        // Older messages are in the cluster before the span, or in the span before the range.
         self.has_older = span.from > history.first_seq || !stored.is_empty();
         Ok(target_page.or(newer_page).or(older_page))
     }
@@ -170,6 +178,8 @@ impl Window {
         let Some(range) = self.range.take() else {
             return Ok(None);
         };
+        // If all shown messages are gone, the range moves to just before the first entry. The store
+        // keeps a span there, so that a window has a place even without messages.
         let to = range.to.max(history.first_seq - 1);
         let span = history.store.span_at(history.id, to)?;
         match span {
@@ -195,6 +205,7 @@ impl Window {
             Target::Around(seq) => (seq, step / 2),
         };
         (self.older, self.newer) = (step - newer, newer);
+        // The range is empty, and lies directly after `seq`. Growing older takes `seq` first.
         self.range = Some(Span::new(seq + 1, seq));
         self.follows = target == Target::Newest;
         self.target = None;

@@ -1,4 +1,8 @@
 //! The calls that change something and return nothing. A row of the table gives all SDKs a method.
+//!
+//! `define` below turns each row into a method of [`Chat`]. `clients/ffi` passes its own macro,
+//! which exports the same methods to Kotlin, Swift and Python. Its types differ, so a row names
+//! only the kind of each argument, such as `text`.
 
 use carillon_proto::v1;
 

@@ -1,4 +1,7 @@
 //! The lists that the cluster has. They are not stored, and do not update themselves.
+//!
+//! Each method reads one page. Where the cluster returns only the ids of users, a second call adds
+//! their names and pictures.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -127,6 +130,7 @@ impl Chat {
     pub async fn readers(&self, id: &str, seq: u64, page_token: &str) -> Result<Page<User>> {
         let mut page =
             list!(self, ListReceiptsRequest, page_token, conversation_id: self.full_id(id), seq);
+        // A receipt may say only that the message was delivered.
         page.receipts.retain(|receipt| receipt.read_seq >= seq);
         let page = Page::new(page.receipts, page.next_page_token);
         let page = self.with_users(page, |one| &one.user_id).await?;
@@ -151,6 +155,7 @@ impl Chat {
         id_of: fn(&T) -> &String,
     ) -> Result<Page<(User, T)>> {
         let mut ids: BTreeSet<String> = page.items.iter().map(id_of).cloned().collect();
+        // An entry that no user has made has an empty id. It gets an empty `User`.
         ids.remove("");
         let mut users = HashMap::new();
         if !ids.is_empty() {

@@ -1,5 +1,8 @@
 //! What a messenger has besides its list and its timelines. These calls need a network, and fail
 //! like [`Chat::call`].
+//!
+//! `changes.rs` has the calls without a result, and `lists.rs` those that read pages. This file has
+//! the rest, and invite links. Only forwarding works offline, because it sends through the outbox.
 
 mod changes;
 mod lists;
@@ -81,6 +84,7 @@ impl Chat {
     /// Leaves a group, or stops following a thread.
     pub async fn leave_conversation(&self, id: &str) -> Result<()> {
         let own = vec![self.user().to_owned()];
+        // To leave is to remove oneself. 0 is `ban_seconds`.
         self.remove_members(id, own, 0).await
     }
 
@@ -143,6 +147,7 @@ fn random_id() -> String {
 /// Returns the attachment with copies of messages.
 fn forwarded(messages: &[v1::Message]) -> Result<v1::Attachment> {
     let copy = |message: &v1::Message| {
+        // An unsent message has the `seq` 0.
         let content = message.content().filter(|_| message.seq > 0)?;
         Some(v1::ForwardedMessage {
             sender_id: message.sender_id.clone(),
@@ -181,6 +186,9 @@ fn forwarded(messages: &[v1::Message]) -> Result<v1::Attachment> {
     };
 
     // Small versions and thumbnails must not cause a rejection. The comment needs room, too.
+    // A content may name only `MEDIA_MAX` files, and each small version is one. Counting `media:`
+    // in the bytes also finds those of nested forwards. A false match only costs the small
+    // versions.
     let encoded = all.encode_to_vec();
     let addresses = encoded.windows(6).filter(|part| *part == b"media:");
     let drops_previews = addresses.count() > MEDIA_MAX;

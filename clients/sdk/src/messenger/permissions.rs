@@ -1,4 +1,13 @@
 //! What a user may do. It follows `node/core/src/groups/permissions.rs`.
+//!
+//! An app asks for the permissions to decide which buttons it shows. `Chat::facts` reads the inputs
+//! from the cluster, and the rest computes without I/O. The cluster checks each call again, so a
+//! wrong guess here costs only a rejected call or a missing button.
+//!
+//! A closed app reserves some calls for its backend, and users may not make them. An action is
+//! offered only if the call that undoes it is allowed, too. A room has no member list, and a
+//! broadcast reaches all users. `posts:ann` has the posts of Ann, and a comment is a reply in the
+//! thread of a post.
 
 use std::time::SystemTime;
 
@@ -110,6 +119,7 @@ struct Facts {
     has_threads: bool,
     /// The user's membership, and those of the owner and the admins that are known.
     members: Vec<v1::Member>,
+    /// Whether the user blocks the other user of a direct conversation.
     is_blocked: bool,
     /// The calls that only the application backend makes.
     reserved_calls: Vec<String>,
@@ -208,6 +218,7 @@ impl Permissions {
             !facts.is(&[Kind::Broadcast]) && allows(conversation.list_members_permission());
         // The participants of a room have no membership to end.
         let has_joined = !facts.is(&[Kind::Room]) || member.is_some_and(|one| one.joined_seq > 0);
+        // The owner of a large group must first make another member the owner.
         let needs_successor = is_owner && conversation.large && conversation.member_count > 1;
 
         Self {
@@ -234,7 +245,8 @@ impl Permissions {
         }
     }
 
-    /// Returns what the user may do with a message. It assumes that a sender has a day for changes.
+    /// Returns what the user may do with a message. A sender may change it only as long as the
+    /// cluster allows.
     pub fn message(&self, message: &v1::Message) -> MessagePermissions {
         let facts = &self.facts;
         let is_sent = message.seq > 0 && message.content().is_some();
@@ -249,11 +261,14 @@ impl Permissions {
             self.muted_until_ms.is_some() || facts.is_blocked || facts.is(&[Kind::Broadcast]);
         let react = is_sent && is_member && !is_silenced;
 
+        // The sender of a comment may delete it at any time, even without access to the post.
         let is_comment = facts.is_thread && facts.is(&[Kind::Posts]);
         let may_withdraw = may_change || (is_sent && is_own && is_comment);
 
         // A deleted message takes replies only if it has a thread already.
         let is_root = !facts.is_thread && (is_sent || message.thread().is_some());
+        // A higher rank may delete a message. An own one counts as 0, so admins can always delete
+        // theirs.
         let sender_rank = if is_own {
             0
         } else {
@@ -340,6 +355,7 @@ impl Chat {
         let server = self.server_info().await?;
         let found = response.conversation;
         let is_new = found.is_none();
+        // An invited user can read the conversation's description, but is no member yet.
         let mut is_member = found.as_ref().is_some_and(|one| one.inviter_id.is_empty());
         let mut facts = Facts {
             user: user.to_owned(),
@@ -373,6 +389,7 @@ impl Chat {
             };
         }
 
+        // No list has named the user, so the role is the assumed one.
         if is_member && facts.member(user).is_none() {
             facts.members.push(v1::Member {
                 user_id: user.to_owned(),
@@ -408,6 +425,8 @@ impl Chat {
         Ok(members)
     }
 
+    /// Whether the user blocks one of `users`. A block beyond `PAGES_MAX` pages is not found, which
+    /// bounds the cost of the call.
     async fn blocks_any(&self, users: &[&str]) -> Result<bool> {
         let mut request = v1::ListContactsRequest {
             filter: v1::ContactFilter::Blocked.into(),

@@ -1,4 +1,8 @@
 //! The endpoints and the token of a chat, and its unary calls.
+//!
+//! The app's calls, the engine's requests and the session, which keeps the stream, share one
+//! [`Cluster`]. The token comes from a callback of the app. It is fetched at the first use and
+//! after a rejection, never by a timer.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,6 +30,7 @@ pub(crate) struct Cluster {
     pub(crate) is_active: watch::Sender<bool>,
     device: String,
     token: Arc<Mutex<String>>,
+    /// Whether the callback must run before the next call.
     needs_token: AtomicBool,
     /// Held while the callback runs, so that it runs once for many calls.
     renewal: tokio::sync::Mutex<()>,
@@ -46,6 +51,7 @@ impl Cluster {
             renewal: tokio::sync::Mutex::default(),
             api: Mutex::default(),
         };
+        // Building the client rejects invalid endpoints. It does not connect yet.
         cluster.api()?;
         Ok(cluster)
     }
@@ -56,6 +62,8 @@ impl Cluster {
             .endpoints
             .iter()
             .any(|endpoint| endpoint.starts_with("http://"));
+        // Connections use TLS unless an endpoint says `http://`. Without TLS, a token may go only
+        // to a loopback address.
         let mut credentials = match &options.ca_pem {
             Some(pem) => Credentials::default().ca(pem),
             None if !is_plain => Credentials::default().system_cas(),

@@ -1,4 +1,9 @@
 //! Executes the engine's effects on the tokio runtime. It decides nothing.
+//!
+//! The engine has the chat's state, but no network. An effect is an order from it, such as a
+//! request. Each request runs as a task, and its result returns to the engine as an input. Dropping
+//! the task's handle cancels it. A session is a `carillon_client::Client`, which keeps a stream
+//! open and reconnects until it ends.
 
 mod cluster;
 mod registration;
@@ -37,6 +42,8 @@ struct Context {
     files: Files,
     uploads: transfer::Uploads,
     deliver: Deliver,
+    /// Set once the session has started. Each session has its own cell, so a late task cannot use
+    /// the next one.
     client: Arc<OnceLock<Client>>,
 }
 
@@ -138,6 +145,7 @@ impl Context {
 
         let permits = Arc::new(Semaphore::new(EVENTS_WAITING_MAX));
         let mut activity = self.cluster.is_active.subscribe();
+        // A new session must get the present value, too.
         activity.mark_changed();
         let mut is_first = true;
         loop {
@@ -172,12 +180,15 @@ impl Context {
                 self.cluster.endpoint.lock().clone_from(endpoint);
             }
 
+            // The cluster's data was rewound, as by a restore, so old positions may name other
+            // messages.
             let is_last = matches!(event, Event::HistoryChanged { .. });
             let permit = permits.clone().acquire_owned().await.ok();
             (self.deliver)(Input::Event(session, Box::new(event)), permit);
             if is_last {
                 // The engine ends this session. Until then its requests name old positions, and the
-                // client treats them as old only while this event is not confirmed.
+                // client treats them as old only until the next `events.next()` confirms this
+                // event.
                 std::future::pending::<()>().await;
             }
         }
@@ -200,6 +211,7 @@ impl Context {
     }
 
     /// Converts the error of a frame. The end of the session is no rejection of the frame.
+    /// It becomes a transient error, so that the outbox keeps the entry for the next session.
     fn frame_error(&self, error: ClientError) -> Error {
         if self.client.get().is_some_and(Client::has_ended) {
             ClientError::Closed.into()
@@ -223,6 +235,8 @@ impl Context {
                 let client = self.client()?;
                 let users: Vec<_> = watch.user_ids.iter().map(String::as_str).collect();
                 let ids: Vec<_> = watch.conversation_ids.iter().map(String::as_str).collect();
+                // Only `watch` has a result. The users are watched even if it fails, so `?` comes
+                // last.
                 client.watch_feed(watch.feed).await;
                 let ack = client
                     .watch(&ids)
@@ -327,6 +341,7 @@ impl Context {
                     conversation_id,
                     seq,
                     reaction,
+                    // Empty means the user's own reaction.
                     user_id: String::new(),
                 };
                 cluster.call_with_key(request, key).await?.revision

@@ -2,6 +2,10 @@
 //!
 //! One task makes all calls, so they cannot overtake each other. It needs no store, so it also
 //! works while the chat is suspended: a provider may change a token at any time.
+//!
+//! A push target tells the cluster where this device's notifications go. The files have the request
+//! that sets or deletes it, so the wish survives a restart. Changes are numbered. A caller waits
+//! until an attempt has ended that began after its change.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -32,11 +36,14 @@ impl Attempt {
     fn must_repeat(&self, progress: &Progress, now: SystemTime) -> bool {
         let is_new_stream =
             progress.status == Status::Online && progress.connections != self.before.connections;
+        // If the clock was set back, the age is not known, and the registration is repeated.
         let age = now.duration_since(self.at).unwrap_or(Duration::MAX);
         is_new_stream
             && match self.status {
                 PushStatus::Absent => false,
                 PushStatus::Pending | PushStatus::Rejected { .. } => true,
+                // A new history generation means a restore of the cluster, which may have lost the
+                // target.
                 PushStatus::Registered => {
                     progress.history_generation != self.before.history_generation
                         || age > REGISTRATION_AGE_MAX
@@ -102,6 +109,7 @@ impl Registration {
         let mut last = Attempt {
             status: self.outcome.borrow().0.clone(),
             before: Progress {
+                // The first stream then counts as new, even if it has opened already.
                 connections: 0,
                 ..progress.borrow().clone()
             },
@@ -122,6 +130,8 @@ impl Registration {
                 return;
             }
 
+            // Both are read before the attempt, so that a change or a stream during it causes
+            // another one.
             last_change = *changes.borrow();
             let before = progress.borrow().clone();
             let status = match self.attempt(&cluster).await {
@@ -138,6 +148,7 @@ impl Registration {
         }
     }
 
+    /// Sends the stored request. One without a transport deletes the target.
     async fn attempt(&self, cluster: &Cluster) -> Result<PushStatus> {
         let Some(request) = self.with_files(PushFiles::request).await? else {
             return Ok(PushStatus::Absent);

@@ -1,4 +1,8 @@
 //! Uploads and downloads.
+//!
+//! An upload asks the cluster for a signed URL, and sends the file straight to the object store. A
+//! transfer has no total time limit, because a file may be large and the network slow. It fails
+//! only when it makes no progress.
 
 use std::collections::HashMap;
 use std::io;
@@ -26,6 +30,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// Time without progress after which a transfer fails.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Counts the bytes that the HTTP client has read, which stand for the progress of the upload.
 struct CountedFile {
     file: File,
     read_bytes: Arc<AtomicU64>,
@@ -98,6 +103,8 @@ pub(super) async fn upload(
         };
         let target = uploads.target(cluster, path, media).await?;
         let sent = send_file(&target, media.size_bytes, file).await;
+        // The outer error leaves the URL usable for a retry. With an inner result, the object store
+        // has taken the file or rejected the URL, so the URL is spent.
         let outcome = sent.and_then(|outcome| {
             uploads.remove(path);
             outcome
@@ -124,6 +131,9 @@ pub(super) async fn upload(
 
 /// Returns `UPLOAD_FAILED` if the cluster responds. Otherwise the device is offline, and the
 /// upload waits.
+/// The outbox retries `UPLOAD_FAILED` a few times if `is_transient`, and else rejects the message
+/// at once. A stall is not transient: each further attempt would hold up later messages for a
+/// minute.
 async fn upload_error(cluster: &Cluster, cause: Error, is_transient: bool) -> Error {
     if !cause.is_transient || cluster.call(v1::GetServerInfoRequest {}).await.is_err() {
         return cause;

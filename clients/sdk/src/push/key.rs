@@ -1,4 +1,8 @@
 //! A device's key, and the decryption of RFC 8291.
+//!
+//! A node encrypts each notification for the device, so that the push provider cannot read it. The
+//! device registers its public key and its secret with the cluster. A payload has a salt, a record
+//! size, the sender's public key with its length, and one encrypted record (RFC 8188).
 
 use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::agreement::{ECDH_P256, PrivateKey, UnparsedPublicKey, agree};
@@ -57,7 +61,8 @@ impl Key {
     /// Returns the text of a payload, or `None` if it is damaged or for another key.
     pub(super) fn decrypt(&self, payload: &[u8]) -> Option<Vec<u8>> {
         let (salt, rest) = payload.split_at_checked(SALT_BYTES)?;
-        // The size of a record, which does not matter for one record, and that of the sender's key.
+        // Skips 4 bytes with the size of a record, which does not matter for one record. The fifth
+        // is the length of the sender's key, which is always the same.
         let (_, rest) = rest.split_at_checked(5)?;
         let (sender, record) = rest.split_at_checked(PUBLIC_KEY_BYTES)?;
         let (cipher, nonce) = self.cipher(sender, salt)?;
@@ -69,6 +74,8 @@ impl Key {
         (text[end] == LAST_RECORD).then(|| text[..end].to_vec())
     }
 
+    /// Derives the key and the nonce of one payload, as in section 3.4 of RFC 8291. The labels and
+    /// the lengths are those of the RFC.
     fn cipher(&self, sender: &[u8], salt: &[u8]) -> Option<(LessSafeKey, Nonce)> {
         let peer = UnparsedPublicKey::new(&ECDH_P256, sender);
         let shared = agree(&self.private, peer, (), |secret| Ok(secret.to_vec())).ok()?;
@@ -107,6 +114,7 @@ fn hkdf(salt: &[u8], secret: &[u8], info: &[u8]) -> Vec<u8> {
         bytes.to_vec()
     };
     let mut block = info.to_vec();
+    // The number of the first output block of HKDF.
     block.push(1);
     sign(&sign(salt, secret), &block)
 }

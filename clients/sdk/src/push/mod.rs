@@ -2,6 +2,10 @@
 //!
 //! The files are beside the store and not in it: a notification service must read the key while the
 //! app has the store's lock.
+//!
+//! A push target tells the cluster where this device's notifications go. This module only stores
+//! the request that sets or deletes it. `network/registration.rs` sends that request until the
+//! cluster has it.
 
 mod key;
 mod payload;
@@ -75,6 +79,8 @@ impl PushFiles {
         let _writing = self.writing.lock();
         let path = self.directory.join(KEY_FILE);
         let stored = read(&path)?.unwrap_or_default();
+        // A missing or damaged key, or that of another user, is replaced. The key is written before
+        // the request, so that the cluster never gets a key that the device lacks.
         let key = match Key::parse(&stored) {
             Some((key, user)) if user == self.user.as_bytes() => key,
             _ => {
@@ -102,6 +108,7 @@ impl PushFiles {
     /// Deletes the key, and stores that the cluster must delete the target.
     pub(crate) fn delete(&self) -> Result<()> {
         let _writing = self.writing.lock();
+        // Without a stored request, the cluster has no target. One without a transport deletes it.
         if self.has_request() {
             let request = v1::SetPushTargetRequest {
                 device_id: self.device.clone(),

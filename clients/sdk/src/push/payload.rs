@@ -1,4 +1,9 @@
 //! Turns a payload into a notification, unless it is outdated or for another user.
+//!
+//! A payload is the encrypted body that a push provider delivers. Payloads can arrive late, twice
+//! or out of order, and each may start a new process. So a small file keeps the time of the newest
+//! notification of each conversation. The badge, the number on the app's icon, counts all
+//! conversations, so it has a time of its own.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -64,6 +69,7 @@ pub fn decrypt_notification(
     let Some(last_seq) = times.advance(name, at_ms, seq) else {
         return Ok(None);
     };
+    // The user has had an alert for this message or a later one. A `seq` of 0 names no message.
     notification.quiet |= (1..=last_seq).contains(&seq);
     if notification.badge.is_some() && times.advance(BADGE.to_owned(), at_ms, 0).is_none() {
         notification.badge = None;
@@ -100,6 +106,7 @@ impl Times {
 fn parse(json: &[u8]) -> Option<v1::Notification> {
     let fields: Value = serde_json::from_slice(json).ok()?;
     let text = |name: &str| fields[name].as_str().unwrap_or_default().to_owned();
+    // The JSON form of protobuf may have a 64-bit number as a string.
     let number = |name: &str| fields[name].as_u64().or_else(|| text(name).parse().ok());
     let kind = Kind::from_str_name(&text("kind")).filter(|kind| *kind != Kind::Unspecified)?;
     let conversation_kind = v1::ConversationKind::from_str_name(&text("conversation_kind"));

@@ -1,4 +1,8 @@
 //! The rows of the conversation list, and the profiles of users.
+//!
+//! A row is one conversation in the user's list. It is stored as one protobuf value, and the other
+//! columns copy what SQL must sort or sum. A hidden row is one that the user has left, or has
+//! hidden until the next message. The inbox is the user's numbered list of all that is new.
 
 use carillon_proto::v1;
 use prost::Message as _;
@@ -44,6 +48,8 @@ impl Store {
     }
 
     /// Writes a row, of which `unread` messages count in the total.
+    /// The caller passes `unread`, because a read position that is not sent yet may lower the row's
+    /// count.
     pub(crate) fn save_row(&self, row: StoredRow, unread: u32) -> Result<()> {
         // A hidden row has NULL here, so it is in neither the main list nor the archive.
         let archived = (!row.state.hidden).then_some(row.state.archived);
@@ -73,6 +79,8 @@ impl Store {
         self.all(select, params![archived, limit], |row| row.get(0))
     }
 
+    /// Returns the sum of the column `unread`, which triggers keep current. `save_row` must
+    /// therefore update a row: `REPLACE` would count it twice.
     pub(crate) fn unread_total(&self) -> Result<u64> {
         let total = self.first("SELECT unread_total FROM account", [], |row| row.get(0))?;
         Ok(total.unwrap_or(0))

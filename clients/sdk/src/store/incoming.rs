@@ -1,4 +1,8 @@
 //! The queue of incoming messages, and how far it has read each conversation.
+//!
+//! A bot gets the messages of other users from this queue, and each stays until the bot
+//! acknowledges it. A position numbers the queue, and is never reused. `seq` numbers the entries of
+//! one conversation. `engine/incoming.rs` moves the cursors.
 
 use carillon_proto::v1;
 use prost::Message as _;
@@ -15,10 +19,13 @@ pub(crate) struct IncomingCursor {
     /// The last entry that is known to exist.
     pub(crate) last_seq: u64,
     /// `seq` must first move back over this number of messages of other users.
+    /// A cursor starts like this if only the count of the unread messages is known, and not the
+    /// first one.
     pub(crate) unread: u32,
     /// The time of the last message that the queue has had.
     pub(crate) sent_at_ms: i64,
-    /// The queue had the messages through this time in an earlier history generation.
+    /// The queue had the messages through this time before the cluster was restored. A restore can
+    /// reuse a `seq`, so only the time keeps them from coming twice.
     pub(crate) skipped_through_ms: i64,
 }
 
@@ -37,6 +44,8 @@ impl Store {
 
     /// Returns the number of messages in the queue, and the last position that it ever had.
     pub(crate) fn incoming_extent(&self) -> Result<(usize, u64)> {
+        // SQLite keeps the highest `AUTOINCREMENT` value in `sqlite_sequence`, also after
+        // deletions.
         let select = "SELECT (SELECT count(*) FROM incoming),
             coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'incoming'), 0)";
         let extent = self.first(select, [], |row| Ok((row.get(0)?, row.get(1)?)))?;
@@ -93,6 +102,8 @@ impl Store {
 
     /// Returns the first conversations after `id` of which the queue may lack messages.
     pub(crate) fn incoming_behind(&self, id: &str, limit: usize) -> Result<Vec<String>> {
+        // The condition must match that of the partial index, which has only the cursors that are
+        // behind.
         let select = "SELECT conversation FROM incoming_cursor INDEXED BY incoming_behind
             WHERE (seq < last_seq OR unread > 0) AND conversation > ?
             ORDER BY conversation LIMIT ?";

@@ -7,6 +7,10 @@
 //! - The spans of a conversation neither overlap nor touch.
 //! - The store has each message of a span that the user can see.
 //! - A message outside all spans waits for one. No window shows it at its position.
+//!
+//! A position is a message's `seq` in its conversation. A revision is the number of a change, such
+//! as an edit. Only a message that this device has written has an item id, which names its line in
+//! a timeline. A NULL body marks a hidden message.
 
 use carillon_proto::v1;
 use prost::Message as _;
@@ -55,11 +59,13 @@ pub(crate) enum Stored {
 pub(crate) struct TimelineRecord {
     /// The first entry that the user can see.
     pub(crate) first_seq: u64,
+    /// The user has hidden all entries through this one.
     pub(crate) hidden_through_seq: u64,
     /// The messages have all changes through this revision.
     pub(crate) revision: u64,
     /// `Account::inbox_skips` when the messages were last replaced. Only the inbox reports hidden
     /// messages, so after a further skip they must be replaced again. `None` forces that.
+    /// A skip is a jump of the device over entries of the user's inbox that it never reads.
     pub(crate) inbox_skips: Option<u64>,
 }
 

@@ -1,4 +1,8 @@
 //! The SQLite database of a chat. One thread uses it, and a file lock keeps other chats out.
+//!
+//! The database has a copy of what came from the cluster, and the outbox: the user's writes that
+//! the cluster has not confirmed. The engine wraps each batch of work in `begin` and `commit`. A
+//! suspended chat releases the store, because iOS ends a background app that holds a shared lock.
 
 mod conversations;
 mod incoming;
@@ -37,6 +41,7 @@ pub(crate) struct Account {
     /// How far the cluster's clock was ahead of the device's at the last connection.
     pub(crate) clock_offset_ms: i64,
     /// The history generation of all that came from the cluster; empty if it is not known.
+    /// It changes when the cluster's data is rewound, as by a restore.
     pub(crate) history_generation: String,
 }
 
@@ -102,6 +107,7 @@ impl Store {
     /// empty. `others` names further files to delete under the lock.
     pub(crate) fn erase(&self, others: &[&str]) -> Result<()> {
         let _lock = self.lock()?;
+        // The lock file goes last, so that no other chat opens a half-deleted store.
         let own = [
             "chat.sqlite",
             "chat.sqlite-wal",
@@ -180,6 +186,8 @@ impl Store {
     }
 
     /// Deletes all that came from the cluster. The outbox and the incoming messages stay.
+    /// The cursors of the incoming messages start again, but keep the time of their last message.
+    /// So a bot does not get the same messages twice.
     pub(crate) fn clear(&self) -> Result<()> {
         Ok(self.database()?.execute_batch(
             "DELETE FROM conversation; DELETE FROM timeline; DELETE FROM message; DELETE FROM span;

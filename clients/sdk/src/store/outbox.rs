@@ -2,6 +2,11 @@
 //!
 //! All kinds of actions share the columns `seq`, `text` and `body`. For a message, `text` has one word for
 //! each of its files, and one for each small version of a picture.
+//!
+//! The columns, by index: 0 `position`, 1 `conversation`, 2 `written_at_ms`, 3 `kind`, 4 `seq`, 5
+//! `text`, 6 `body`, and 7 to 9 the reason, the message and `until_ms` of a rejection. The position
+//! orders the entries, and is never reused. The entries outlive an update of the app, so this
+//! format must stay readable.
 
 use carillon_proto::v1;
 use prost::Message as _;
@@ -34,6 +39,7 @@ pub(crate) struct Outgoing {
     pub(crate) files: Vec<String>,
     /// The small versions of the pictures among those files.
     pub(crate) previews: Vec<Preview>,
+    /// Why the message has failed. It then stays until the user retries or discards it.
     pub(crate) rejection: Option<Error>,
 }
 
@@ -163,6 +169,7 @@ fn action(row: &Row<'_>) -> rusqlite::Result<Action> {
                 files: names.map(str::to_owned).collect(),
                 previews: text
                     .split_whitespace()
+                    // The name of a file has no commas, so it yields no preview.
                     .filter_map(Preview::from_word)
                     .collect(),
                 rejection: rejection.map(|(reason, message)| Error {

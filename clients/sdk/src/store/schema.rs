@@ -31,6 +31,7 @@ pub(super) fn prepare(database: &mut Connection, user: &str, migrations: &[&str]
     }
 
     let change = database.transaction()?;
+    // SQLite gives a new database the version 0. It gets the baseline, and then all migrations.
     if version == 0 {
         change.execute_batch(include_str!("schema.sql"))?;
         let device = format!("{:032x}", rand::random::<u128>());

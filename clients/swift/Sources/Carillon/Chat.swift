@@ -8,6 +8,7 @@ public final class Chat {
     /// The status of the connection.
     public private(set) var status = Status(state: .connecting, error: nil)
 
+    /// The chat of the Rust SDK, through generated bindings. It has all state and logic.
     private let handle: ChatHandle
     private let updates: StatusUpdates
     #if os(iOS)
@@ -79,6 +80,7 @@ public final class Chat {
         #endif
 
         refresh()
+        // `changed` only waits, and `refresh` takes the status. The task ends when the chat closes.
         Task { [weak self] in
             while await updates.changed() { self?.refresh() }
         }
@@ -225,10 +227,12 @@ public final class Chat {
         return await handle.closeChat()
     }
 
+    /// Takes a changed status. Calls use it too, so that `status` is current when they return.
     private func refresh() {
         if let new = updates.take() { status = new }
     }
 
+    /// Answers the library's requests for a token with the app's callback, until the chat closes.
     private static func serveTokens(
         _ requests: TokenRequests, _ token: @escaping @Sendable () async throws -> String
     ) async {

@@ -16,6 +16,8 @@ public struct ChatError: LocalizedError, Equatable {
 
 /// Returns an error of the library as a `ChatError`, and any other error as it is.
 func converted(_ error: Error) -> Error {
+    // The library is the Rust SDK. Its generated bindings throw `HandleError`, which apps must not
+    // see.
     guard case HandleError.Failed(let info) = error else { return error }
     return ChatError(
         reason: info.reason, message: info.message, isTransient: info.isTransient,

@@ -19,6 +19,8 @@ public final class ConversationList {
         self.handle = handle
         self.updates = updates
         refresh()
+        // The task holds neither `self` nor the handle, so releasing this object closes the view
+        // and ends the task.
         Task { [weak self] in
             while await updates.changed() { self?.refresh() }
         }
@@ -35,6 +37,9 @@ public final class ConversationList {
         handle.closeView()
     }
 
+    /// Applies the changes that the Rust SDK has made since the last call. `changed` only waits,
+    /// and `take` consumes them. So the task and a call can both refresh, and no change applies
+    /// twice.
     private func refresh() {
         guard let update = updates.take() else { return }
         for diff in update.diffs {

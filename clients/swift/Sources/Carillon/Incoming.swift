@@ -9,6 +9,7 @@ public struct Incoming: AsyncSequence, AsyncIteratorProtocol, Sendable {
     public func next() async throws -> IncomingMessage? {
         let handle = self.handle
         do {
+            // A cancellation does not reach the Rust library, so `stop` must end the waiting call.
             let next = try await withTaskCancellationHandler {
                 try await handle.nextMessage()
             } onCancel: {

@@ -32,6 +32,7 @@ public func decryptNotification(directory: URL, payload: Data) throws -> PushNot
 public func decryptNotification(
     directory: URL, userInfo: [AnyHashable: Any]
 ) throws -> PushNotification? {
+    // A node puts the encrypted payload under this key. Other pushes of the app lack it.
     guard let text = userInfo["carillon"] as? String, let payload = Data(base64Encoded: text) else {
         return nil
     }
@@ -41,6 +42,7 @@ public func decryptNotification(
 #if os(iOS)
     /// Tells a chat whether the app is active, until the chat is released. Never compiled: the
     /// project has no Mac.
+    /// An active device gets no notifications.
     final class Lifecycle {
         private let observers: [NSObjectProtocol]
 

@@ -26,6 +26,7 @@ public final class PresenceList {
         handle.closeView()
     }
 
+    /// Takes the whole list from the Rust SDK if it has changed. `changed` only waits for that.
     private func refresh() {
         if let new = handle.take() { users = new }
     }

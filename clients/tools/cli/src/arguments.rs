@@ -151,6 +151,8 @@ impl Cluster {
             })
         };
 
+        // Connections are encrypted only with a CA. Without one, a token would leave in plain text,
+        // and a certificate would be of no use.
         let secret = match (&self.token_file, &self.certificate) {
             (Some(path), _) => Some(("token-file", path)),
             (None, Some(path)) => Some(("certificate", path)),

@@ -1,10 +1,14 @@
 //! Asks for a confirmation before a command that cannot be undone.
+//!
+//! The user must type a given text, such as the name of what is affected, so that a habitual "y" is
+//! not enough. Scripts pass that text with `--confirm`. Piped input never counts as an answer.
 
 use std::io::{self, IsTerminal as _, Write as _};
 
 use crate::failure::advised;
 
-/// Shows the result of `question`, and reads the answer from the terminal.
+/// Shows the result of `question`, and returns the answer from the terminal; the caller compares
+/// it. `question` may print details, so it runs only if there is a terminal.
 ///
 /// # Errors
 /// Without a terminal. The error begins with `outcome`, and advises `--confirm` with `argument`.

@@ -1,4 +1,7 @@
 //! Durations on the command line: `500ms`, `5s`, `2m`, `7d`.
+//!
+//! clap uses it for timeouts and intervals. It rejects 0, and its maximum keeps the sum of a
+//! duration and an `Instant` from overflowing.
 
 use std::time::Duration;
 

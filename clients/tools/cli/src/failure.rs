@@ -1,4 +1,8 @@
 //! Explains errors to users: what failed, why, and what to do.
+//!
+//! All command-line programs end in `explain`. The outermost message of the error is "what", and
+//! its causes are "why". The advice comes from the command (`advised`, `because`), or else from the
+//! kind of the client's error.
 
 use std::io::{self, Write};
 
@@ -59,6 +63,7 @@ pub fn explain(error: &anyhow::Error, output: Output) {
         }
     }
 
+    // A chain has at least the error itself.
     let what = causes.remove(0);
     let why = causes.join(": ");
     let advice = advice_on(error);
@@ -117,6 +122,8 @@ fn advice_on(error: &anyhow::Error) -> Option<String> {
         return Some(advised.advice.clone());
     }
 
+    // `Unavailable` has no reason code, so parts of the node's message tell its cases apart. They
+    // must match the node's wording, and precede the general arm, whose advice applies otherwise.
     let text = match error.downcast_ref::<ClientError>()? {
         ClientError::Unavailable { message, .. } if message.contains(TLS_ANSWER) => {
             "set --ca (CARILLON_CA) to the file with the cluster's CA certificate"

@@ -20,7 +20,7 @@ pub fn is_control(c: char) -> bool {
         || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Replaces all control characters that a terminal would interpret.
+/// Replaces all control characters that a terminal would interpret. Newlines stay.
 pub fn printable(text: &str) -> String {
     text.chars()
         .map(|c| match c {
@@ -58,7 +58,8 @@ pub fn history_visibility(visibility: v1::HistoryVisibility) -> &'static str {
     }
 }
 
-/// Returns the name of a conversation as `user` sees it.
+/// Returns the name of a conversation as `user` sees it: `name`, or else the other user of a direct
+/// conversation, or else the ID. A thread gets the name of its parent.
 pub fn title(conversation: &str, name: &str, user: &str) -> String {
     if !name.is_empty() {
         return printable(name);
@@ -69,7 +70,8 @@ pub fn title(conversation: &str, name: &str, user: &str) -> String {
     printable(parent_id.direct_peer(user).unwrap_or(parent))
 }
 
-/// Adds the beginning of a thread's root to the title of its parent: `Team › Who can drive?`.
+/// Adds the beginning of a thread's root, the message that it replies to, to the title of its
+/// parent: `Team › Who can drive?`. Without a root, the title stays.
 pub fn thread_title(parent: String, root: Option<&v1::Message>) -> String {
     let Some(root) = root else {
         return parent;
@@ -83,7 +85,8 @@ pub fn thread_title(parent: String, root: Option<&v1::Message>) -> String {
 /// Returns the name of a row of the list: the group's name, or that of the other user.
 pub fn summary_title(summary: &v1::ConversationSummary, user: &str) -> String {
     let is_direct = summary.kind() == v1::ConversationKind::Direct;
-    // In a customer's own support conversation, `other_user` is that customer.
+    // In a customer's own support conversation, `other_user` is that customer, whose name would be
+    // no useful title. In a direct conversation with oneself, the own name is right.
     let other = summary.other_user.as_ref();
     let name = match other.filter(|other| is_direct || other.user_id != user) {
         Some(other) if summary.name.is_empty() => &other.name,
@@ -156,6 +159,7 @@ pub fn notification_level(
     setting: Option<&v1::NotificationSetting>,
     now_ms: i64,
 ) -> v1::NotificationLevel {
+    // A choice with `until_ms` 0 has no end.
     let setting = setting.filter(|setting| setting.until_ms == 0 || setting.until_ms > now_ms);
     setting
         .map(v1::NotificationSetting::level)
@@ -187,6 +191,7 @@ pub fn state(state: &v1::ConversationState, now_ms: i64) -> String {
     say(state.pinned, "pinned");
     say(state.archived, "archived");
     say(state.invited, "invited");
+    // The cluster also sets `hidden` for each pending invitation.
     say(state.hidden && !state.invited, "hidden");
     say(state.marked_unread, "marked unread");
     if let Some(choice) = notifications(state.notifications.as_ref(), now_ms) {

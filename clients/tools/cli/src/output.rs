@@ -33,7 +33,8 @@ pub fn json_line(value: &Value) -> io::Result<()> {
     line(&escaped(&value.to_string()))
 }
 
-/// Escapes the characters that JSON allows in strings, but that a terminal would interpret.
+/// Escapes the characters that JSON allows in strings, but that a terminal would interpret. JSON
+/// has escaped the newlines in strings already, so a raw one is only layout.
 fn escaped(json: &str) -> String {
     let mut text = String::with_capacity(json.len());
     for character in json.chars() {
@@ -137,6 +138,7 @@ impl Paint {
         self.code(COLOURS[sum % COLOURS.len()], name)
     }
 
+    /// Wraps a text in an ANSI style (SGR), if colours are on.
     fn code(self, code: &str, text: &str) -> String {
         if self.on {
             format!("\x1b[{code}m{text}\x1b[0m")

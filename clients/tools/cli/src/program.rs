@@ -1,4 +1,7 @@
 //! Common code of all command-line programs, and commands that are separate programs.
+//!
+//! Each program's `main` calls `run`. For a command such as `carillon import`, `carillon` replaces
+//! itself with another program, which parses the whole command line again.
 
 use std::ffi::OsString;
 use std::io::ErrorKind;
@@ -28,6 +31,7 @@ pub fn run(output: Output, command: impl Future<Output = anyhow::Result<ExitCode
 
     let code = match runtime.block_on(command) {
         Ok(code) => code,
+        // The reader has seen enough, as in `carillon history | head`.
         Err(error) if failure::is_closed_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             failure::explain(&error, output);
@@ -57,6 +61,7 @@ fn init_logs() {
     after_help = "Run the command with --help to show its options."
 )]
 pub struct ForwardedArguments {
+    // Never read: it only makes clap accept any arguments.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
     arguments: Vec<OsString>,
 }

@@ -1,5 +1,8 @@
 //! Finds the words in the blocks of a message. Other chats keep adding types of blocks, so it looks
 //! at the fields and not at the type.
+//!
+//! A *block* is a JSON object with rich content in an export of Slack or Telegram, such as a table.
+//! Their readers call `parts` recursively, and keep only the words.
 
 use serde_json::Value;
 
@@ -30,6 +33,7 @@ const WORD_FIELDS: [&str; 21] = [
 ];
 
 /// The names and values of the fields of a block that may have words, in the order of reading.
+/// An unknown field counts if it contains an object, which may have known fields. It comes last.
 pub(crate) fn parts(block: &Value) -> impl Iterator<Item = (&str, &Value)> {
     let position = |name: &str| WORD_FIELDS.iter().position(|known| *known == name);
     let fields = block.as_object().into_iter().flatten();
@@ -39,7 +43,8 @@ pub(crate) fn parts(block: &Value) -> impl Iterator<Item = (&str, &Value)> {
     parts.into_iter()
 }
 
-/// The JSON parser limits the depth.
+/// Whether a value is an object, or a list with one. The JSON parser limits the depth of this
+/// recursion.
 fn has_object(value: &Value) -> bool {
     match value {
         Value::Array(values) => values.iter().any(has_object),

@@ -1,4 +1,7 @@
 //! The settings of a group that was a channel in Slack or Mattermost.
+//!
+//! The readers of both formats use it, so that an imported channel has the same access rules as its
+//! source, as far as Carillon has them.
 
 use carillon_proto::v1;
 
@@ -11,8 +14,8 @@ pub(crate) struct Channel {
 }
 
 impl Channel {
-    /// New members read the whole history, also that of a private channel. Carillon cannot close a
-    /// group, so only admins can write to an archived one.
+    /// As in these chats, new members read the whole history, also that of a private channel.
+    /// Carillon cannot make a group read-only, so only admins can write to an archived one.
     pub fn settings(self) -> Box<v1::ConversationUpdate> {
         let mut settings = v1::ConversationUpdate {
             announcement: Some(self.announcement).filter(|text| !text.is_empty()),

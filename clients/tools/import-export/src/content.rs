@@ -1,4 +1,8 @@
 //! Builds the contents of imported messages, within the limits of the protocol.
+//!
+//! Other chats allow more than Carillon, and the cluster rejects a whole message for one part that
+//! is too large. So the import cuts such parts with `fit`, and reports the loss. A *content* is the
+//! text of a message with its styles, attachments and attributes.
 
 use carillon_proto::limits::{
     ATTACHMENTS_MAX, ATTRIBUTES_MAX, CONTENT_BYTES_MAX, CUSTOM_TYPE_BYTES_MAX,
@@ -47,7 +51,8 @@ pub(crate) fn is_empty(content: &v1::Content) -> bool {
     content.text.is_empty() && content.attachments.is_empty()
 }
 
-/// Removes the reference of a repost. Returns whether the content had one.
+/// Removes the reference of a repost, because its original has another position after the import.
+/// Returns whether the content had one.
 pub(crate) fn remove_repost(content: &mut v1::Content) -> bool {
     let before = content.attachments.len();
     let is_repost = |part: &v1::Attachment| matches!(part.kind, Some(Kind::Repost(_)));
@@ -62,6 +67,8 @@ pub(crate) fn cut(text: &mut String, bytes_max: usize) -> bool {
     }
     let mut end = text.floor_char_boundary(bytes_max);
     let mut cursor = GraphemeCursor::new(end, text.len(), true);
+    // A cut within a grapheme moves to its start. If the first grapheme is too long already, it is
+    // split, so that the text does not become empty.
     if cursor.is_boundary(text, 0) == Ok(false)
         && let Ok(Some(start @ 1..)) = cursor.prev_boundary(text, 0)
     {
@@ -78,6 +85,7 @@ pub fn fit(content: &mut v1::Content) -> bool {
         let mentions = content.mentioned_user_ids.len();
         [content.attachments.len(), styles, attributes, mentions]
     };
+    // Duplicates go before `before` is measured, because dropping them loses nothing.
     if content.mentioned_user_ids.len() > MENTIONS_MAX as usize {
         content.mentioned_user_ids.sort_unstable();
         content.mentioned_user_ids.dedup();
@@ -96,7 +104,9 @@ pub fn fit(content: &mut v1::Content) -> bool {
         attributes <= ATTRIBUTES_MAX as usize && (1..=LABEL_BYTES_MAX).contains(&name.len())
     });
 
-    // Each round makes the content smaller. The text is worth more than its styles.
+    // Each round makes the content smaller. The text is worth more than its styles, so styles go if
+    // that is enough. Else the text is cut, if some of it remains. Else styles, attachments and
+    // attributes go, in this order.
     while let excess @ 1.. = content.encoded_len().saturating_sub(CONTENT_BYTES_MAX) {
         let styles = content.styles.iter().map(v1::TextStyle::encoded_len);
         if excess <= styles.sum() {
@@ -162,6 +172,7 @@ fn fit_attachment(attachment: &mut v1::Attachment) -> bool {
     };
     cut(&mut media.name, LABEL_BYTES_MAX);
     cut(&mut media.mime_type, LABEL_BYTES_MAX);
+    // The protocol cannot carry such a number. 0 means an unknown size.
     if media.size_bytes > NUMBER_MAX {
         media.size_bytes = 0;
     }

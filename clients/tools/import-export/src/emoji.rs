@@ -1,4 +1,8 @@
 //! The emoji for the names that Slack and Mattermost write, such as `+1`.
+//!
+//! Their exports have names in reactions and texts, while Carillon stores the emoji itself. A name
+//! may end with skin tones: `clap::skin-tone-3` in Slack, `clap_light_skin_tone` in Mattermost. An
+//! emoji with two people can have two tones.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -57,12 +61,16 @@ static BY_NAME: LazyLock<HashMap<String, &'static Emoji>> = LazyLock::new(|| {
 /// Returns the emoji with this name, or `None` for a custom or unknown one.
 pub(crate) fn named(name: &str) -> Option<&'static str> {
     let (name, mut tones) = split_tones(name);
+    // Unicode writes two equal tones as one in some emoji, so both sides are compared without
+    // repetitions.
     tones.dedup();
     let plain = without_tone(name)?;
+    // If the emoji has no form with these tones, try the first tone alone, and then none.
     let toned = with_tones(plain, &tones).or_else(|| with_tones(plain, tones.get(..1)?));
     Some(toned.unwrap_or(plain).as_str())
 }
 
+/// Looks a name up: in `ALIASES`, in GitHub's short codes, in Unicode's names, and as a flag.
 fn without_tone(name: &str) -> Option<&'static Emoji> {
     if let Some((_, emoji)) = ALIASES.iter().find(|(alias, _)| *alias == name) {
         return emojis::get(emoji);
@@ -97,6 +105,7 @@ pub(crate) fn reaction(name: &str) -> String {
     named(name).map_or_else(|| format!(":{name}:"), str::to_owned)
 }
 
+/// Separates a name from its skin tones, at most two. Invalid tones are dropped.
 fn split_tones(name: &str) -> (&str, Vec<char>) {
     if let Some((name, numbers)) = name.split_once(TONE_SEPARATOR) {
         let tone = |number: &str| TONES.get(number.parse::<usize>().ok()?.checked_sub(2)?);

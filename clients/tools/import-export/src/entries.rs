@@ -3,6 +3,10 @@
 //!
 //! A JSON parser cannot continue after an error. So [`Scanner`] only finds the ends of the elements
 //! of a list, and each element is parsed separately.
+//!
+//! The readers of all import formats use it. An *entry* is a line or a list element, such as one
+//! message. What cannot be read is counted as an `Omission`, with its location, and the import
+//! continues.
 
 use std::io::{self, BufRead, Read as _, Seek, SeekFrom};
 
@@ -12,7 +16,8 @@ use crate::{ItemSink, Omission, repair};
 
 /// Maximum size of an entry, in bytes. In Mattermost's format a whole thread is one entry.
 const ENTRY_BYTES_MAX: usize = 64 << 20;
-/// Maximum number of values in an entry. Parsed, a value of a few bytes can need 600.
+/// Maximum number of values in an entry. It bounds the memory: a value of a few bytes can need 600
+/// bytes when it is parsed.
 const ENTRY_VALUES_MAX: usize = 1_000_000;
 /// The byte order mark of UTF-8.
 pub(crate) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -49,6 +54,7 @@ impl Entry<'_> {
 
     /// Counts a reaction whose `count` exceeds the number of users that the file names.
     pub fn omit_reactors(&mut self, reaction: &str, count: &Value, named: usize) {
+        // A reaction without a count has at least one user.
         let unnamed = integer(count).unwrap_or(1_usize).saturating_sub(named);
         if unnamed > 0 {
             self.omit_part(
@@ -113,6 +119,7 @@ impl Entry<'_> {
 /// Whether an entry is too large to parse. Commas and brackets within strings count as values, too,
 /// because a repair may change where strings end.
 fn is_huge(entry: &[u8]) -> bool {
+    // An entry has at most one value for each byte, so only a long one needs counting.
     let values = entry
         .iter()
         .filter(|byte| matches!(byte, b',' | b'[' | b'{'));
@@ -144,6 +151,7 @@ pub(crate) fn joined(object: &Value, fields: &[&str], separator: &str) -> String
 pub(crate) fn integer<T: TryFrom<i64>>(value: &Value) -> Option<T> {
     let text = text(value)?;
     let whole = text.split_once('.').map_or(&*text, |(whole, _)| whole);
+    // With an exponent, as in `1.5e3`, the digits before the point are not the whole part.
     let is_plain = !text.contains(['e', 'E']);
     let number = whole.trim().parse::<i64>().ok().filter(|_| is_plain)?;
     number.try_into().ok()
@@ -159,6 +167,7 @@ pub(crate) fn each_line(
     let (mut line, mut lines) = (Vec::new(), 0);
     for number in 1_u64.. {
         line.clear();
+        // One more byte than the limit lets `parse` reject the line. Its rest is skipped unread.
         let mut limited = input.by_ref().take(ENTRY_BYTES_MAX as u64 + 1);
         if limited.read_until(b'\n', &mut line)? == 0 {
             break;
@@ -218,7 +227,8 @@ impl<R: BufRead> Scanner<R> {
         self.error.take().map_or(Ok(()), Err)
     }
 
-    /// Consumes bytes until `scan` returns how many of the offered ones remain to be consumed.
+    /// Offers the input to `scan`, one buffer at a time. `None` consumes the whole buffer and
+    /// continues. `Some(n)` consumes `n` bytes of it and ends.
     fn consume(&mut self, mut scan: impl FnMut(&[u8]) -> Option<usize>) {
         while self.error.is_none() {
             let (offered, end) = match self.input.fill_buf() {
@@ -239,7 +249,8 @@ impl<R: BufRead> Scanner<R> {
         self.offset += bytes as u64;
     }
 
-    /// Skips separators, and returns the next byte without consuming it.
+    /// Skips separators, and returns the next byte without consuming it. Commas and colons count as
+    /// white space, so a missing or extra one does no harm.
     pub fn peek(&mut self) -> Option<u8> {
         let is_separator = |byte: &u8| {
             matches!(byte, b' ' | b'\t' | b'\r' | b'\n' | b',' | b':')
@@ -261,7 +272,8 @@ impl<R: BufRead> Scanner<R> {
         is_next
     }
 
-    /// Whether the current list or object has another element. If not, consumes its `end`.
+    /// Whether the current list or object has another element. If not, consumes its `end`. It skips
+    /// a stray closing bracket of the other kind.
     pub fn has_element(&mut self, end: u8) -> bool {
         while let Some(next) = self.peek() {
             if !matches!(next, b']' | b'}') {
@@ -292,6 +304,8 @@ impl<R: BufRead> Scanner<R> {
         parsed.unwrap_or_default()
     }
 
+    /// Consumes the next value, and keeps its beginning in `bytes`. Callers keep one byte more than
+    /// the limit, so that `is_huge` notices a cut.
     fn scan_value(&mut self, kept_bytes_max: usize) {
         self.bytes.clear();
         let Some(first) = self.peek().filter(|next| !matches!(next, b']' | b'}')) else {
@@ -339,7 +353,9 @@ impl<R: BufRead + Seek> Scanner<R> {
 
 /// Finds the end of a value, also of one with missing quotes or brackets.
 struct ValueScan {
+    /// The first byte, which tells the type of the value.
     first: u8,
+    /// The number of open lists and objects.
     depth: u64,
     is_in_string: bool,
     is_escaped: bool,
@@ -369,7 +385,8 @@ impl ValueScan {
                     _ if self.is_escaped => self.is_escaped = false,
                     b'"' if self.first == b'"' => return Some(at + 1),
                     b'"' => self.is_in_string = false,
-                    // The line has an odd number of quotes, so its last one started no string.
+                    // Only commas and spaces follow the quote in this line, as in `"a "b",`. So the
+                    // line has an odd number of quotes, and this one was the end of a string.
                     b'\n' if self.is_blank => self.is_in_string = false,
                     b',' | b' ' | b'\r' => {}
                     _ => (self.is_escaped, self.is_blank) = (byte == b'\\', false),
@@ -378,6 +395,7 @@ impl ValueScan {
             }
             let is_in_outer_object = self.depth == 1 && self.first == b'{';
             match byte {
+                // The end of a value without brackets or quotes, such as a number.
                 b',' | b']' | b'}' | b'\n' if self.depth == 0 => return Some(at),
                 b' ' | b'\t' | b'\r' | b'\n' => continue,
                 b'"' => (self.is_in_string, self.is_blank) = (true, true),

@@ -2,6 +2,10 @@
 //! and sorts by its first word, then by its second, and so on.
 //!
 //! The files have no names, so that nothing remains of them when the process is killed.
+//!
+//! An import uses it for the indexes of its messages, so that its memory does not grow with the
+//! file. `Sorter` sorts *runs* of records in memory, appends them to one file, and merges them.
+//! Since records have a fixed size, a binary search works directly on a file.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -101,6 +105,7 @@ impl<const WORDS: usize> Records<WORDS> {
     }
 
     /// Returns the positions of the records that start with `word`. The records must be sorted.
+    /// `word` must be less than `u64::MAX`.
     pub fn range(&self, word: u64) -> io::Result<Range<u64>> {
         Ok(self.count_below(word)?..self.count_below(word + 1)?)
     }
@@ -121,7 +126,9 @@ impl<const WORDS: usize> Records<WORDS> {
 
 /// Sorts any number of records: it writes sorted runs, and then merges them.
 pub(crate) struct Sorter<const WORDS: usize> {
+    /// The records of the current run, not sorted yet.
     run: Vec<[u64; WORDS]>,
+    /// The finished runs, one after another.
     runs: RecordWriter<WORDS>,
 }
 
@@ -156,6 +163,8 @@ impl<const WORDS: usize> Sorter<WORDS> {
         drop(self.run);
         let records = self.runs.finish()?;
 
+        // All runs but the last have exactly `RUN_RECORDS_MAX` records, so no boundaries are
+        // stored.
         let starts = (0..records.count).step_by(RUN_RECORDS_MAX);
         let runs = starts.map(|start| Run {
             unread: start..records.count.min(start + RUN_RECORDS_MAX as u64),

@@ -1,4 +1,8 @@
 //! Turns the ids of other systems into valid ids. Valid ids stay as they are.
+//!
+//! An import keeps no table of ids. Each result depends only on the text, so a repeated import
+//! finds the users, groups and messages of the earlier one. So the hash and the form of
+//! `similar_id` must never change.
 
 use carillon_core::ids::ID_BYTES_MAX;
 use carillon_core::{ClientMessageId, ConversationId, UserId};
@@ -47,6 +51,7 @@ pub(crate) fn message_id(text: &str) -> String {
 
 /// Whether an address is that of an upload, which only its own cluster can resolve.
 pub fn is_upload(url: &str) -> bool {
+    // Such an address is `media:` and 32 hexadecimal digits in lower case.
     let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     let digits = url.strip_prefix("media:");
     digits.is_some_and(|digits| digits.len() == 32 && digits.bytes().all(is_digit))

@@ -3,6 +3,11 @@
 //!
 //! `content`, `settings` and `profile` are the JSON forms of `Content`, `ConversationUpdate` and
 //! `ProfileUpdate` of `carillon.v1`, with the field names of the `.proto` file.
+//!
+//! `carillon export` writes it, and `carillon import` reads it. `Line` is the stored form, so its
+//! field names must stay. It is separate from `Item`, which also has fields that only other formats
+//! need; reading leaves those empty. A line with an unknown field is reported and skipped, so that
+//! a misspelled restriction is not silently lost.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Write};
@@ -114,7 +119,8 @@ pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), R
             Ok(())
         }
     })?;
-    // The export of a user without conversations is empty.
+    // Single bad lines are only reported. If all lines are bad, the file has another format. An
+    // empty file is valid: the export of a user without conversations.
     if has_items || lines == 0 {
         Ok(())
     } else {

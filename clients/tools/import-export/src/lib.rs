@@ -7,6 +7,10 @@
 //!
 //! Invariants: no entry of a file makes a reader fail; each entry that a reader leaves out is an
 //! [`Omission`]; memory grows with users and memberships, but not with messages.
+//!
+//! This file has the model that all formats share: a reader turns a file into `Item`s, and gives
+//! them to an `ItemSink`. The program behind `carillon import` and `carillon export` does the
+//! calls.
 
 mod blocks;
 mod channels;
@@ -149,7 +153,8 @@ pub struct Conversation {
 }
 
 impl Conversation {
-    /// The member as whom an import creates it: the first one who may read all messages.
+    /// The member as whom an import creates it: the first one who may read all messages, or else
+    /// the owner. `members` must not be empty, which the sorter ensures.
     pub fn creator(&self) -> &String {
         let reads_all = |user: &&String| !self.joined_after_ms.contains_key(*user);
         self.members
@@ -158,7 +163,7 @@ impl Conversation {
             .unwrap_or(&self.members[0])
     }
 
-    /// Whether all users can join it.
+    /// Whether all users can join it. Without a join rule, the default of its kind applies.
     pub fn is_public(&self) -> bool {
         match self.settings.as_ref().map(|settings| settings.join_rule()) {
             None | Some(v1::JoinRule::Unspecified) => {
@@ -229,7 +234,7 @@ pub struct Message {
 }
 
 impl Message {
-    /// Decodes the message that these bytes of a spool have.
+    /// Decodes a message from a spool, the temporary file to which the sorter appends messages.
     fn read_at(spool: &File, bytes: Range<u64>) -> io::Result<Message> {
         let mut encoded = vec![0; (bytes.end - bytes.start) as usize];
         spool.read_exact_at(&mut encoded, bytes.start)?;
@@ -252,7 +257,9 @@ impl Message {
 
     /// Adds a user's reaction. `at_ms` is 0 if the file has no time.
     fn react(&mut self, reaction: &str, user: String, at_ms: i64) {
-        // Users of one reaction mostly follow each other, and a message keeps only a few reactions.
+        // Only the last reactions are searched, so that a file with very many does not take
+        // quadratic time. The cluster keeps at most `REACTIONS_MAX` different ones for a message
+        // anyway.
         let mut recent = self.reactions.iter_mut().rev().take(REACTIONS_MAX);
         if let Some(known) = recent.find(|known| known.reaction == reaction) {
             known.user_ids.push(user);
@@ -305,6 +312,7 @@ pub struct FilePiece {
     pub is_last: bool,
 }
 
+/// One thing that a reader has found in a file.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Item {
     User(User),
@@ -338,6 +346,7 @@ pub enum Item {
     File(FilePiece),
 }
 
+/// Receives what a reader finds, and what it leaves out.
 pub trait ItemSink {
     /// Receives the next item. Messages may precede their conversation and may have any order.
     ///

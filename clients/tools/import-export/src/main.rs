@@ -1,4 +1,7 @@
 //! `carillon-import-export`, the program behind `carillon import` and `carillon export`.
+//!
+//! `carillon` replaces itself with this program, and passes its whole command line. So the global
+//! options and the subcommands must parse here as they do there.
 
 mod commands;
 
@@ -14,7 +17,8 @@ use crate::commands::import::{ImportArguments, import};
 fn main() -> ExitCode {
     let arguments = Arguments::<Command>::parse();
     let (mut cluster, output) = (arguments.cluster, arguments.output);
-    // Otherwise the audit log could not tell an export from other reads.
+    // The calls carry this reason, unless the user gave one. Otherwise the audit log could not tell
+    // an export from other reads.
     let reason = match arguments.command {
         Command::Import(_) => "carillon import",
         Command::Export(_) => "carillon export",

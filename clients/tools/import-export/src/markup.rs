@@ -2,6 +2,11 @@
 //!
 //! Both chats show what they cannot parse as it was typed, and so does this module. Lists, tables
 //! and headings have no style in Carillon, and stay as they were typed.
+//!
+//! An import calls it for each message. At each character, the converter tries the element that may
+//! start there, and else copies the character. Markers vanish, and a *style* records the range:
+//! `a *b*` in Slack becomes the text `a b`, with bold at 2 for a length of 1. Ranges count UTF-16
+//! code units.
 
 use std::collections::{HashMap, HashSet};
 
@@ -12,8 +17,8 @@ use carillon_proto::v1::{self, Emphasis};
 use crate::content::style_length;
 use crate::emoji;
 
-/// Size of a text at which the conversion ends, in bytes. No message keeps this much, so the sorter
-/// counts the loss.
+/// Size of a text at which the conversion ends, in bytes. Mentions expand to names, so a short
+/// input can grow. No message keeps this much: a later step cuts the text, and reports the loss.
 const TEXT_BYTES_MAX: usize = 2 * CONTENT_BYTES_MAX;
 /// Maximum size of an emphasized part, in bytes. It bounds the search for the closing marker.
 const EMPHASIS_BYTES_MAX: usize = 4_096;
@@ -40,6 +45,7 @@ impl Markup<'_> {
             content: v1::Content::default(),
             length: 0,
         };
+        // The text begins a line, so it can begin with a quote.
         converter.convert(marked, '\n');
         let mut content = converter.content;
         content.mentioned_user_ids.sort_unstable();
@@ -89,6 +95,8 @@ impl Converter<'_> {
         self.each_element(marked, previous, Self::element);
     }
 
+    /// Copies `rest`, and lets `element` convert what it recognises. After an element, `previous`
+    /// is a space: another element may follow at once, but no quote.
     fn each_element(
         &mut self,
         mut rest: &str,
@@ -114,9 +122,13 @@ impl Converter<'_> {
             b'&' | b'>' if previous == '\n' && rest.starts_with(quote) => self.quote(rest, quote),
             b'&' | b'<' if is_slack => self.reference(rest),
             b'`' => self.code(rest),
+            // Not within a word, as in `snake_case`, and not within a run of markers that has
+            // failed.
             b'*' | b'_' | b'~' if starts_word && !rest.starts_with(previous) => self.emphasis(rest),
+            // Not in `std::thread::spawn`.
             b':' if starts_word && previous != ':' => self.emoji(rest),
             b'h' if starts_word => self.address(rest),
+            // `![…](…)` is an image, and stays as typed.
             b'[' if !is_slack && previous != '!' => self.link(rest),
             b'@' if starts_word => self.mention(rest),
             b'\\' if !is_slack && rest.as_bytes().get(1)?.is_ascii_punctuation() => {
@@ -131,6 +143,7 @@ impl Converter<'_> {
         let line = rest.split('\n').next()?;
         let (quoted, start) = (line[marker.len()..].trim_start(), self.length);
         if quoted.is_empty() {
+            // A marker alone is no quote. In Slack it is still an entity.
             return self.reference(rest);
         }
         self.convert(quoted, ' ');
@@ -141,6 +154,8 @@ impl Converter<'_> {
     fn code(&mut self, rest: &str) -> Option<usize> {
         let marker = if rest.starts_with(FENCE) { FENCE } else { "`" };
         let (inner, _) = rest[marker.len()..].split_once(marker)?;
+        // In Markdown, a single word after the opening fence names the language. Inline code must
+        // end in its line.
         let is_language = |line: &str| !line.contains(' ') && !self.markup.is_slack();
         let (code, style) = match inner.split_once('\n') {
             Some(_) if marker != FENCE => return None,
@@ -154,6 +169,7 @@ impl Converter<'_> {
         if code.is_empty() {
             return None;
         }
+        // Code has no styles, but Slack escapes characters and wraps links there, too.
         self.each_element(code, ' ', |this, rest, _| this.reference(rest));
         self.style_from(start, style);
         Some(inner.len() + 2 * marker.len())
@@ -171,6 +187,7 @@ impl Converter<'_> {
         };
         let near = &after[..after.floor_char_boundary(EMPHASIS_BYTES_MAX)];
         let line = near.split('\n').next()?;
+        // A closing marker follows no space, is not part of a longer run, and ends a word.
         let closes = |end: &usize| {
             let (inner, next) = (&line[..*end], &after[end + marker.len()..]);
             !inner.ends_with(|last: char| last == letter || last.is_whitespace())
@@ -238,6 +255,7 @@ impl Converter<'_> {
         let is_other =
             |letter: char| !letter.is_ascii_alphanumeric() && !PUNCTUATION.contains(&letter);
         let mut name = rest[1..].split(is_other).next()?.to_ascii_lowercase();
+        // A name may end with punctuation, but so may the sentence, as in `@ida.`.
         if !users.contains(&name) {
             name.truncate(name.trim_end_matches(PUNCTUATION).len());
         }
@@ -283,6 +301,7 @@ impl Converter<'_> {
                 let name = channels.get(channel).map_or(channel, String::as_str);
                 self.push(&format!("#{}", label_or(name)));
             }
+            // A date has its readable form as the label.
             ("!", date) if date.starts_with("date^") => self.push(&label_or(date)),
             ("!", mention) => {
                 self.content.mentions_all |= matches!(mention, "channel" | "here" | "everyone");

@@ -1,5 +1,13 @@
 //! Mattermost's bulk export: a JSON object on each line.
 //! <https://docs.mattermost.com/onboard/bulk-loading-data.html>
+//!
+//! For `carillon import`, this reader turns each line into items for an [`ItemSink`], which checks
+//! limits and sorts. A bad line never ends the import: `entry.skip` and `entry.omit_part` count
+//! what is left out, and the report names it.
+//!
+//! The format has no ids. Users keep their user names, and the ids of conversations and messages
+//! are derived from their data. So each run gets the same ids, and a repeated import finds its
+//! messages.
 
 use std::collections::HashSet;
 use std::io::{self, BufRead};
@@ -49,7 +57,8 @@ pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), R
             let kind = text(&line["type"]).unwrap_or_default();
             let what = match kind.as_str() {
                 "emoji" => Omission::CustomEmoji,
-                // A channel was public only within its team.
+                // A channel was public only within its team. From the second team on, that limit is
+                // lost.
                 "team" if std::mem::replace(&mut has_team, true) => Omission::AccessLimit,
                 // The line names a known type, but lacks the field with its data.
                 _ if LINE_KINDS.contains(&kind.as_str()) => Omission::UnreadableEntry,
@@ -60,6 +69,7 @@ pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), R
         };
 
         let value = &line[kind];
+        // Other formats have a field `user`, too, so it proves this format only with its `type`.
         is_export |= line["type"] == kind || kind != "user";
         match kind {
             "user" | "bot" => {
@@ -90,6 +100,7 @@ pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), R
                 let conversation = between(members, None, &mut known, entry)?;
                 thread(value, conversation.as_deref(), &users, entry)
             }
+            // The line with the version has nothing to import.
             _ => Ok(()),
         }
     })?;
@@ -104,10 +115,12 @@ pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), R
     }
 }
 
+/// Returns the group's id. The name of a channel is unique only within its team.
 fn channel_id(team: &Value, name: &Value) -> Option<String> {
     Some(group_id(&format!("{}.{}", text(team)?, text(name)?)))
 }
 
+/// Converts a user or a bot, and the memberships that its line lists.
 fn person(user: &Value, entry: &mut Entry<'_>) -> io::Result<()> {
     let Some(id) = text(&user["username"]) else {
         entry.omit_part(Omission::UnreadableEntry, "the user has no name");
@@ -129,7 +142,8 @@ fn person(user: &Value, entry: &mut Entry<'_>) -> io::Result<()> {
             ..Default::default()
         }));
     }
-    // At this level Mattermost notifies of all direct messages, which the setting would silence.
+    // At the level `Mentions`, Mattermost still notifies of all direct messages. The user's setting
+    // would silence those, so this level goes to each of the user's channels instead.
     let channel_level = account_level.filter(|level| *level == v1::NotificationLevel::Mentions);
     entry.sink.push(Item::User(account))?;
 
@@ -205,7 +219,8 @@ fn setting(level: v1::NotificationLevel) -> v1::NotificationSetting {
     }
 }
 
-/// Passes on what a member has chosen for a conversation.
+/// Passes on what a member has chosen for a conversation. `default_level` applies if the member has
+/// chosen no level of notifications there.
 fn choices(
     member: &Value,
     conversation: &str,
@@ -300,7 +315,7 @@ fn between(
         }
     };
     if known.insert(id.clone()) {
-        // A direct conversation has no announcement.
+        // A direct conversation has no announcement. Its header stays, and is counted below.
         let announcement = header.take_if(|_| kind == Kind::Group);
         let settings = announcement.map(|words| v1::ConversationUpdate {
             announcement: Some(words),
@@ -321,7 +336,8 @@ fn between(
     Ok(Some(id))
 }
 
-/// Converts a post and its replies. The replies do not depend on the post.
+/// Converts a post and its replies. If the post is left out, the replies still name its id and
+/// time, from which the sorter makes a placeholder.
 fn thread(
     post: &Value,
     conversation: Option<&str>,
@@ -340,7 +356,7 @@ fn thread(
     Ok(())
 }
 
-/// Derives an id, because the format has none.
+/// Derives an id, because the format has none. The hash separates posts of the same millisecond.
 fn message_id(post: &Value) -> String {
     let (user, message, files) = (&post["user"], &post["message"], &post["attachments"]);
     let hash = xxh3_64(format!("{user} {message} {files}").as_bytes());
@@ -376,7 +392,8 @@ fn message(
     }
 
     let (mut marked, props) = (entry.text(post, "message"), &post["props"]);
-    // Webhooks use Slack's attachments, and may have a name of their own.
+    // Webhooks use Slack's attachments, and may have a name of their own. The preview of a link
+    // becomes a line with its address.
     for preview in slack::append_cards(&mut marked, props, entry) {
         marked.push('\n');
         marked.push_str(&preview.fallback);
@@ -405,6 +422,7 @@ fn message(
             url: path,
             ..Default::default()
         };
+        // The format has neither the size in pixels nor the duration.
         content.attachments.push(content::file(media, (0, 0), 0));
     }
     if content::is_empty(&content) {

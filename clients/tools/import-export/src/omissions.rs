@@ -1,5 +1,12 @@
 //! Counts everything that an import or an export leaves out. Each such thing is an omission, and has a
 //! kind and a location, such as `user alice`.
+//!
+//! Readers skip what they cannot use instead of failing, so these counts are how the user learns of
+//! a loss. The command prints them as its report, and [`Omission::is_failure`] decides an import's
+//! exit code.
+//!
+//! Terms in the texts: a root is the message that a thread replies to. Only its sender sees a
+//! withheld message. The cold tier is the object store with a cluster's old messages.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -131,6 +138,7 @@ pub struct Omissions(Mutex<State>);
 #[derive(Default)]
 struct State {
     tallies: BTreeMap<Omission, Tally>,
+    /// The file that gets a line for each omission. `None` without one, and after a write error.
     list: Option<Box<dyn Write + Send>>,
     /// The error that ended the list.
     list_error: Option<io::Error>,
@@ -145,6 +153,7 @@ impl Omissions {
         }))
     }
 
+    /// Counts an omission. It never fails: [`Self::flush`] returns an error of the list.
     pub fn add(&self, what: Omission, location: &str) {
         let state = &mut *self.0.lock();
         let tally = state.tallies.entry(what).or_default();
@@ -154,6 +163,7 @@ impl Omissions {
             return;
         }
 
+        // A location has text from the file. A tab or a line break would damage the list.
         let mut location = location.replace(char::is_control, " ");
         cut(&mut location, LOCATION_BYTES_MAX);
         if let Some(list) = &mut state.list

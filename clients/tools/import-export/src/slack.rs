@@ -3,6 +3,10 @@
 //!
 //! The lists may be in any folder, and in several: users pack exports again, and the export of an
 //! organization has a folder for each workspace. The folders of channels are beside their list.
+//!
+//! For `carillon import`, [`read`] passes the archive's items to an [`ItemSink`], which checks
+//! limits and sorts. Only an archive without a readable list of conversations is an error. All
+//! other damage becomes an [`Omission`]: a thing left out, which the report names.
 
 mod posts;
 
@@ -73,6 +77,8 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
     for (role, path, index) in files {
         let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
         let is_unlisted = role == Role::Posts && !folders.contains_key(folder);
+        // A day's file in a folder that no list names has lost messages. It goes on, so that each
+        // of them counts as a failure. Other unlisted files are no chats.
         if role == Role::Other || (is_unlisted && (!is_day(&path) || is_file_comments(folder))) {
             sink.omit(Omission::OtherData, &path);
             continue;
@@ -80,6 +86,8 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
 
         if role == Role::Upload {
             let id = folder.rsplit('/').next().unwrap_or_default();
+            // The address has the form of an upload in a cluster. It links the file to its
+            // messages, and the import replaces it after the upload.
             let url = format!("media:{:032x}", xxh3_128(id.as_bytes()));
             if upload(&mut archive, (index, &path), &url, sink)? {
                 names.uploads.insert(id.to_owned(), url);
@@ -105,6 +113,7 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
             };
             let (id, name) = (text(&value["id"]), text(&value["name"]));
             for name in id.iter().chain(&name) {
+                // For a list at the top of the archive, `folder` is empty, and the slash must go.
                 let path = composed(&format!("{folder}/{name}"));
                 let path = path
                     .strip_prefix('/')
@@ -125,7 +134,8 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
 fn sorted_files<R: BufRead + Seek>(archive: &ZipArchive<R>) -> Vec<(Role, String, usize)> {
     let mut files = Vec::new();
     for (index, raw) in archive.file_names_raw().enumerate() {
-        // Slack does not mark its names as UTF-8.
+        // Slack does not mark its names as UTF-8, so the library would decode them as CP437. Its
+        // result counts only for bytes that are not UTF-8.
         let name = match (str::from_utf8(raw), archive.name_for_index(index)) {
             (Err(_), Some(Ok(name))) => name,
             _ => String::from_utf8_lossy(raw),
@@ -200,6 +210,7 @@ fn each_entry<R: BufRead + Seek>(
     if let Err(error) = scanner.check() {
         sink.omit(Omission::DamagedRest, &format!("{path}: {error}"));
     } else if !is_list && Role::of(path) == Role::Posts && !is_day(path) {
+        // Such a file is other data beside the days of a channel, and no damage.
         sink.omit(Omission::NoMessage, path);
     } else if !is_list || has_rest || scanner.is_truncated() {
         sink.omit(Omission::DamagedRest, path);
@@ -207,7 +218,8 @@ fn each_entry<R: BufRead + Seek>(
     Ok(())
 }
 
-/// Passes on a file of the archive. Returns whether it is intact.
+/// Passes on a file of the archive. Returns whether it is intact. After an error the last piece is
+/// missing, so the sink drops the earlier ones.
 fn upload<R: BufRead + Seek>(
     archive: &mut ZipArchive<R>,
     (index, path): (usize, &str),
@@ -255,6 +267,7 @@ fn person(person: &Value, names: &mut Names, entry: &mut Entry<'_>) -> io::Resul
     if has_any(["is_admin", "is_owner"]) {
         names.admins.insert(id.clone());
     }
+    // These are guests. Carillon has none, so they can join all public groups.
     if has_any(["is_restricted", "is_ultra_restricted"]) && person["deleted"] != true {
         entry.omit_part(Omission::AccessLimit, &id);
     }
@@ -289,6 +302,7 @@ fn conversation(
 ) -> Option<Conversation> {
     let list = path.rsplit('/').next().unwrap_or_default();
     let mut members = entry.ids(channel, "members");
+    // With one member it has the user's notes to themselves. With over two it becomes a group.
     if list == "dms.json"
         && let [first @ second] | [first, second] = &members[..]
     {
@@ -303,7 +317,7 @@ fn conversation(
         entry.omit_part(Omission::UnreadableEntry, "the channel has no id");
         return None;
     };
-    // The creator becomes the owner if they are still a member.
+    // The first member is the owner. That is the creator, if they are still a member.
     let creator = text(&channel["creator"]);
     let is_creator = |member: &String| Some(member) == creator.as_ref();
     if let Some(position) = members.iter().position(is_creator) {
@@ -322,6 +336,8 @@ fn conversation(
     }
     .settings();
 
+    // The admins of the workspace become admins of its channels. A direct message of several users
+    // (`mpim`) has no admins, and later members must not read its history.
     let mut admins = Vec::new();
     if matches!(list, "channels.json" | "groups.json") && channel["is_mpim"] != true {
         admins.extend(
@@ -334,7 +350,8 @@ fn conversation(
         settings.set_history_visibility(v1::HistoryVisibility::FromJoin);
     }
 
-    // Slack removes all members of a public channel that is archived.
+    // Slack removes all members of a public channel that is archived. So its creator and its
+    // senders become the members.
     let senders_are_members = members.is_empty() && list == "channels.json";
     members.extend(creator.filter(|_| senders_are_members));
     Some(Conversation {

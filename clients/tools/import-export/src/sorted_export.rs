@@ -3,6 +3,16 @@
 //! Users and conversations are in memory. Messages and files are in temporary files, with indexes
 //! that are files, too. Such a file of appended data is a spool. An index has sorted records of
 //! numbers, which point into a spool.
+//!
+//! The import reads it in this order, because a cluster numbers messages as they arrive. An export
+//! may not fit into memory, so each message is read from disk when it is needed.
+//!
+//! A record is an array of `u64` words, and `find` is a binary search for its first words. The
+//! order is by time, then by the start in the spool, so `(time, start)` identifies a message in all
+//! indexes. Times are in microseconds.
+//!
+//! A thread has the replies to one message, its root. The root's conversation is its parent. If the
+//! file lacks a root, a placeholder replaces it.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -56,6 +66,7 @@ pub struct Timeline<'a> {
     conversation: u64,
     /// Its records start with the word `group`, and follow each other from the position `first`.
     records: &'a Records<4>,
+    /// The number of the conversation, or for replies the number of the thread.
     group: u64,
     first: u64,
     /// Whether it is the parent of threads, where a record that points to a reply is a placeholder.
@@ -87,6 +98,7 @@ impl Timeline<'_> {
     pub fn index_of(&self, id: &str) -> io::Result<Option<u64>> {
         let [high, low] = key(id);
         let id = [self.conversation, high, low];
+        // Only `roots` knows placeholders, so a parent looks there first.
         let (start, time) = if self.is_parent
             && let Some((_, [.., start, time])) = self.export.threads.roots.find(&id)?
         {
@@ -96,6 +108,8 @@ impl Timeline<'_> {
         } else {
             return Ok(None);
         };
+        // `by_id` covers the conversation with all its threads. This finds only the messages of
+        // this timeline.
         let found = self.records.find(&[self.group, time, start])?;
         Ok(found.map(|(position, _)| position - self.first))
     }
@@ -144,7 +158,7 @@ impl SortedExport {
         self.users.get(user).is_some_and(|user| user.is_deactivated)
     }
 
-    /// Makes the public groups and channels invite-only.
+    /// Makes the public groups and channels invite-only. Rooms and posts stay public.
     pub fn make_invite_only(&mut self) {
         for ExportedConversation { conversation, .. } in &mut self.conversations {
             if conversation.is_public() && !matches!(conversation.kind, Kind::Room | Kind::Posts) {
@@ -160,6 +174,7 @@ impl SortedExport {
     }
 
     /// Returns all messages of a conversation as one timeline, including the replies in threads.
+    /// The import uses it where replies stay in their conversation.
     pub fn flat(&self, of: &ExportedConversation) -> Timeline<'_> {
         Timeline {
             messages: of.messages,
@@ -174,6 +189,7 @@ impl SortedExport {
 
     /// Returns the messages of a conversation that are in no thread, with a root for each thread.
     pub fn parent(&self, of: &ExportedConversation) -> Timeline<'_> {
+        // `threads.parents` has records only for conversations with threads.
         if of.threads.is_empty() {
             return self.flat(of);
         }

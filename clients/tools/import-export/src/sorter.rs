@@ -5,6 +5,11 @@
 //! A file may not fit into memory. So the encoded messages go into a temporary file, the spool, and
 //! only short records of numbers are sorted. A record names its conversation by a number, and an id by
 //! its key: a hash in two words, `high` and `low`.
+//!
+//! A reader pushes items in any order, and [`ExportSorter::finish`] then builds the indexes.
+//! Whatever is dropped counts as an [`Omission`], which the import's report names. A root is the
+//! message that a thread replies to. `user_map` may map several accounts to one user, so two users
+//! or two conversations of the file may become one, and are then merged.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::fs::File;
@@ -68,7 +73,8 @@ struct Collected {
     admins: Vec<String>,
     /// The senders, with their positions in the order of their first message.
     senders: HashMap<String, usize>,
-    /// The sender of withheld messages, who alone reads the whole conversation.
+    /// The sender of withheld messages, which the other user of a direct conversation must not see.
+    /// This sender alone reads the whole conversation.
     withheld_sender: Option<String>,
     has_annotations: bool,
     has_threads: bool,
@@ -118,6 +124,9 @@ impl<'a> ExportSorter<'a> {
         self.replies
             .merge(|[number, high, low, start, end, time]| {
                 let target = by_id.find(&[number, high, low])?;
+                // The import needs the target's position when it stores the reply, so the target
+                // must come earlier. Messages are ordered by time, then by their start in the
+                // spool.
                 if target.is_none_or(|(_, [.., at, at_time, _])| (at_time, at) >= (time, start)) {
                     let location = Message::read_at(&spool, start..end)?.location();
                     omissions.add(Omission::ReplyTarget, &location);
@@ -144,6 +153,7 @@ impl<'a> ExportSorter<'a> {
             let behind = collected.members_with_unread();
             let conversation = collected.describe(id, &self.users, omissions);
             // The cluster counts imported messages as read, and no call moves a read position back.
+            // So a member who is behind gets the mark as unread instead.
             for user in behind.into_iter().filter(|_| !conversation.is_archived) {
                 let location = format!("{}, user {user}", conversation.id);
                 omissions.add(Omission::ReadPosition, &location);
@@ -199,12 +209,15 @@ impl<'a> ExportSorter<'a> {
             self.user_map.apply(&mut author);
             return Some(ids::posts_id(&author));
         }
+        // A valid id of another kind is a support conversation or a broadcast, for example. Any
+        // other text becomes a valid id of a group.
         match ConversationId::copied(id) {
             Ok(id) if !id.is_group() => None,
             _ => Some(ids::group_id(id)),
         }
     }
 
+    /// Returns what is known of a conversation. A new one gets the next number.
     fn collected(&mut self, id: String) -> &mut Collected {
         let number = self.conversations.len() as u64;
         self.conversations.entry(id).or_insert_with(|| Collected {
@@ -213,6 +226,7 @@ impl<'a> ExportSorter<'a> {
         })
     }
 
+    /// Adds a user. Of several accounts of one user, the first with a name gives the profile.
     fn user(&mut self, mut user: User) {
         self.user_map.apply(&mut user.id);
         for block in &mut user.blocks {
@@ -272,7 +286,8 @@ impl<'a> ExportSorter<'a> {
         mut user: String,
         new: v1::UpdateConversationStateRequest,
     ) {
-        // The conversation itself is counted.
+        // An unsupported conversation is counted once, with its description, and not for each
+        // state.
         let Some(id) = self.conversation_id(conversation) else {
             return;
         };
@@ -469,6 +484,7 @@ impl Collected {
         if let Some((first, second)) = ids::direct_pair(&id) {
             let mut members = vec![first.to_owned(), second.to_owned()];
             members.dedup();
+            // `false` sorts first, so the user who reads all messages comes first.
             members.sort_by_key(|user| Some(user) != self.withheld_sender.as_ref());
             put_active_first(&mut members);
             return Conversation {
@@ -486,6 +502,7 @@ impl Collected {
             name: id.clone(),
             ..Conversation::default()
         });
+        // The id decides the kind, and this one is a group's.
         if matches!(group.kind, Kind::Direct | Kind::Posts) {
             group.kind = Kind::Group;
         }
@@ -504,13 +521,16 @@ impl Collected {
         members.retain(|member| seen.insert(member.clone()));
         put_active_first(&mut members);
         if !group.joined_after_ms.is_empty() {
-            // If the owner joined late, the import acts as the first member who did not.
+            // If the owner joined late, the import acts as the first member who did not. That
+            // member must be able to sign in, too, so all deactivated ones go last. The sort is
+            // stable.
             members.sort_by_key(|id| users.get(id).is_some_and(|user| user.is_deactivated));
         }
 
         for member in members.drain(members.len().min(MEMBERS_MAX as usize)..) {
             omissions.add(Omission::ExcessMember, &format!("{id}, user {member}"));
         }
+        // The first member is the owner, which is a role of its own.
         group.admins.retain(|admin| Some(admin) != members.first());
         group.admins.sort_unstable();
         group.admins.dedup();
@@ -543,6 +563,7 @@ fn index_messages(
     let mut previous = None;
     messages.merge(
         |[number, high, low, start, end, time, root_high, root_low]| {
+            // Equal ids are ordered by `start`, so the first one in the file stays.
             if previous.replace([number, high, low]) == Some([number, high, low]) {
                 let location = Message::read_at(spool, start..end)?.location();
                 omissions.add(Omission::Duplicate, &location);
@@ -587,8 +608,9 @@ fn described_posts(author: &str, listed: Conversation, further: Vec<String>) -> 
     }
 }
 
-/// Returns the id of a message in the cluster. If two accounts are now one user, their conversations
-/// are merged, and may use the same ids for different messages.
+/// Returns the id of a message in the cluster. If two accounts are now one user, their
+/// conversations are merged, and may use the same ids for different messages. So if the
+/// conversation's id has changed, the message's id gets a hash of the original one.
 fn message_id(id: &str, original_conversation: &str, conversation: &str) -> String {
     if original_conversation == conversation {
         return ids::message_id(id);
@@ -605,7 +627,7 @@ fn has_expired(message: &Message) -> bool {
 fn fit_message(message: &mut Message, omissions: &Omissions) {
     let location = message.location();
     for content in message.contents_mut() {
-        // Its position is that in another cluster, and would show the wrong post here.
+        // A repost names its original by a position in another cluster, which is wrong here.
         if content::remove_repost(content) {
             omissions.add(Omission::Repost, &location);
         }
@@ -624,6 +646,7 @@ fn fit_message(message: &mut Message, omissions: &Omissions) {
                     && count <= EDITS_MAX
                     && !content::is_empty(content) =>
             {
+                // This is a position in another cluster, too.
                 content.reply_to_seq = 0;
                 message.edits.insert(0, edit);
             }

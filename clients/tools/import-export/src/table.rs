@@ -2,6 +2,9 @@
 //! cannot import this format.
 //!
 //! [`Table`] buffers rows in memory, at most [`ROWS_MAX`] rows or [`ROWS_BYTES_MAX`] bytes.
+//!
+//! `carillon export` pushes each message, and then calls [`Table::finish`]. Parquet stores a group
+//! of rows column by column, so the buffer has a vector for each column.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -46,9 +49,12 @@ struct Rows {
     replies: Vec<Option<ByteArray>>,
     texts: Vec<Option<ByteArray>>,
     contents: Vec<ByteArray>,
+    /// The size of `contents`. It stands for the whole buffer, because the other columns are
+    /// smaller.
     bytes: usize,
 }
 
+/// Unwraps an error of the output, so that the caller sees its original kind.
 fn failed(error: ParquetError) -> io::Error {
     match error {
         ParquetError::External(source) => match source.downcast() {
@@ -103,6 +109,7 @@ impl<W: Write + Send> Table<W> {
         }
     }
 
+    /// Writes the buffered rows as one row group.
     fn write(&mut self) -> io::Result<()> {
         let rows = std::mem::take(&mut self.rows);
         if rows.ids.is_empty() {
@@ -133,6 +140,8 @@ impl<W: Write + Send> Table<W> {
     }
 }
 
+/// Writes the next column. `has_value` is Parquet's definition levels: for each row of an optional
+/// column, 1 if it has a value and 0 for null. `values` has no entries for nulls.
 fn column<T: DataType, W: Write + Send>(
     group: &mut SerializedRowGroupWriter<'_, W>,
     values: &[T::T],

@@ -3,6 +3,12 @@
 //!
 //! The file can have several gigabytes, and its fields may have any order. So a first pass finds
 //! the chats and the exporter, and a second one converts the messages while it reads them.
+//!
+//! The exporter is the user who has made the export. The id of a direct conversation has both its
+//! users, but the file's chat names only the other one. So the exporter must be known first.
+//!
+//! For `carillon import`, [`read`] passes the items to an [`ItemSink`], which checks limits and
+//! sorts. `omit` and `skip` count what is left out, for the import's report.
 
 mod posts;
 
@@ -36,6 +42,7 @@ struct Chat {
     name: String,
     /// The position of the first message in the file.
     messages_offset: Option<u64>,
+    /// Whether the exporter has left the chat, and so is no member.
     is_left: bool,
 }
 
@@ -66,6 +73,7 @@ struct Outline {
     /// `personal_information`: the exporter.
     exporter: Value,
     chats: Vec<Chat>,
+    /// Whether the file has a list of chats. Even an empty one proves the format.
     has_chat_list: bool,
 }
 
@@ -101,6 +109,7 @@ impl Outline {
                 _ => skip_field(scanner, &key, sink),
             }
         }
+        // In the export of a single chat, the outermost object is that chat.
         if list.is_some() || chat.messages_offset.is_some() {
             self.chats.push(chat);
         }
@@ -198,6 +207,7 @@ fn skip_field<R: BufRead>(scanner: &mut Scanner<R>, key: &str, sink: &mut dyn It
     match key {
         // Telegram's explanation of the section.
         "about" => {}
+        // These fields come here only with a value of the wrong type, or in the wrong place.
         "chats" | "left_chats" | "list" | "messages" => {
             sink.omit(Omission::UnreadablePart, &location);
         }
@@ -260,7 +270,8 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
 fn sender(post: &Value) -> Option<String> {
     match text(&post["from_id"]) {
         Some(id) => Some(user_id(&id)),
-        // The first exports had only names.
+        // The first exports had only names. `date_unixtime` marks a newer one, in which an id from
+        // the name would split a user in two.
         None if post["date_unixtime"].is_null() => Some(similar_id(&text(&post["from"])?)),
         None => None,
     }
@@ -318,6 +329,7 @@ impl Converter {
             scanner.seek(offset)?;
             self.previous_ms = 0;
             scanner.each_element(&id, sink, |post, entry| {
+                // A system message changes the description. `message` then counts it as left out.
                 if post["type"] == "service" {
                     self.service(&post, &mut conversation, entry)?;
                 }
@@ -325,6 +337,7 @@ impl Converter {
             })?;
         }
 
+        // Only now is it known who has stayed, and what system messages say about the chat.
         for (user, name) in std::mem::take(&mut self.joined) {
             self.push_user_once(&user, name, sink)?;
             sink.push(Item::Member {
@@ -387,6 +400,7 @@ impl Converter {
         entry: &mut Entry<'_>,
     ) -> io::Result<()> {
         let actor = text(&post["actor_id"]).map(|id| self.resolved(user_id(&id)));
+        // Only groups and channels have settings, so `Some` leaves out direct chats.
         match (post["action"].as_str(), &mut chat.settings) {
             (Some("create_group"), Some(_)) => {
                 if let Some(creator) = actor {
@@ -488,6 +502,8 @@ impl Converter {
             return entry.skip(Omission::NoText);
         }
         let mut reply_to = text(&post["reply_to_message_id"]);
+        // A reply to a message of another chat loses its reference: here the id names another
+        // message.
         if !post["reply_to_peer_id"].is_null() && reply_to.take().is_some() {
             entry.omit(Omission::ReplyTarget);
         }
@@ -521,7 +537,8 @@ impl Converter {
             return exact;
         }
         let at_ms = local_ms(&post["date"], &self.zone)?;
-        // An hour occurs twice in autumn. Its messages must keep their order.
+        // An hour occurs twice in autumn, so local time may go back by up to an hour. Such a
+        // message gets the previous one's time, and equal times keep the order of the file.
         match self.previous_ms.saturating_sub(at_ms) {
             1..=SUMMER_TIME_MS => Some(self.previous_ms),
             _ => Some(at_ms),

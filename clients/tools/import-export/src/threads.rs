@@ -2,6 +2,13 @@
 //!
 //! Each thread gets a root. If the file lacks it, a placeholder with the root's id takes its place,
 //! so that the replies stay together and never appear in the parent.
+//!
+//! A root is the message that a thread replies to, and the parent is the root's conversation.
+//! `ExportSorter` fills a [`ThreadSorter`], and the import reads the resulting [`Threads`].
+//!
+//! The spool is a temporary file with the encoded messages. The indexes have only records of
+//! numbers: a conversation's number, the key of an id (its hash, `high` and `low`), times in
+//! microseconds, and positions in the spool.
 
 use std::fs::File;
 use std::io;
@@ -43,7 +50,8 @@ impl ThreadSorter {
         })
     }
 
-    /// Finds the root of each thread in `by_id`, and counts the missing ones.
+    /// Finds the root of each thread in `by_id`, and counts the missing ones. A record of `by_id`
+    /// has a message's conversation, key, start and time, and 1 if it is a reply.
     pub fn finish(
         self,
         spool: &File,
@@ -55,12 +63,17 @@ impl ThreadSorter {
         self.replies
             .merge(|[number, high, low, time, start, end]| {
                 let root = [number, high, low];
+                // The replies are sorted by root and then by time. So a new root starts a thread,
+                // and this is its first reply.
                 if previous.replace(root) != Some(root) {
                     count += 1;
-                    // A reply cannot be a root.
+                    // The 0 excludes replies, which cannot be roots.
                     if let Some((_, [.., root_start, root_time, 0])) = by_id.find(&root)? {
                         roots.push([number, high, low, root_start, root_time])?;
                     } else {
+                        // The placeholder gets the root's time if the reply names it, but always
+                        // precedes the reply. Its records point to this reply, from which it is
+                        // built.
                         let first = Message::read_at(spool, start..end)?;
                         let latest = time.saturating_sub(1);
                         let root_time = first.root_at_us.map_or(latest, |at| at.min(latest));
@@ -82,7 +95,8 @@ impl ThreadSorter {
 
 /// Returns the message that replaces the missing root of a thread's first reply.
 pub(crate) fn placeholder(first: Message, at_us: u64) -> Message {
-    // Only the author can post.
+    // In the conversation with a user's posts, only that author may send. Elsewhere the root's
+    // sender is unknown, so the reply's sender stands in.
     let author = ids::author(&first.conversation).map(str::to_owned);
     Message {
         conversation: first.conversation,

@@ -1,5 +1,9 @@
 //! The map from the user ids of a file to those of the cluster: rows `OLD,NEW`, as spreadsheets
 //! save them.
+//!
+//! The user passes the file to `carillon import --users`, and the sorter applies it to each user
+//! id. Several old ids may have one new id, which merges their accounts. Invalid and unused rows do
+//! not stop the import: they become omissions, which its report names.
 
 use std::collections::HashMap;
 
@@ -18,6 +22,7 @@ pub struct UserMap {
 
 #[derive(Debug)]
 struct Row {
+    /// Its line in the file, from 1, for reports.
     number: u64,
     new: String,
     is_used: bool,
@@ -33,6 +38,7 @@ impl UserMap {
                 omissions.add(Omission::InvalidRow, &format!("row {number}: {why}"));
             };
             let cells = cells(line);
+            // A line such as `sep=;` tells Excel the separator.
             if cells.iter().all(String::is_empty) || line.starts_with("sep=") {
                 continue;
             }
@@ -44,6 +50,7 @@ impl UserMap {
                 invalid(&error.to_string());
                 continue;
             }
+            // The first row of an old id wins. A later one is invalid only if it differs.
             let row = rows.entry(user_id(old)).or_insert_with(|| Row {
                 number,
                 new: new.clone(),
@@ -58,6 +65,8 @@ impl UserMap {
 
     /// Replaces an id of the file by a valid id of the cluster.
     pub(crate) fn apply(&mut self, user: &mut String) {
+        // `user_id` keeps a valid id, and derives one from any other text. The keys of `rows` have
+        // this form, too.
         *user = user_id(user);
         if let Some(row) = self.rows.get_mut(user) {
             row.is_used = true;

@@ -1,3 +1,5 @@
+// Lets a bot or a script wait for its writes before it exits. A write resolves when it is in the outbox, the
+// device's queue on disk, and the SDK sends it later. A rejected entry stays there, and a confirmed one goes.
 import type { Chat, Unsent } from "../api.ts";
 import { CarillonError, closedError } from "../errors.ts";
 import { deviceOf } from "../internals.ts";
@@ -13,6 +15,8 @@ const TIMEOUT_MS = 30_000;
 export async function flush(chat: Chat, timeoutMs = TIMEOUT_MS): Promise<Unsent[]> {
   const device = deviceOf(chat);
   const deadline = Date.now() + timeoutMs;
+  // Each signal of the device ends the pause below. The controller is replaced before each read, so a change
+  // during the read is not missed.
   let changed = new AbortController();
   const unlisten = device.listen(() => changed.abort());
   try {

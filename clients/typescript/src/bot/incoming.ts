@@ -4,6 +4,13 @@
 //     i                the cursor
 //     j NUMBER         a message that is not acknowledged yet
 //     k CONVERSATION   the `seq` through which the conversation's messages were queued
+//
+// The inbox is the cluster's numbered list of all that is new for the user. Its head is its last entry, and
+// the cursor is the last entry that was queued. A conversation's position is its key `k`. A message at or
+// before it is dropped, so the same message may safely come from several sources:
+// - the inbox;
+// - the timeline of a large group, whose messages are in no inbox;
+// - the timelines of all rows (the conversations in the user's list), if there is no usable cursor.
 import type { Chat } from "../api.ts";
 import type * as contract from "../contract.ts";
 import type { Device } from "../device.ts";
@@ -17,6 +24,7 @@ const PAGE_ENTRIES = 200;
 const UNACKNOWLEDGED_MAX = 10_000;
 /** Without a signal, the iterator compares its positions with the store's after this time. */
 const IDLE_MS = 60_000;
+/** The kinds of conversations that the iterator leaves out. */
 const WITHOUT_MEMBERS = ["CONVERSATION_KIND_ROOM", "CONVERSATION_KIND_BROADCAST"];
 
 export interface Incoming {
@@ -29,6 +37,7 @@ export interface Incoming {
 interface Progress {
   /** The last inbox entry that was queued. Unset: the iterator must catch up by the conversation list. */
   cursor?: number;
+  /** The history generation of `cursor`: an id that changes when a restore rewinds the cluster's data. */
   generation?: string;
   /** The number of the last queued message. */
   last: number;
@@ -69,6 +78,10 @@ class Reader {
   readonly #device: Device;
   /** The rows that may be ahead of their positions. Unset: all. */
   #changed: Set<string> | undefined;
+  /**
+   * Whether a `Sync` has succeeded. Until then, the device's cursor may be too old to prove that nothing is
+   * new.
+   */
   #hasSynced = false;
 
   constructor(device: Device) {
@@ -90,6 +103,7 @@ class Reader {
       yield* this.#followInbox();
       for (const state of large) yield* this.#readRow(state);
     } catch (error) {
+      // This attempt has taken the changed rows, so the next one must look at all.
       this.#changed = undefined;
       throw error;
     }
@@ -126,6 +140,7 @@ class Reader {
       }
 
       const isSameHistory = (device.historyGeneration ?? generation) === generation;
+      // The device's own stream has seen no later entry, so a call would find nothing.
       if (this.#hasSynced && isSameHistory && cursor >= Math.max(head, device.cursor ?? 0)) return;
       const request = { inbox_cursor: cursor, page_size: PAGE_ENTRIES, history_generation: generation };
       const page = await call("Sync", request).catch(error => {
@@ -149,6 +164,7 @@ class Reader {
       // time, so they are read from the timeline first.
       let batch: contract.Message[] = [];
       for (const message of messages) {
+        // The exception is the user's own join: the messages before it are not for this user.
         if (message.system && !message.system.members_added?.member_ids?.includes(user)) {
           await write(records => queue(records, batch));
           batch = [];
@@ -182,7 +198,8 @@ class Reader {
         const page = await call("ListConversations", { ...which, page_size: PAGE_ENTRIES, page_token });
         first ??= page;
         const rows = (page.conversations ?? []).filter(row => !WITHOUT_MEMBERS.includes(row.kind!));
-        // An answer moves the read position, so all positions of the page are stored before the first message.
+        // The bot's answer may move the read position, from which a new position starts. So all positions of
+        // the page are stored before the first message is queued.
         await write(async records => {
           for (const row of rows) await startAtUnread(records, row);
         });
@@ -190,6 +207,7 @@ class Reader {
         page_token = page.next_page_token;
       } while (page_token);
     }
+    // The head of the first page precedes all that was read, so the inbox repeats messages but misses none.
     const position = { cursor: first!.inbox_head ?? 0, generation: first!.history_generation };
     await write(records => changeProgress(records, progress => Object.assign(progress, position)));
   }
@@ -228,6 +246,7 @@ async function startAtUnread(records: Records, { conversation_id, state }: contr
 /** Yields the queued messages after a number, and returns the number of the last one. */
 async function* readQueue({ read, write }: Device, after: number, hasEnded: () => boolean) {
   while (!hasEnded()) {
+    // "!" follows the space in ASCII, so "j!" is after all keys of the queue.
     const [queued] = await read(({ untyped }) => untyped.scan<Queued>([`j ${digits(after + 1)}`, "j!"], 1));
     if (!queued) break;
     const key = `j ${digits((after = queued.number))}`;
@@ -272,6 +291,8 @@ export async function* incoming(
   const hasEnded = () => signal?.aborted || device.ended.signal.aborted;
 
   try {
+    // `given` is the number of the last yielded message. Each round yields the queue, fetches one more page,
+    // and repeats until nothing is new. Offline it yields only what the store has.
     for (let given = 0, failed = 0; !hasEnded();) {
       changed = new AbortController();
       const steps = device.status.state === "online" ? reader.fill() : undefined;

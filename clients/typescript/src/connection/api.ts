@@ -1,4 +1,13 @@
 // The options and events of a connection.
+//
+// A connection is the layer below the store: it makes calls, and keeps a WebSocket, the stream, open. Terms:
+// - The inbox is the cluster's numbered list of all that is new for a user. The cursor is the last processed
+//   entry.
+// - A `seq` is a message's position in its conversation.
+// - The history generation is an id that changes when a restore rewinds the cluster's data. Cursors and
+//   `seq`s have a meaning only within one.
+// - A large group and a room put their messages into no inbox, so they have events of their own.
+// - `watch` names the conversations and users on the screen. Only those cause live events.
 import type * as contract from "../contract.ts";
 import type { CarillonError } from "../errors.ts";
 

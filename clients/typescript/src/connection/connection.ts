@@ -1,3 +1,14 @@
+// Keeps a stream to one node open, and turns its frames into ordered events for one reader. The SDK's leading
+// tab stores these events, and /carillon.js exports the class directly. Terms:
+// - The welcome is a node's answer to the stream's first frame, the hello.
+// - The inbox is the cluster's numbered list of all that is new for the user. Its head is its last entry.
+// - Large groups and rooms put their messages into no inbox. The node sends those on the stream.
+// - A round is one attempt at each endpoint.
+// - A node sends a stream away (`DRAINING`) to move it, for example before a restart. The time until the next
+//   welcome is a handover.
+// - An overloaded node turns a new stream away with a spread: the time over which its clients must return.
+//
+// Frames are only the fast path. If one is missing, a `ReorderBuffer` has a gap, and a call fills it.
 import type * as contract from "../contract.ts";
 import { closedError, lostRootError, reconnectMs, retryMs, type CarillonError } from "../errors.ts";
 import { randomId, threadRoot } from "../ids.ts";
@@ -112,6 +123,8 @@ export class Connection {
     if (this.isClosed) return Promise.reject(this.#endpoints.endError);
     STANDALONE: options = { client_message_id: randomId(), first_attempt_ms: Date.now(), ...options };
     let send = { conversation_id, content, ...options };
+    // The application has not seen the restore yet, so a `seq` that it names may now be another message. A
+    // thread's id contains the `seq` of its root, so such a send fails. A reply only loses its reference.
     if (isOtherGeneration(this.#seenGeneration, this.#generation)) {
       if (threadRoot(conversation_id)) return Promise.reject(lostRootError());
       send = withoutReply(send);
@@ -253,6 +266,7 @@ export class Connection {
     }
     for (const [key, event] of this.#events) {
       this.#events.delete(key);
+      // Giving the cursor again makes `#commitCursor` save the new generation, also without a new entry.
       if (this.#generation !== this.#savedGeneration) this.#given = this.#cursor;
       return event;
     }
@@ -313,8 +327,9 @@ export class Connection {
         await readPage();
       } catch (error) {
         if ((error as CarillonError).isTransient) continue;
+        // Without its inbox the device cannot continue.
         if (buffer === this.#inbox) return this.#end(error as CarillonError);
-        // The user has left the group.
+        // The user has left the group, so its missing messages no longer count.
         buffer.target = buffer.position;
       }
     }
@@ -335,6 +350,7 @@ export class Connection {
   #addInboxPage(after: number, entries: contract.InboxEntry[], through: number) {
     const items = entries.map((entry): [number, contract.InboxEntry] => [entry.inbox_seq!, entry]);
     const expired = this.#inbox.addPage(after, items, through);
+    // If this event replaces an unread one, it takes over the start of that range.
     if (expired) expired.after = (this.#queue({ type: "inbox_expired", data: expired }) ?? expired).after;
   }
 
@@ -345,6 +361,8 @@ export class Connection {
     const seqs = Array.from({ length }, (_, index) => after + 1 + index);
     const page = await this.call("ListMessages", { conversation_id, seqs: { seqs } });
     const { messages = [], first_seq = 1, last_seq = 0 } = page;
+    // `through` is the last position that the response answers. A position up to there without a message is
+    // skipped, and so are those before `first_seq`, which the user cannot read.
     const through = page.next_page_token ? (messages.at(-1)?.seq ?? after) : Math.min(seqs.at(-1)!, last_seq);
     const found = new Map(messages.map(message => [message.seq, message]));
     group.addPage(
@@ -359,7 +377,8 @@ export class Connection {
   /** Keeps a stream open until the final end. */
   async #run() {
     const endpoints = this.#endpoints;
-    // `delayMs` is the longest retry delay that a node has named in this round.
+    // `failed` counts the attempts that have failed in a row. `delayMs` is the longest retry delay that a
+    // node has named in this round. `stays` says that the next attempt goes to the same endpoint.
     for (let failed = 0, delayMs = 0, stays = false; !this.isClosed;) {
       const { urls } = endpoints;
       const endpoint = urls[endpoints.index % urls.length]!;
@@ -373,11 +392,13 @@ export class Connection {
         this.#options.onTokenRejected?.();
       if (!error.isTransient) return this.#end(error);
 
+      // Without a welcome, this is negative infinity.
       const lastedMs = Date.now() - (welcomedAt ?? Infinity);
       if (lastedMs > MEASURED_MS) this.#roundTrips = undefined;
       const isSentAway = welcomedAt !== undefined && disconnect?.reason === "DRAINING";
       if (isSentAway) this.#handoverUntil = Date.now() + HANDOVER_MS;
-      // A node that turns the client away is healthy, and its spread replaces the backoff.
+      // A node that turns the client away is healthy, and its spread replaces the backoff. Without a spread
+      // this is NaN, so each `spreadMs > 0` is false.
       const spreadMs = Math.min(Number(error.metadata.spread_ms), SPREAD_MS_MAX);
       failed = isSentAway || spreadMs > 0 || lastedMs > STABLE_MS ? 0 : failed + 1;
       delayMs = failed && Math.max(delayMs, error.retryDelayMs ?? 0);
@@ -393,6 +414,7 @@ export class Connection {
 
       let waitMs = isSentAway ? 0 : Math.random() * (spreadMs > 0 ? spreadMs : FAILOVER_MS_MAX);
       if (isRoundOver) [waitMs, delayMs] = [reconnectMs(failed / urls.length, delayMs), 0];
+      // The application sees no `disconnected` while the next attempt still falls within a handover.
       if (Date.now() + waitMs >= this.#handoverUntil) this.#queue({ type: "disconnected", data: error });
       const waiting = new AbortController();
       this.#hangUp = () => waiting.abort();
@@ -461,6 +483,7 @@ export class Connection {
       this.#inbox = new ReorderBuffer(this.#cursor);
     }
     if (head - this.#inbox.position > (this.#options.catchUpEntriesMax ?? Infinity)) {
+      // An empty page through the head skips the entries, and reports them as `inbox_expired`.
       this.#addInboxPage(this.#inbox.position, [], head);
       this.#cursor = head;
     }
@@ -537,6 +560,7 @@ export class Connection {
 
   #sendWatch() {
     const { wanted } = this.#watch;
+    // The field goes only to a node that has announced the feature.
     const watch = this.#features.includes("live_messages") ? wanted : { ...wanted, live_messages: undefined };
     if (wanted && this.sendFrame({ watch })) this.#watching.set(this.#requests, wanted);
   }
@@ -604,6 +628,7 @@ export class Connection {
   }
 
   #onEphemeralEvent(data: contract.EphemeralEvent) {
+    // An event such as typing is soon outdated, so a reader that is behind does not get it.
     if (this.#options.onEphemeralEvent) this.#options.onEphemeralEvent(data);
     else STANDALONE: if (!this.#events.size) this.#queue({ type: "ephemeral_event", data });
   }

@@ -1,3 +1,9 @@
+// Makes the SDK's calls over HTTP, as JSON in the Connect protocol, and hides the failure of single nodes. A
+// repeated change takes effect once, because all its attempts carry one idempotency key: a time and a random
+// text.
+//
+// A `seq` is a message's position in its conversation. The history generation is an id that changes when a
+// restore rewinds the cluster, after which a `seq` may name another message.
 import type { GetServerInfoResponse, NodeAddress, RoundTrip } from "../contract.ts";
 import { CarillonError, retryMs, transientError } from "../errors.ts";
 import { randomId } from "../ids.ts";
@@ -9,7 +15,7 @@ import { ATTEMPT_MS, sizeOf, toJson, uploadMs, urlOf, urlOfNode, withoutReply, t
 const TRANSFER_MS_MAX = 300_000;
 /** The calls that change something at a `seq`. */
 const CHANGES_AT_SEQ = /^((Edit|Delete|Pin|Unpin)Message|(Add|Delete)Reaction|HideMessages|MarkRead)$/;
-/** The calls without an idempotency key: reads, sends and read marks. */
+/** The calls that are safe to repeat without a key: reads, read marks, and sends, which have their own id. */
 const TAKES_NO_KEY = /^(Get|List|Search|Sync|MarkRead|Send(Partial)?Message)/;
 /** How long an answer of `GetServerInfo` gives keys their time. After a larger jump of the clock it ends, too. */
 const SERVER_INFO_KEPT_MS = 60_000;
@@ -62,6 +68,7 @@ export class Endpoints {
 
   constructor(urls: string[], options: ConnectionOptions) {
     // Each client has its own order. Otherwise all clients of a lost node would go to the same next one.
+    // Inserting each URL at a random place shuffles them.
     this.urls = this.#configured;
     urls.forEach((url, at) => this.urls.splice(options.preferFirst ? at : Math.random() * (at + 1), 0, url));
     this.#options = options;
@@ -135,6 +142,7 @@ export class Endpoints {
         if (!error.isTransient) {
           // The cluster answers this key with the same error from now on.
           delete kept.key;
+          // The key's time may have been wrong, so the next key asks for the cluster's time again.
           if (error.reason === "IDEMPOTENCY_KEY_EXPIRED") this.#serverInfoAt = -Infinity;
           throw error;
         }
@@ -154,7 +162,11 @@ export class Endpoints {
     }
   }
 
-  /** A key with the cluster's time. Unset if the cluster accepts none: a browser could not send the call then. */
+  /**
+   * Returns a new key. It has the cluster's time, because keys expire and this device's clock may be wrong.
+   * Unset if the cluster lacks the feature: CORS would not allow the header, so a browser would block the
+   * call.
+   */
   async #newKey(endpoint: string, timeoutMs: number) {
     if (Math.abs(Date.now() - this.#serverInfoAt) >= SERVER_INFO_KEPT_MS) {
       this.#serverInfo = (await this.#attempt(endpoint, "GetServerInfo", {}, timeoutMs)) as object;

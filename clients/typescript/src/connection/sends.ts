@@ -1,3 +1,9 @@
+// The queue of messages of a `Connection`. It calls `start` when a node has welcomed a stream, `stop` when
+// the stream ends, and resolves a send when its acknowledgement arrives. Sending again is safe, because the
+// cluster stores each `client_message_id` once.
+//
+// The npm package leaves out the statements with the label `STANDALONE`. There the outbox retries rejected
+// sends.
 import type { SendMessageRequest, SendMessageResponse } from "../contract.ts";
 import { closedError, retryMs, transientError, type CarillonError } from "../errors.ts";
 import type { Call, SendOptions } from "./api.ts";
@@ -11,7 +17,9 @@ interface Send {
   message: SendMessageRequest;
   bytes: number;
   retriesErrors: boolean;
+  /** `sent` awaits the node's answer. `delayed` waits for its retry after a transient error. */
   state: "queued" | "sent" | "delayed";
+  /** The number of its transient rejections. */
   tried: number;
   resolve(response: SendMessageResponse): void;
   reject(error: unknown): void;
@@ -81,6 +89,7 @@ export class Sends {
     STANDALONE: if (error.isTransient && send.retriesErrors) {
       send.state = "delayed";
       const retry = () => {
+        // A new stream may have sent it again meanwhile.
         if (send.state === "delayed") send.state = "queued";
         this.#flush();
       };
@@ -106,6 +115,7 @@ export class Sends {
       if (state !== "queued") continue;
       room--;
       send.state = "sent";
+      // The cluster rejects a retry that is too old to be recognised, so this time must be by its clock.
       const request = { ...message, first_attempt_ms: message.first_attempt_ms! + clockOffsetMs };
       if (send.bytes > FRAME_BYTES_MAX) this.#sendAsCall(send, request);
       else stream.request({ request_id, send: request });
@@ -117,6 +127,7 @@ export class Sends {
       send.resolve(await this.#call("SendMessage", request));
     } catch (error) {
       if (!(error as CarillonError).isTransient) return send.reject(error);
+      // The call has retried with delays already. The timeout of `add` ends these repetitions.
       send.state = "queued";
       this.#flush();
     }

@@ -1,3 +1,7 @@
+// One WebSocket to one node, from the client's hello until its end. The node answers the hello with a
+// welcome. The owner, a `Connection`, opens the next stream. A browser may not notice a dead connection for
+// minutes, so heartbeats find it: soon while a message awaits its acknowledgement, and otherwise at the
+// node's interval.
 import type { ClientFrame, Disconnect, Hello, RequestError, ServerFrame } from "../contract.ts";
 import { CarillonError, closedError, transientError } from "../errors.ts";
 import type { Timer } from "../tasks.ts";
@@ -51,8 +55,10 @@ export function openStream(endpoint: string, token: string | undefined, owner: S
   let timer: Timer;
   let heartbeatMs: number | undefined;
   let welcomedAt: number | undefined;
+  /** The last `error` frame without a request id. It is about the whole stream, and a close follows it. */
   let lastError: CarillonError | undefined;
   let sentAt = Date.now();
+  /** Whether the timer runs for a response already. A further request must not postpone it. */
   let awaitsResponse = false;
   let hasEnded = false;
 
@@ -83,7 +89,8 @@ export function openStream(endpoint: string, token: string | undefined, owner: S
   }
 
   const onTimeout = () => end(transientError("unavailable", `${endpoint} does not respond`));
-  // The last frame before a close code from 4000 on is an `error` with the reason.
+  // The last frame before a close code from 4000 on is an `error` with the reason. 1006 is the code of a
+  // connection that has ended without a close frame.
   const onClose = ({ code = 1006, reason = "" } = {}) =>
     end((code >= 4_000 && lastError) || transientError("unavailable", reason || noConnection(endpoint)));
 
@@ -98,6 +105,7 @@ export function openStream(endpoint: string, token: string | undefined, owner: S
 
     if (frame.disconnect) {
       const { reason = "", message } = frame.disconnect;
+      // An error with a retry delay counts as transient, so the owner reconnects.
       const retryDelayMs = FINAL_DISCONNECTS.includes(reason) ? undefined : 0;
       return end(new CarillonError("unavailable", message, reason, {}, retryDelayMs), frame.disconnect);
     }

@@ -23,7 +23,10 @@ export const toJson = (value: object) =>
 
 export const sizeOf = (value: object) => new TextEncoder().encode(toJson(value)).length;
 
-/** The time to add to the timeouts of a request of this size. A page cannot see a request leave the device. */
+/**
+ * The time to add to the timeouts of a request of this size. A page cannot see a request leave the device, so
+ * it assumes the slowest uplink. Only whole seconds count, so a small request gets no extra time.
+ */
 export const uploadMs = (bytes: number) =>
   Math.min(UPLOAD_MS_MAX, Math.floor(bytes / UPLINK_BYTES_PER_S) * 1_000);
 
@@ -34,7 +37,10 @@ export const mimeTypeOf = (file: { type?: string }) =>
 /** The parts of a request that can reply to a message. */
 export type Reply = { content?: Content; draft?: Content };
 
-/** A copy of a request whose content or draft replies to no message. */
+/**
+ * A copy of a request whose content or draft replies to no message. After a restore from a backup, the
+ * position in `reply_to_seq` may name another message.
+ */
 export function withoutReply<Request extends Reply>(request: Request): Request {
   const part = request.draft ? "draft" : "content";
   return { ...request, [part]: { ...request[part], reply_to_seq: undefined } };

@@ -1,4 +1,12 @@
 // Decides which copy of a message counts, and what a timeline shows of it.
+//
+// A message reaches the store by several paths, such as pages, the inbox and live frames, and in any order.
+// Its revision, which grows with each edit, deletion, reaction and pin, tells which copy is newer. All
+// functions are pure. The store keeps the cluster's copy, and views apply unsent changes to it with
+// `withChange`.
+//
+// An unlisted entry has a position in the timeline, but only reports something, such as an edit. A root is
+// the message that a thread replies to.
 import type { Delivery, TimelineItem } from "../api.ts";
 import type * as contract from "../contract.ts";
 import type { OutboxEntry, StoredMessage } from "./model.ts";
@@ -22,14 +30,17 @@ export const changedBy = ({ system }: contract.Message) =>
 
 /** The newer of two copies of a message. Frames for all watchers do not say which reactions are the user's. */
 export function merge(stored: StoredMessage | undefined, received: StoredMessage): StoredMessage {
+  // `UNAVAILABLE` is no real deletion: the cluster could not read the message, so any later copy wins.
   if (!stored || stored.deletion?.reason === "UNAVAILABLE") return received;
   const isBehind = revisionOf(received) < revisionOf(stored);
-  // A deleted root still changes with its replies.
+  // A deletion wins over a content, whatever their revisions. Of two deleted copies the received one wins,
+  // unless it is an older copy of a root, whose summary of replies still changes.
   const isOlder = stored.deletion
     ? !received.deletion || (isBehind && stored.annotations?.thread)
     : isBehind && !received.deletion;
   if (isOlder) return stored;
   const { sender_id, client_message_id, sent_at_ms, outboxPlace } = stored;
+  // The received copy may lack these fields. `outboxPlace` exists only on this device.
   const merged = { sender_id, client_message_id, sent_at_ms, outboxPlace, ...received };
   const reactions = received.annotations?.reactions?.map(one => ({
     ...one,
@@ -65,6 +76,7 @@ const plain = (reaction = "") => reaction.replace(/[\ufe0e\ufe0f]/g, "");
 /** A message after an unsent change. A change that the message has already does nothing. */
 export function withChange(message: StoredMessage, change: OutboxEntry): StoredMessage {
   if (!("seq" in change) || change.seq !== message.seq || !message.content) return message;
+  // Only the cluster knows the time of the edit. Any time marks the message as edited.
   if (change.kind === "edit")
     return { ...message, content: change.content, edited_at_ms: message.sent_at_ms };
   if (change.kind === "delete") return asDeleted(message, { reason: "SENDER" });
@@ -85,7 +97,10 @@ export function withChange(message: StoredMessage, change: OutboxEntry): StoredM
   };
 }
 
-/** What a timeline shows of a message. An own item has its client's id, which stays when it is sent. */
+/**
+ * What a timeline shows of a message. An own item has its client's id, which stays when it is sent. Other
+ * items use their `seq`, because only a random id is sure to be unique.
+ */
 export function toItem(
   message: contract.Message,
   user: string,

@@ -1,4 +1,13 @@
 // What the store holds.
+//
+// The store is a device's local copy of the user's chats, from which the views compute their snapshots.
+// Terms:
+// - A row (`Summary`) is one conversation in the user's list. The badge is the number on the app's icon.
+// - The inbox is the cluster's numbered list of all that is new for the user.
+// - The outbox has this device's changes until the cluster confirms them.
+// - A `seq` is a position in a conversation. A span is a range of them that the store knows completely.
+// - A revision numbers the changes of a conversation's messages: edits, deletions, reactions and pins.
+// - The history generation is an id that changes when a restore rewinds the cluster's data.
 import type { Rejection, StateUpdate } from "../api.ts";
 import type * as contract from "../contract.ts";
 import type { Span } from "./spans.ts";
@@ -28,7 +37,10 @@ export interface DeviceRecord {
   /** The sum over all rows. */
   unreadTotal: number;
   badgeSteps?: BadgeSteps;
-  /** Grows when the device misses inbox entries. Only those tell which messages the user has hidden. */
+  /**
+   * Grows when the device misses inbox entries. Only those tell which messages the user has hidden, so a
+   * `History` with an older epoch may have messages that must no longer be shown.
+   */
   epoch: number;
   outboxCount: number;
   /** The `place` of the last outbox entry. */

@@ -1,4 +1,12 @@
 // Decides how entries and unsent changes alter a row of the list.
+//
+// A row (`Summary`) is one conversation in the user's list, with its preview and its unread counts. These
+// pure functions update it locally, so that most messages need no call. Where they cannot be sure, they say
+// `isStale`.
+//
+// The inbox is the cluster's numbered list of all that is new for the user. The messages of a large group are
+// in no inbox, so the device counts those. An unlisted entry only reports something, such as an edit. The
+// badge is the number on the app's icon.
 import type { ConversationRow, StateUpdate } from "../api.ts";
 import type * as contract from "../contract.ts";
 import { threadRoot } from "../ids.ts";
@@ -32,13 +40,17 @@ function badgeOf(summary: Summary, nowMs: number) {
   const { hidden, archived, large, marked_unread, unread = 0, mentions = 0 } = summary.state ?? {};
   const level = chosenLevel(summary, nowMs);
   if (hidden || level === "NOTIFICATION_LEVEL_NONE") return 0;
+  // Without a chosen level, a large group counts only mentions, unless it is a channel.
   const countsAll = level
     ? level === "NOTIFICATION_LEVEL_ALL"
     : !large || summary.kind === "CONVERSATION_KIND_CHANNEL";
   return countsAll && !archived ? Math.max(unread, marked_unread ? 1 : 0) : mentions;
 }
 
-/** The steps of the badge after `row` has replaced `stored`. */
+/**
+ * The steps of the badge after `row` has replaced `stored`. A step is the change of the badge at a time, such
+ * as the end of a mute. The step at 0 is the start value.
+ */
 export function withBadgeOf(before: BadgeSteps | undefined, row: Summary, stored?: Summary): BadgeSteps {
   const steps = { ...before };
   function add(summary: Summary, sign: number) {
@@ -72,9 +84,11 @@ function withMessage(summary: Summary, message: contract.Message): RowUpdate {
 
   // Any other entry may change the row in a way that only the cluster knows, unless it is known as harmless.
   const changed = changedBy(message);
+  // An edit or a deletion of the previewed message replaces it, but nothing undoes a deletion.
   const isPreview = changed?.seq === previewSeq && !isGone(changed) && !summary.last_message?.deletion;
   const { message_edited, members_added, members_removed, join_requested } = message.system ?? {};
-  // In a thread, such entries reach only the users whom they name, and list or hide their rows.
+  // An edit is harmless if it brings the message. So is an unlisted entry about members, except in a thread.
+  // There such entries reach only the users whom they name, and list or hide their rows.
   const isHarmless = message_edited
     ? changed
     : message.unlisted &&
@@ -102,9 +116,11 @@ export function afterInboxEntry(summary: Summary, entry: contract.InboxEntry, us
 
   const message = entry.message!;
   const update = withMessage(summary, message);
-  // The user can read a live message before its entry arrives.
+  // The user can read a live copy of a message before its entry arrives. The entry's counts are outdated
+  // then.
   if (message.content && !before.large && message.seq! <= (before.read_seq ?? 0)) return update;
-  // Entries from Sync have no counts, and look like pushed ones with the count 0.
+  // Entries from Sync have no counts, and look like pushed ones with the count 0. So 0 is trusted only if
+  // nothing can be unread.
   const mayBeUnread = before.unread || (message.content && message.sender_id !== user);
   if (before.large || (!entry.unread && mayBeUnread)) return { ...update, isStale: true };
   const next_mention_seq = entry.mentions && (before.next_mention_seq ?? message.seq);
@@ -116,6 +132,7 @@ export function afterInboxEntry(summary: Summary, entry: contract.InboxEntry, us
 export function afterTimelineMessage(summary: Summary, message: contract.Message, user: string): RowUpdate {
   const { seq = 0, content } = message;
   const { last_seq = 0, read_seq = 0, unread = 0, mentions = 0 } = summary.state ?? {};
+  // Counting needs each message once and in order. A duplicate changes nothing, and a gap needs the cluster.
   if (seq !== last_seq + 1) return { summary, isStale: seq > last_seq };
   const update = withMessage(summary, message);
   const state = update.summary.state!;

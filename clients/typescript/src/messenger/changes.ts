@@ -1,4 +1,8 @@
 // Changes that need a network, and fail like `Chat.call`. `id` is a conversation; `@bob` works, too.
+//
+// These are the typed shortcuts of @carillon/client/messenger. Each wraps one call, and the cluster checks
+// the permissions. Open views learn of the call through `Chat.call`, and read again. A `seq` is a message's
+// position in its conversation.
 import type { Chat, TimelineItem } from "../api.ts";
 import type * as contract from "../contract.ts";
 import { CarillonError } from "../errors.ts";
@@ -182,11 +186,13 @@ export async function forwardMessages(
   const messages = items.map(({ conversation, seq, sender, sentAtMs, content }) => {
     // These fields name a message and members of the other conversation.
     const { reply_to_seq, mentioned_user_ids, mentions_all, ...copy } = content!;
+    // The cluster compares the copy with this original, and removes the field before readers get it.
     const source = { conversation_id: conversation, seq };
     return { sender_id: sender, sent_at_ms: sentAtMs, content: copy, source };
   });
   const first = messages[0]!.content;
   const summary = first.text || first.attachments?.[0]?.fallback || title || "↪";
+  // The fallback is the text for clients that cannot show the attachment. Spreading cuts between characters.
   const fallback = [...summary].slice(0, FALLBACK_CHARACTERS_MAX).join("");
   return chat.timeline(toId).send({ text, attachments: [{ fallback, forwarded: { title, messages } }] });
 }

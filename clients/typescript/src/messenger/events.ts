@@ -1,10 +1,15 @@
 // Events that the application defines. The cluster does not store them, and may drop them.
+//
+// They suit short-lived state, such as a cursor in a shared document. Only the leading tab has the stream to
+// the cluster, so events pass between it and this tab as signals. `chat.timeline(id).id` only checks an id
+// and expands `@bob`: it opens no view.
 import type { Chat } from "../api.ts";
 import { CarillonError } from "../errors.ts";
 import { deviceOf } from "../internals.ts";
 
 /** The cluster drops a larger event without an error. Its type and its data count, with their framing. */
 const EVENT_BYTES_MAX = 1_024;
+/** The Protobuf tags and lengths of the type (2 bytes) and of the data (3 bytes). */
 const FRAMING_BYTES = 5;
 const TYPE_BYTES_MAX = 64;
 

@@ -1,4 +1,9 @@
 // Sends files through the outbox, and uploads single ones.
+//
+// The outbox is the device's queue of unsent changes on disk. `sendFiles` stores the message and its files
+// there in one transaction, so it needs no network. The content names each file by an `outbox:` address,
+// which the SDK replaces after the upload. A thumbnail is a tiny picture inside the message, and a preview is
+// a smaller file.
 import type { Chat, SendOptions } from "../api.ts";
 import { mimeTypeOf } from "../connection/wire.ts";
 import type { Attachment, Content, Media } from "../contract.ts";
@@ -54,9 +59,13 @@ async function readFile(file: FileSource): Promise<FileData> {
 const nameOf = (file: FileSource) => (file as { name?: string }).name;
 const describe = ({ bytes, type }: FileData) => ({ mime_type: type, size_bytes: bytes.length });
 
-/** The attachment of a file. `keep` returns the address under which the outbox has a file. */
+/**
+ * The attachment of a file. `keep` returns the address under which the outbox has a file. `count` is the
+ * number of the message's files, which share the bytes for thumbnails.
+ */
 async function attach(file: FileSource, keep: (data: FileData) => string, count: number, asFile = false) {
   const data = await readFile(file);
+  // Only the form with `bytes` has these fields. A `Blob` has a method `bytes`, hence the second test.
   const { width, height, thumbnail } = "bytes" in file && !("arrayBuffer" in file) ? file : ({} as never);
   const mediaOf = (kept: FileData, name = nameOf(file)): Media => ({
     ...describe(kept),
@@ -64,12 +73,14 @@ async function attach(file: FileSource, keep: (data: FileData) => string, count:
     url: keep(kept),
   });
 
+  // An SVG can contain scripts, and its metadata cannot be removed here, so it is a plain file.
   const kind = asFile || data.type.includes("svg") ? "file" : data.type.split("/")[0];
   let attachment: Attachment;
   if (kind === "image") {
     const picture = { width, height, ...(await preparePicture(data)) };
     const { full, thumbnail: small } = picture;
     const fits = small && small.length <= Math.min(THUMBNAIL_BYTES_MAX, THUMBNAILS_BYTES_MAX / count);
+    // A converted picture gets the extension of its new type: the part after "image/".
     const name =
       full.type === data.type ? nameOf(file) : nameOf(file)?.replace(/\.\w+$/, `.${full.type.slice(6)}`);
     const media = {
@@ -116,6 +127,7 @@ export async function sendFiles(
     );
   }
 
+  // Reading files takes time. `inOrder` keeps a text that is sent later from overtaking them.
   return device.inOrder(conversation, async () => {
     const messageId = randomId();
     const kept: FileData[] = [];

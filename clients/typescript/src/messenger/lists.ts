@@ -1,4 +1,13 @@
 // Live views of members, invitations, contacts and the like. They need a network, and are not stored.
+//
+// Each function gives `remote` or `paged` a read, and the triggers that repeat it:
+// - `calls` matches the names of this device's own calls, so `lockUser$` means `BlockUser` and `UnblockUser`.
+// - `isChangedBy` tests an event of the cluster. `usersOf` limits the new read to the pages of some users.
+// - `watched` asks the cluster for a conversation's reactions, pins and receipts.
+// - `changesAtMs` is the time of a change that has no event.
+//
+// `chat.timeline(id).id` only expands a short id such as `@bob`. An unlisted system message is one that
+// timelines do not show, such as a join of a large group.
 import type { Chat, TimelineItem } from "../api.ts";
 import type * as contract from "../contract.ts";
 import { toItem } from "../core/messages.ts";
@@ -119,6 +128,7 @@ export const openInvitations = (chat: Chat) =>
       isChangedBy({ message, state, contact }) {
         const { members_invited, invitations_ended, members_added } = message?.system ?? {};
         const userIds = (members_invited ?? invitations_ended)?.user_ids ?? members_added?.member_ids;
+        // Leaving a group hides its row, and a block declines invitations, so both cause a read.
         return userIds?.includes(chat.user) || state?.hidden || contact?.block_mode;
       },
     },
@@ -171,6 +181,7 @@ export async function findContact(chat: Chat, userId: string, part: ContactsPart
   for (let page_token: string | undefined; ;) {
     const request = { filter: CONTACT_FILTERS[part], page_size: CONTACTS_PAGE_ENTRIES, page_token };
     const page: contract.ListContactsResponse = await chat.call("ListContacts", request);
+    // The list is sorted by user id, so the search ends at the first id that is not smaller.
     const next = page.contacts?.find(contact => contact.user_id! >= userId);
     page_token = page.next_page_token;
     if (next || !page_token)
@@ -194,6 +205,7 @@ export const openPins = (chat: Chat, id: string) =>
       const { pins = [], next_page_token } = await chat.call("ListPins", pageOf(id, token));
       const senders = await withProfiles(
         chat,
+        // The profiles must match the pins by index, so this user fills in for a missing sender.
         pins.map(pin => ({ user_id: pin.message?.sender_id || chat.user })),
       );
       const itemOf = (pin: contract.Pin, index: number) =>
@@ -244,6 +256,7 @@ export function openReaders(chat: Chat, id: string, seq: number) {
     async token => {
       const page = await chat.call("ListReceipts", { ...pageOf(id, token), seq });
       const readers = await withProfiles(chat, page.receipts?.filter(hasRead));
+      // `read_count` covers all pages. If it is 0, no later page has a reader.
       return [readers, page.read_count ? page.next_page_token : undefined];
     },
     {

@@ -1,4 +1,10 @@
 // Turns the addresses of files into URLs.
+//
+// A message names a file by an address, which has one of three forms:
+// - `media:…` is an upload. The cluster signs a URL for it, which expires, so the view renews it.
+// - `outbox:…` is a file of an unsent message in the local store. It gets an object URL while the view is
+//   open.
+// - Any other address is a URL already, and stays as it is.
 import type { Chat, View } from "../api.ts";
 import type { Context, Signal } from "../context.ts";
 import { OUTBOX_SCHEME } from "../core/model.ts";
@@ -36,6 +42,7 @@ class SignedUrls {
 
   async fetch(address: string) {
     const signed = await this.#fetch(address);
+    // A map keeps the order of insertion, so the entry that was fetched longest ago is evicted first.
     this.#cache.delete(address);
     if (this.#cache.set(address, signed).size > SIGNED_URLS_MAX)
       this.#cache.delete(this.#cache.keys().next().value!);
@@ -73,13 +80,14 @@ class MediaUrlView extends LiveView<string | undefined> {
       if (bytes && this.isOpen) this.#objectUrl = URL.createObjectURL(new Blob([bytes]));
       return this.#objectUrl;
     }
-    // One malformed address would fail the call for all others.
+    // Other addresses keep their first snapshot. A malformed one would fail the call for its whole batch.
     if (!/^media:[0-9a-f]{32}$/.test(address)) return previous;
     try {
       const isOnline = this.context.status.state === "online";
       const signed = this.#urls.cached(address) ?? (isOnline ? await this.#urls.fetch(address) : undefined);
       this.#failed = 0;
       this.refreshAt([signed?.renewAtMs], 0);
+      // Offline, the old URL is better than none: the browser may have the file in its cache.
       return signed?.url ?? previous;
     } catch (error) {
       if (isRejection(error)) throw error;

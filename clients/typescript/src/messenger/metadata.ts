@@ -1,5 +1,9 @@
 // Removes the metadata of pictures and videos, such as the place and the camera, without decoding them. A
 // picture keeps only the parts that it needs to be shown, so unknown parts and trailing data go, too.
+//
+// The SDK calls it before each upload, so that a user does not reveal where a photo was taken. Each `clean…`
+// function returns `undefined` or throws a `RangeError` if it cannot do that safely. The caller then encodes
+// the picture again, or rejects it.
 type Bytes = Uint8Array<ArrayBuffer>;
 
 const ORIENTATION_TAG = 0x112;
@@ -28,6 +32,8 @@ function join(parts: Bytes[]) {
 function orientationOf(exif: Bytes) {
   const tiff = viewOf(exif.subarray(textAt(exif, 0, 4) === "Exif" ? 6 : 0));
   try {
+    // The header has the byte order ("II" is little-endian), and at byte 4 the offset of a directory. That
+    // has a count, and entries of 12 bytes: a tag, a type, a count, and at byte 8 the value.
     const isLittle = tiff.getUint8(0) === 0x49;
     const start = tiff.getUint32(4, isLittle);
     for (let at = start + 2, left = tiff.getUint16(start, isLittle); left--; at += 12)
@@ -38,12 +44,20 @@ function orientationOf(exif: Bytes) {
   return 1;
 }
 
-/** A JPEG segment with EXIF data whose only entry is the orientation. */
+/**
+ * A JPEG segment with EXIF data whose only entry is the orientation. The first line has the marker APP1, the
+ * length, "Exif" and a big-endian TIFF header. The second has the directory with its one entry.
+ */
 // prettier-ignore
 const orientationSegment = (orientation: number) => Uint8Array.of(
   0xff, 0xe1, 0, 34, 0x45, 0x78, 0x69, 0x66, 0, 0, 0x4d, 0x4d, 0, 42, 0, 0, 0, 8,
   0, 1, 0x01, 0x12, 0, 3, 0, 0, 0, 1, 0, orientation, 0, 0, 0, 0, 0, 0);
 
+/**
+ * A segment has 0xff, a marker, and a length of 2 bytes that counts itself. Further 0xff before it are
+ * padding. The markers: 0xd9 ends the picture, 0xda starts a scan, 0xfe is a comment, and 0xe0 to 0xef are
+ * APP0 to APP15. Without an end marker the file is damaged, and the result is unset.
+ */
 function cleanJpeg(bytes: Bytes) {
   const parts = [bytes.subarray(0, 2)];
   for (let at = 2; bytes[at] === 0xff;) {
@@ -57,6 +71,7 @@ function cleanJpeg(bytes: Bytes) {
       while (end < bytes.length && !(bytes[end] === 0xff && isMarker(bytes[end + 1]))) end++;
     const name = textAt(bytes, at + 4, 11);
     const isMetadata = marker === 0xfe || (marker >= 0xe0 && marker <= 0xef);
+    // No name starts with U+FFFF, so a marker that is not listed never matches.
     if (!isMetadata || name.startsWith(JPEG_SEGMENTS[marker] ?? "\uffff"))
       parts.push(bytes.subarray(at, end));
     else if (marker === 0xe1 && name.startsWith("Exif")) {
@@ -67,17 +82,22 @@ function cleanJpeg(bytes: Bytes) {
   }
 }
 
+/**
+ * After a signature of 8 bytes, each chunk has a length, a name, its data and a checksum: 12 bytes plus data.
+ */
 function cleanPng(bytes: Bytes) {
   const parts = [bytes.subarray(0, 8)];
   for (let at = 8; ;) {
     const chunk = bytes.subarray(at, (at += 12 + viewOf(bytes).getUint32(at)));
     const name = textAt(chunk, 4, 4);
+    // Without this chunk the picture would appear turned, so the caller must encode it again.
     if (name === "eXIf" && orientationOf(chunk.subarray(8)) > 1) return;
     if (PNG_CHUNKS.test(name)) parts.push(chunk);
     if (name === "IEND") return join(parts);
   }
 }
 
+/** After a header of 12 bytes, each chunk has a name, a length, and data that is padded to an even length. */
 function cleanWebp(bytes: Bytes) {
   const parts = [bytes.subarray(0, 12)];
   for (let at = 12, end = 8 + viewOf(bytes).getUint32(4, true); at < end;) {
@@ -88,11 +108,16 @@ function cleanWebp(bytes: Bytes) {
     if (WEBP_CHUNKS.test(name)) parts.push(chunk);
   }
   const clean = join(parts);
+  // The header has the size of the rest. Byte 20 has the flags, if the first chunk is VP8X.
   viewOf(clean).setUint32(4, clean.length - 8, true);
   if (textAt(clean, 12, 4) === "VP8X") clean[20]! &= ~WEBP_METADATA_FLAGS;
   return clean;
 }
 
+/**
+ * After a header of 13 bytes and a colour table come frames (0x2c) and extensions, until the trailer (0x3b).
+ * Each has a head, and then blocks that start with their length. A block of length 0 ends them.
+ */
 function cleanGif(bytes: Bytes) {
   const byteAt = (at: number) => viewOf(bytes).getUint8(at);
   const colorTableBytes = (flags: number) => (flags & 0x80 ? 3 * 2 ** ((flags & 7) + 1) : 0);
@@ -150,6 +175,10 @@ export function eraseVideoMetadata(bytes: Bytes): void {
   if (VIDEO_STARTS.test(textAt(bytes, 4, 4))) eraseBoxes(bytes, ["moov", "trak"]);
 }
 
+/**
+ * Turns each box with metadata into a `free` box of zeros. A box has a size, a name and a body. The list is
+ * the path of the boxes to enter, one for each level.
+ */
 function eraseBoxes(bytes: Bytes, [container, ...deeper]: string[]) {
   const view = viewOf(bytes);
   for (let at = 0; at + 16 <= bytes.length;) {

@@ -1,4 +1,8 @@
 // Reads the facts from which `permissionsOf` decides, and keeps a copy for starts without a network.
+//
+// Components use the result to show only the controls that work. The cluster still checks each call, so a
+// fact that is missing here can only offer or hide a control wrongly. The facts are the conversation's rules,
+// the user's membership, the admins' roles, a block, and what a closed app reserves for its backend.
 import type { Chat, View } from "../api.ts";
 import type * as contract from "../contract.ts";
 import { parentOf } from "../ids.ts";
@@ -20,7 +24,7 @@ const ORDINARY = "MEMBER_ROLE_MEMBER";
 
 type Facts = Omit<PermissionFacts, "user" | "nowMs"> & { clockOffsetMs?: number };
 
-/** Turns a rejection into `undefined`. */
+/** Turns a rejection with this code into `undefined`. */
 const unlessRejected = <Response>(call: Promise<Response>, code: string) =>
   call.catch(error => (isRejection(error) && error.code === code ? undefined : Promise.reject(error)));
 
@@ -30,10 +34,11 @@ async function readMembers(chat: Chat, { conversation_id, member_count = 0 }: co
     (await unlessRejected(chat.call("ListMembers", { conversation_id, ...request }), "permission_denied")) ??
     {};
   const members: contract.Member[] = [];
+  // In a large list, a search finds the user with one call: an exact id comes first.
   if (member_count > PAGE_MEMBERS && chat.user.length <= QUERY_CHARACTERS_MAX) {
     const own = (await list({ query: chat.user, page_size: 1 })).members?.[0];
     if (own?.user_id !== chat.user) return [];
-    // Only an admin needs the roles of others.
+    // Only an admin needs the roles of others. An owner outranks all members, and an ordinary member none.
     if (own.role !== "MEMBER_ROLE_ADMIN") return [own];
     members.push(own);
   }
@@ -47,6 +52,7 @@ async function readMembers(chat: Chat, { conversation_id, member_count = 0 }: co
 
 async function readFacts(chat: Chat, id: string): Promise<Facts> {
   const { user } = chat;
+  // A group's id has no prefix. The others look like `direct:ann,bob` or `posts:ann`.
   const [, prefix, names = ""] = /^(\w+):(.*)/.exec(id) ?? [];
   const other = prefix === "direct" && names.split(",").find(name => name !== user);
   const [response, contact] = await Promise.all([
@@ -68,8 +74,10 @@ async function readFacts(chat: Chat, id: string): Promise<Facts> {
   }
 
   const { conversation = { conversation_id: id } } = response ?? {};
+  // The cluster hides a group from strangers, and shows it to invited users. Neither is a member.
   if (!response || conversation.inviter_id) return { conversation };
   const members = await readMembers(chat, conversation);
+  // The group may hide its members. The user can read it, and so counts as an ordinary member.
   const member = members.find(one => one.user_id === user) ?? {
     user_id: user,
     role: ORDINARY,
@@ -111,10 +119,12 @@ export function openPermissions(chat: Chat, id: string): View<Permissions> {
   // A thread has the rules and the roles of its parent.
   const fullId = parentOf(ownId);
   const isThread = fullId !== ownId;
+  // The key of the stored copy.
   const key = `g ${fullId}`;
 
   const facts = remote<Facts>(chat, {
     calls: /Conversation$|Members?$|lockUser$/,
+    // A contact's change may be a block. The first message creates the conversation, which ends `isNew`.
     isChangedBy: ({ message, contact }: News) =>
       contact
         ? fullId.startsWith("direct:")
@@ -124,6 +134,7 @@ export function openPermissions(chat: Chat, id: string): View<Permissions> {
     async read() {
       const [read, reserved] = await Promise.all([readFacts(chat, fullId), readReservations(chat)]);
       return device.write(async records => {
+        // How far the cluster's clock is ahead of this device's.
         const offset = records.device.clockOffsetMs ?? 0;
         // The end of a mute causes no event, but must change the snapshot.
         if ((read.member?.muted_until_ms ?? Infinity) <= Date.now() + offset)

@@ -1,4 +1,14 @@
 // Decides what a user may do. It follows node/core/src/groups/permissions.rs, and a test compares it with a node.
+//
+// The function is pure, and components use it to show only the controls that work. The kinds of
+// conversations:
+// - Groups, channels, rooms and support teams have roles. The rank is 0 for a member, 1 for an admin, 2 for
+//   the owner.
+// - Users take part in a room by opening it. Only those who were added have a membership, with a
+//   `joined_seq`.
+// - Only the backend writes to a broadcast, and only the author to `posts:<author>`.
+// - A thread has the replies to one message, and follows the rules of that message's conversation, its
+//   parent.
 import type { TimelineItem } from "../api.ts";
 import type { Content, Conversation, GroupPermission, Member, MemberRole } from "../contract.ts";
 import { reservableAttribute, type Reservable } from "./reservations.ts";
@@ -95,6 +105,7 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
   const can = (action?: Reservable) => !facts.reserved?.some(reserved => reserved === action);
 
   const known = Boolean(conversation);
+  // Until the facts arrive, the user counts as a member, so that the composer works offline.
   const isMember = !known || Boolean(member);
   const isGroup = Boolean(member) && is("GROUP", "CHANNEL", "ROOM", "SUPPORT_TEAM");
   const rank = rankOf(member?.role);
@@ -123,7 +134,9 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
   const mayReply =
     hasThreads && !isThread && is("GROUP", "CHANNEL", "SUPPORT_TEAM", "DIRECT", "POSTS") && !whyNotSend(true);
   const isOnPost = isThread && is("POSTS");
+  // A broadcast has no members, and the thread of a post offers no list of them.
   const listMembers = known && !is("BROADCAST") && !isOnPost && allows(conversation?.list_members_permission);
+  /** Annotations are reactions and pins. They do not need the permission to send. */
   const mayAnnotate = isMember && !mutedUntilMs && !isBlocked && !is("BROADCAST");
   const mayPin = mayAnnotate && can("PinMessage") && can("UnpinMessage");
   const hasReadPositions = known && isMember && (isThread || !is("ROOM", "BROADCAST", "POSTS"));
@@ -137,6 +150,7 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
     mentionAll: send && isGroup && allows(conversation?.mention_all_permission),
     skipSlowMode: isAdmin,
     listMembers: listMembers && can("ListMembers"),
+    // The response tells who is a member already, so adding needs the permission to list.
     addMembers:
       can("AddMembers") &&
       isGroup &&
@@ -146,7 +160,8 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
     changeSettings: can("UpdateConversation") && isAdmin && !isThread,
     changeRoles: can("UpdateMember") && isOwner,
     deleteConversation: can("DeleteConversation") && isOwner,
-    // The participants of a room have no membership to end.
+    // The participants of a room have no membership to end. The owner of a large group must first transfer
+    // the ownership, unless no other member remains.
     leave:
       can("RemoveMembers") &&
       (isGroup || (isThread && isMember)) &&
@@ -159,6 +174,7 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
       const isSent = Boolean(seq) && kind === "content";
       const isOwn = sender === user;
       const mayChange = isSent && isMember && isOwn && nowMs - sentAtMs <= changeWindowMs;
+      // Users can always delete their own comments on a post, also after its author has blocked them.
       const isOwnComment = isSent && isOwn && isOnPost;
       const react = can("AddReaction") && can("DeleteReaction") && isSent && mayAnnotate;
       const attributes = Object.keys(content?.attributes ?? {}).map(reservableAttribute);
@@ -167,8 +183,12 @@ export function permissionsOf(facts: PermissionFacts): Permissions {
         replyInThread: mayReply && (isSent || Boolean(thread)),
         repost: hasThreads && can("SendMessage") && isSent && is("POSTS") && !isThread,
         react,
+        // A cluster with threads lets users remove their own reactions, also where they may no longer add
+        // any.
         unreact: react || (hasThreads && can("DeleteReaction") && isSent),
+        // A message with a reserved attribute belongs to the backend.
         edit: can("EditMessage") && mayChange && send && attributes.every(can),
+        // Admins delete their own messages at any time, and those of members with a lower rank.
         delete:
           can("DeleteMessage") &&
           (mayChange || isOwnComment || (isSent && rank > (isOwn ? 0 : rankOf(roles?.[sender])))),

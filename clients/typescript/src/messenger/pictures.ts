@@ -1,4 +1,8 @@
 // Prepares pictures and videos for a message. Only browsers can decode them.
+//
+// No picture may leave the device with its metadata, such as its place. `withoutMetadata` removes that
+// without a loss of quality, on all platforms. For other formats a browser encodes the pixels again. If
+// neither works, the function fails instead of sending the original.
 import { CarillonError } from "../errors.ts";
 import { mayMove, withoutMetadata } from "./metadata.ts";
 
@@ -17,6 +21,7 @@ export interface FileData {
   type: string;
 }
 
+/** Unset if this platform has no canvas, or cannot decode the format. */
 async function decode({ bytes, type }: FileData) {
   if (!globalThis.OffscreenCanvas) return;
   return createImageBitmap(new Blob([bytes], { type })).catch(() => undefined);
@@ -69,6 +74,7 @@ export async function shrinkPicture(file: FileData, pixels: number) {
   const clean = withoutMetadata(file.bytes);
   const bitmap = await decode(clean ?? file);
   try {
+    // A clean picture that is small enough stays as it is. Without a decoder, it stays in any size.
     if (!bitmap || (clean && Math.max(bitmap.width, bitmap.height) <= pixels))
       return clean ?? unsupported(file.type);
     return await encode(bitmap, pixels, encodingOf(file.type), FULL_QUALITY);
@@ -88,6 +94,7 @@ export async function probe({ bytes, type }: FileData) {
     Object.assign(player, { preload: "metadata", src: url });
   });
   const { videoWidth: width, videoHeight: height, duration } = player;
+  // Loading without a source releases the browser's decoder.
   player.removeAttribute("src");
   player.load();
   URL.revokeObjectURL(url);

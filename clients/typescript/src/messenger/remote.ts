@@ -1,5 +1,9 @@
 // Views of data that only the cluster has, such as the members of a group. A view makes its call again when
 // its `Triggers` say that the data may have changed.
+//
+// The base class `LiveView` calls `onSignal` for each signal of the device, and then runs `compute`, one at a
+// time. A trigger only makes `#dueAtMs` earlier, so several triggers cause one read. `refreshAt` sets the
+// timer for it.
 import type { Chat, View } from "../api.ts";
 import type { Context, Signal } from "../context.ts";
 import type * as contract from "../contract.ts";
@@ -94,6 +98,7 @@ export class Remote<Value> extends LiveView<RemoteSnapshot<Value>> implements Re
   /** Asks for a read at `atMs` or earlier. With 0 the read is due at once. */
   #readBy(atMs: number, changedUsers?: string[]) {
     this.#dueAtMs = Math.min(this.#dueAtMs, atMs);
+    // One change without named users makes the list unknown, and it stays so until the next read.
     this.#changedUsers = changedUsers && this.#changedUsers?.concat(changedUsers);
   }
 
@@ -118,16 +123,19 @@ export class Remote<Value> extends LiveView<RemoteSnapshot<Value>> implements Re
     if (!this.#hasReadStored) {
       this.#hasReadStored = true;
       const value = await this.#source.readStored?.().catch(() => undefined);
+      // Show the stored copy first. A failure to read it is ignored, because the cluster's answer follows.
       if (value) return (this.refresh(), { value, loading: false, error: undefined });
     }
     const { state, error } = this.context.status;
     if (state !== "online") return { ...previous, loading: state === "connecting" && !previous.value, error };
     const next = this.#dueAtMs <= Date.now() ? await this.#read(previous) : previous;
+    // `refreshAt` takes only times after 0. A trigger during the read may have set 0, which means at once.
     this.refreshAt([Math.max(1, this.#dueAtMs)], 0);
     return next;
   }
 
   async #read(previous: RemoteSnapshot<Value>) {
+    // These are reset before the call, so that a trigger during the call causes another read.
     const changedUsers = this.#changedUsers;
     this.#changedUsers = [];
     this.#dueAtMs = Infinity;
@@ -140,6 +148,7 @@ export class Remote<Value> extends LiveView<RemoteSnapshot<Value>> implements Re
       return reuseFields<RemoteSnapshot<Value>>(previous, { value, loading: false, error: undefined });
     } catch (error) {
       this.#changedUsers = undefined;
+      // `LiveView` reports any other error, and runs `compute` again. The read must be due then.
       if (!(error instanceof CarillonError)) throw ((this.#dueAtMs = 0), error);
       if (error.isTransient) this.#readBy(Date.now() + retryMs(++this.#failed, error));
       // After a rejection the user may no longer see the value.
@@ -166,6 +175,9 @@ const userOf = (item: unknown) => (item as { user_id?: string }).user_id ?? "";
 /**
  * A view of a call's first pages. With `usersOf`, it reads only the pages of the changed users again. Other
  * lists read all pages again, so that they have no gaps or duplicates.
+ *
+ * For example, pages start at the users "", "kim" and "sam". If "lea" joins, only the second page is read
+ * again. It keeps its bounds and grows, so the other pages stay valid.
  */
 export function paged<Item>(
   chat: Chat,
@@ -174,6 +186,7 @@ export function paged<Item>(
 ): PagedView<Item> {
   let pages: Page<Item>[] = [];
   let nextToken: string | undefined;
+  // `loadMore` asks for one page more than is shown. It names no changed users, so the loaded pages stay.
   let [wantedPages, shownPages] = [1, 0];
 
   /** Reads a page's items up to the user `end`. The last page has no end, and tells the next token. */
@@ -201,6 +214,7 @@ export function paged<Item>(
       while (!pages.length || (nextToken && pages.length < wantedPages)) {
         const page: Page<Item> = { token: nextToken, from: "", items: [] };
         await fill(page);
+        // The first page starts at "", so that it also covers users before its first item.
         if (!pages.length) pages.push(page);
         else if (page.items.length) pages.push({ ...page, from: userOf(page.items[0]) });
       }

@@ -1,4 +1,9 @@
 // The device's key, and the decryption of RFC 8291. Browsers do both themselves.
+//
+// Native apps, such as those with React Native, use this file. The cluster encrypts each notification for the
+// device's public key, so Apple and Google cannot read it. Deleting the key makes all later ones unreadable,
+// also without a network. The storage also has the times of the last notifications, which reveal outdated
+// ones.
 import type { Notification } from "../contract.ts";
 import { CarillonError } from "../errors.ts";
 import { serial } from "../tasks.ts";
@@ -86,6 +91,7 @@ export async function decrypt(payload: Bytes, key: Omit<Key, "user">) {
     await subtle.importKey("pkcs8", fromBase64(key.private_key), CURVE, false, ["deriveBits"]),
     256,
   );
+  // The labels and the lengths are those of RFC 8291, section 3.4.
   const info = Uint8Array.of(...utf8("WebPush: info\0"), ...fromBase64(key.public_key), ...senderKey);
   const secret = await hkdf(shared, fromBase64(key.auth_secret), info, 32);
   const contentKey = await hkdf(secret, salt, utf8("Content-Encoding: aes128gcm\0"), 16);
@@ -116,6 +122,7 @@ export async function decryptNotification(
       const received = key && JSON.parse(await decrypt(bytes, key));
       return received && (await unlessOutdated(received, () => storage.get(TIMES), save));
     } catch {
+      // The payload is damaged, or for an earlier key. That is expected, and there is nothing to show.
       return undefined;
     }
   });

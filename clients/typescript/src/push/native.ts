@@ -1,3 +1,5 @@
+// Registers a native app for notifications. A push target says where the cluster sends them: a token of APNs
+// or FCM, for example, and the device's public key. `TargetSync` stores the target, and sends it when it can.
 import type { Chat } from "../api.ts";
 import type { SetPushTargetRequest } from "../contract.ts";
 import { CarillonError, closedError } from "../errors.ts";
@@ -35,8 +37,9 @@ export interface NativePushOptions {
 export function nativePush(chat: Chat, keys: KeyStorage, { shareKey }: NativePushOptions = {}): NativePush {
   const device = deviceOf(chat);
   const sync = new TargetSync(device);
+  // Runs the two public functions in the order of their calls.
   const inTurn = serial();
-  // `signOut` waits for a key that is being created, but for no call.
+  // `signOut` waits for a key that is being created, but for no call. So the keys have a queue of their own.
   const keyTurn = serial();
   const createKey = () =>
     keyTurn(async () => {
@@ -69,6 +72,7 @@ export function nativePush(chat: Chat, keys: KeyStorage, { shareKey }: NativePus
       }),
     deletePushTarget: () =>
       inTurn(async () => {
+        // An empty target deletes the one in the cluster.
         await sync.set({});
         await deleteKeys();
       }),

@@ -1,4 +1,7 @@
 // The browser's subscription, for pages and for service workers.
+//
+// A Web Push subscription is bound to the cluster's public key, the VAPID key. Its URL and its own keys form
+// the push target, which tells the cluster where to send this device's notifications.
 import type { Chat } from "../api.ts";
 import { deviceOf } from "../internals.ts";
 import { fromBase64, toBase64 } from "./base64.ts";
@@ -20,7 +23,10 @@ export async function subscribe(pushManager: PushManager, vapidKey: string): Pro
   };
 }
 
-/** Subscribes again and sets the target, unless the user has turned notifications off. Closes the chat. */
+/**
+ * Subscribes again and sets the target, unless the user has turned notifications off. Closes the chat. A
+ * service worker calls it when the browser has changed the subscription.
+ */
 export async function resubscribe(chat: Chat, pushManager: PushManager) {
   try {
     // With a stream the device would be active, and get no notifications.
@@ -31,7 +37,7 @@ export async function resubscribe(chat: Chat, pushManager: PushManager) {
     const { web_push_public_key: vapidKey } = await device.call("GetServerInfo", {});
     if (!vapidKey) return;
     const target = await subscribe(pushManager, vapidKey);
-    // A suspended chat only stores the target.
+    // A suspended chat only stores the target, so the call must follow here.
     await sync.set(target);
     await device.call("SetPushTarget", { ...target, device_id: device.id });
   } finally {

@@ -1,5 +1,9 @@
 // Keeps the cluster's push target of this device equal to the wanted one. The key `p` of the store has the
 // wanted one, so that a change survives a time without a network, and a restart.
+//
+// A push target says where the device's notifications go. The key has one of three states: a target to set,
+// an empty target whose deletion is not confirmed yet, or no value. The browser's and the native push code
+// share this class.
 import type { SetPushTargetRequest } from "../contract.ts";
 import type { Device } from "../device.ts";
 import { CarillonError, retryMs } from "../errors.ts";
@@ -12,6 +16,7 @@ const REGISTRATION_AGE_MS_MAX = 24 * 3_600_000;
 /** A request without its device. An empty one deletes the target. */
 export type Target = Omit<SetPushTargetRequest, "device_id">;
 
+/** Whether it turns notifications on. Each real target has a key, or says that it needs none. */
 const isWanted = (target?: Target) => Boolean(target?.public_key || target?.unencrypted);
 
 export const notConfigured = (what: string) =>
@@ -71,11 +76,13 @@ export class TargetSync {
   #attempt() {
     const device = this.#device;
     return this.#inTurn(async () => {
+      // Offline is no failure: the owner calls `send` for each new stream.
       if (device.status.state !== "online") return;
       const [target, generation] = await device.read(
         async records => [await records.untyped.get<Target>("p"), records.device.historyGeneration] as const,
       );
-      // A restore may have lost the target.
+      // A restore from a backup may have lost the target. It changes the generation, so the target goes
+      // again.
       const sent = JSON.stringify([target, generation]);
       const nowMs = Date.now();
       if (!target || (sent === this.#sent && nowMs - this.#sentAtMs < REGISTRATION_AGE_MS_MAX)) return;
@@ -86,6 +93,7 @@ export class TargetSync {
       this.#sent = sent;
       this.#sentAtMs = nowMs;
       if (!isDeletion) return;
+      // The deletion is done, so its record goes, unless `set` has stored a new target meanwhile.
       await device.write(async ({ untyped }) => {
         if (!isWanted(await untyped.get<Target>("p"))) untyped.delete(only("p"));
       });

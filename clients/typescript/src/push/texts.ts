@@ -1,3 +1,5 @@
+// Turns the payload of a notification into a title and a body, for service workers and native apps. The
+// cluster sends facts instead of sentences, so that each device can use its own language.
 import type { Notification } from "../contract.ts";
 
 const ATTACHMENTS: Record<string, string> = {
@@ -40,6 +42,9 @@ export function describeNotification(notification: Notification, replacements?: 
   const content = text || (attachment_kind ? texts.attachment(attachment_kind) : texts.newMessage);
   const isDirect = conversation_kind === "CONVERSATION_KIND_DIRECT";
   const isThread = conversation_kind === "CONVERSATION_KIND_THREAD";
+  // Without a conversation's name the title is the sender, so the body need not name them. A `REQUEST` is a
+  // contact request in a direct conversation, and otherwise an invitation. To join a user's posts is to
+  // follow them.
   const bodies: Record<string, string | undefined> = {
     MESSAGE: isThread ? texts.reply(sender, content) : name ? texts.inGroup(sender, content) : content,
     MENTION: name || isThread ? texts.mention(sender, content) : content,
@@ -53,6 +58,6 @@ export function describeNotification(notification: Notification, replacements?: 
   return body === undefined ? undefined : { title: name || sender, body, tag: tagOf(notification) };
 }
 
-/** Ids have no spaces. */
+/** Names the subject of a notification. Ids have no spaces, so different subjects have different tags. */
 export const tagOf = ({ user_id = "", conversation_id = "", notification_id = "" }: Notification) =>
   `carillon ${user_id} ${conversation_id} ${notification_id}`;

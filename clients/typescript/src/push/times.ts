@@ -1,4 +1,8 @@
 // Providers reorder notifications, and nodes repeat them. The times of the last ones reveal both.
+//
+// A provider is a push service, such as APNs. The service worker and native apps pass each notification
+// through `unlessOutdated` before they show it. A tag names its subject, usually a conversation, and `seq` is
+// the message's position there. The badge is one number for all conversations, so it has a time of its own.
 import type { Notification } from "../contract.ts";
 import { tagOf } from "./texts.ts";
 
@@ -41,12 +45,13 @@ export async function unlessOutdated(
   const last = advance(tagOf(received));
   if (!last) return undefined;
   const current = { ...received };
-  // It has come before, or it replaces a deleted message.
+  // The same time means a repetition. A newer time without a newer `seq` replaces a deleted message's text.
   if ((atMs && atMs === last[0]) || (seq && seq <= last[1])) current.quiet = true;
   if (current.badge !== undefined && !advance(BADGE)) delete current.badge;
 
   const kept = [...times];
   while (JSON.stringify(kept).length > TEXT_LENGTH_MAX) kept.shift();
+  // A failed save must not hide the notification either.
   await save(JSON.stringify(kept)).catch(() => {});
   return current;
 }

@@ -1,3 +1,7 @@
+// The page's part of Web Push. The service worker (worker.ts) shows the notifications. Three things must
+// agree: the browser's permission, its subscription for the cluster's key, and the push target, which tells
+// the cluster where to send. Each can change outside of this page, so each new stream and each focus compares
+// them again.
 import type { Chat, View } from "../api.ts";
 import type { Signal } from "../context.ts";
 import type { Notification as Payload } from "../contract.ts";
@@ -88,7 +92,10 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
   #isEnabling = false;
   #error: Error | undefined;
   #tidyTimer: Timer;
-  /** The unread messages when the badge was last checked. */
+  /**
+   * The unread messages when the badge was last checked. It starts high, so that the first check sets the
+   * badge.
+   */
   #unreadTotal = Infinity;
 
   constructor(device: Device, registration: Registration | Promise<Registration>, options: WebPushOptions) {
@@ -115,6 +122,8 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
     const { onClick = (_, url) => location.assign(url) } = options;
     const onMessage = ({ data, ports: [port] }: MessageEvent<Click | undefined>) => {
       if (data?.type !== "carillon-click" || data.notification.user_id !== device.user) return;
+      // The worker first asks all pages, with a port, whether they show this user. One of them then gets the
+      // click.
       if (port) port.postMessage(true);
       else onClick(data.notification, data.url);
     };
@@ -154,10 +163,13 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
     if (this.#isEnabling) return { state: "enabling" };
     const { permission } = Notification;
     const isOn = permission === "granted" && !error && (await this.#sync.wanted());
+    // Nothing is offered until the cluster has named a key. But a subscription or an error is shown before
+    // that.
     if (this.#vapidKey === "" || !(isOn || this.#vapidKey || error)) return { state: "unavailable", error };
     return { state: isOn ? "on" : permission === "denied" ? "blocked" : "off", error };
   }
 
+  /** Runs the changes one at a time. An error goes into the snapshot instead of being thrown. */
   async #run(work: () => Promise<void>) {
     await this.#inTurn(work).catch(error => void (this.#error = error));
     await this.refresh();
@@ -177,6 +189,8 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
       if ((error as CarillonError).isTransient) return;
       throw error;
     }
+    // If notifications are off, a deletion may still be unsent. If the permission is gone, the target must
+    // go.
     if (!(await this.#sync.wanted())) this.#sync.send();
     else if (Notification.permission === "granted") await this.#subscribe();
     else await this.#sync.set({});
@@ -231,9 +245,11 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
         });
         // A mention in a post is no unread message: it marks the post's thread.
         if (state?.marked_unread && threadRoot(id!)) continue;
+        // An invitation is never unread, but its notification must stay.
         if (state && !state.invited && (seq ? (state.read_seq ?? 0) >= seq : !state.unread)) one.close();
       }
       const total = await read(async records => records.device.unreadTotal);
+      // Notifications raise the badge. So the page asks the cluster only when the unread total has fallen.
       if (total < this.#unreadTotal && navigator.setAppBadge) {
         const { badge = 0 } = await call("ListConversations", { page_size: 1 });
         await navigator.setAppBadge(badge).catch(() => {});

@@ -1,4 +1,8 @@
 // Shows notifications in a service worker. For that it opens no chat and no store.
+//
+// The browser decrypts each push, and starts the worker also while no page is open. A tag names the subject
+// of a notification, usually a conversation, and each tag has one notification. Pushes may come twice or out
+// of order, so a cache has the time of the newest one for each tag.
 import type { Chat } from "../api.ts";
 import type { Notification as Payload } from "../contract.ts";
 import { serial } from "../tasks.ts";
@@ -47,6 +51,7 @@ interface Worker {
 const worker = globalThis as unknown as Worker;
 const timeOf = (payload?: Payload) => payload?.created_at_ms ?? 0;
 
+/** An unreadable push becomes an empty payload, because each push must show something. */
 function read(event: WorkerEvent): Payload {
   try {
     return event.data?.json() ?? {};
@@ -68,6 +73,7 @@ export function handleNotifications(options: WorkerOptions) {
     const { registration } = worker;
     const all = (await registration.getNotifications().catch(() => [])).flatMap(one => payloadOf(one) ?? []);
     const tag = tagOf(received);
+    // `current` is unset if the push is older than the shown notification, or than the cached time.
     const shown = all.findLast(one => tagOf(one) === tag);
     const current =
       timeOf(received) < timeOf(shown) ? undefined : await unlessOutdated(received, loadTimes, saveTimes);
@@ -86,6 +92,7 @@ export function handleNotifications(options: WorkerOptions) {
       silent,
       icon: options.icon,
       data: { carillon: payload },
+      // TypeScript's types lack these two options, and a spread avoids its check.
       ...{ renotify: !silent, timestamp: payload.created_at_ms },
     });
 

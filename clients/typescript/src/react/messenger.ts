@@ -1,4 +1,8 @@
 // Hooks for the views of @carillon/client/messenger. Without an id or a `seq`, a hook reads nothing.
+//
+// A view is a value that updates itself while it has subscribers. Components that ask for the same data share
+// one view, and so one call. A hook cannot be called conditionally, so `NO_VIEW` stands in while a key is
+// missing.
 import { useEffect, useMemo, useRef } from "react";
 import type { Chat, View } from "../api.ts";
 import { onEvent, type ChatEvent } from "../messenger/events.ts";
@@ -43,6 +47,7 @@ function useShared<Keys extends unknown[], Opened extends View<unknown>>(
     if (!key) return;
     const views = shared.get(chat) ?? new Map<string, View<unknown>>();
     const view = views.get(key) ?? open(chat, ...(keys as Keys));
+    // Inserting again makes this view the newest. An evicted view keeps working for its present subscribers.
     views.delete(key);
     if (views.set(key, view).size > SHARED_VIEWS_MAX) views.delete(views.keys().next().value!);
     shared.set(chat, views);
@@ -126,7 +131,10 @@ export const useDevices = (chat: Chat) => usePaged(useShared(chat, "devices", li
 /** Returns the user's settings. */
 export const useSettings = (chat: Chat) => useLoaded(useShared(chat, "settings", lists.openSettings, []));
 
-/** Returns a function that says whether a closed app reserves none of some calls and kinds. */
+/**
+ * Returns a function that says whether a closed app reserves none of some calls and kinds. Such an app leaves
+ * them to its backend. Until the cluster has answered, all are allowed.
+ */
 export function useAllows(chat: Chat) {
   const { value: reserved } = useLoaded(useShared(chat, "reservations", openReservations, []));
   return (...needs: Reservable[]) => !needs.some(need => reserved?.includes(need));
@@ -136,6 +144,7 @@ export function useAllows(chat: Chat) {
 export function usePermissions(chat: Chat, id: Id): Permissions {
   const view = useShared(chat, "permissions", openPermissions, [id || undefined]);
   const none = useMemo(() => {
+    // A known conversation without a membership permits nothing.
     const permissions = permissionsOf({ user: chat.user, conversation: {}, nowMs: 0 });
     return { subscribe: () => () => {}, getSnapshot: () => permissions };
   }, [chat]);

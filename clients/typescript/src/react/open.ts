@@ -1,3 +1,5 @@
+// Ties the life of a chat to a React component. Opening and closing are asynchronous, so the hook must never
+// return the chat of an earlier user, and must close a chat that opens too late.
 import { useCallback, useEffect, useRef, useState } from "react";
 import type { Chat, ChatOptions } from "../api.ts";
 import { openChat } from "../chat.ts";
@@ -24,6 +26,7 @@ export interface OpenedChat {
 export function useOpenChat(options: OpenChatOptions | undefined): OpenedChat {
   const [attempt, setAttempt] = useState(0);
   const { user, endpoints, preferFirst, zone, platform, app, limits, token } = options ?? {};
+  // The chat opens again when this key changes. Functions are left out, except for whether a token exists.
   const key =
     options && JSON.stringify([attempt, user, endpoints, preferFirst, zone, platform, app, limits, !token]);
   const [opened, setOpened] = useState<{ key: string; chat?: Chat; error?: Error }>();
@@ -57,11 +60,13 @@ export function useOpenChat(options: OpenChatOptions | undefined): OpenedChat {
     return () => {
       isCurrent = false;
       setOpened(undefined);
+      // A failed start was reported above, and a failed close must not block the next chat.
       closed.current = opening.then(chat => chat?.close()).catch(() => {});
     };
   }, [key]);
 
   const retry = useCallback(() => setAttempt(count => count + 1), []);
+  // The render with new options precedes the effect's cleanup, so the state may still have the old chat.
   const { chat, error } = opened && opened.key === key ? opened : { chat: undefined, error: undefined };
 
   return { chat, error, retry };

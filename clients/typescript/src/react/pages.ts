@@ -1,4 +1,7 @@
 // Hooks for searches. They need a network, and do not update themselves.
+//
+// Each hook memoizes a function that reads one page, and `usePages` calls it. A new query makes a new
+// function, which restarts the search. Without a function, nothing is read.
 import { useEffect, useMemo, useState } from "react";
 import type { Chat } from "../api.ts";
 import type {
@@ -45,7 +48,7 @@ type ReadPage<Item> = (token: string) => Promise<{ items: Item[]; next: string |
 interface Progress<Item> {
   read: ReadPage<Item> | undefined;
   items: Item[];
-  /** The token of the page to read next; unset after the last page. */
+  /** The token of the page to read next: "" for the first page, and unset after the last one. */
   token: string | undefined;
   loading: boolean;
   error?: Error;
@@ -63,6 +66,7 @@ function usePages<Item>(read: ReadPage<Item> | undefined, firstDelayMs: number):
   useEffect(() => {
     const { read, token, items, loading } = progress;
     if (!read || !loading || token === undefined) return;
+    // Each change makes a new `progress`, so an answer counts only if the state is still the one that asked.
     const finish = (change: Partial<Progress<Item>>) =>
       setProgress(now => (now === progress ? { ...now, loading: false, ...change } : now));
     const load = () =>
@@ -97,6 +101,7 @@ export function useSearch(
   { conversationId, posts, filter, order, orderAttribute }: SearchOptions = {},
 ): Pages<SearchHit> {
   const words = query.trim();
+  // As a string, equal options are an equal dependency, also if the caller passes new objects.
   const options = JSON.stringify({
     conversation_id: conversationId,
     // A node without the feature `threads` rejects the field, also if it is false.

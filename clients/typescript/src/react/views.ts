@@ -1,4 +1,7 @@
 // Hooks for live views. A view is open while its component is mounted.
+//
+// A view is a value of the SDK that updates itself, and its snapshot is the present, immutable value.
+// Creating a view costs nothing until it has a subscriber, so the hooks may create one while they render.
 import { useMemo, useState, useSyncExternalStore } from "react";
 import type {
   Chat,
@@ -100,7 +103,8 @@ export function usePresence(chat: Chat, userId: string | undefined): Presence | 
 export function useMediaUrl(chat: Chat, address: string | undefined): string | undefined {
   const url = useView(useMemo(() => (address ? mediaUrl(chat, address) : NO_VIEW), [chat, address]));
   const [local, setLocal] = useState<string>();
-  // A new address of the cluster keeps the local URL of the previous one, until it has a URL of its own.
+  // A new address of the cluster keeps the local URL of the previous one, until it has a URL of its own. An
+  // `outbox:` address names a file of an unsent message, and `media:` an upload. This avoids a flicker.
   const kept = address?.startsWith(OUTBOX_SCHEME)
     ? url
     : !url && address?.startsWith("media:")

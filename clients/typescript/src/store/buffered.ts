@@ -1,6 +1,9 @@
+// A write-back cache for one transaction. A batch of stream events changes the same few keys many times, and
+// each request to IndexedDB is slow. `Records.batch` uses it.
 import type { KeyRange, Transaction } from "./store.ts";
 
 export interface BufferedTransaction extends Transaction {
+  /** Writes the buffered values. Call it before the transaction ends, or they are lost. */
   flush(): void;
   /** Says that the store lacks a key, so that deleting it again needs no request. */
   noteAbsent(key: string): void;
@@ -11,9 +14,12 @@ export interface BufferedTransaction extends Transaction {
  * `flush`. Readers share the values, so a reader that changes one must put it.
  */
 export function buffered(inner: Transaction): BufferedTransaction {
+  /** By key: the last value that was put, the promise of a read, or `undefined` after a deletion. */
   const known = new Map<string, unknown>();
   const unwritten = new Set<string>();
+  /** The keys that `inner` is known to lack, although `known` may have a value for them. */
   const absent = new Set<string>();
+  // The default covers all keys: each begins with a letter, which sorts before "~".
   function flush([from, to]: KeyRange = ["", "~"]) {
     for (const key of unwritten) {
       if (key < from || key > to) continue;
@@ -34,9 +40,11 @@ export function buffered(inner: Transaction): BufferedTransaction {
       unwritten.add(key);
     },
     scan(range, limit, reverse) {
+      // Only `inner` can scan, so it first needs the buffered values of the range.
       flush(range);
       return inner.scan(range, limit, reverse);
     },
+    // A deletion goes to `inner` at once, because its range may have keys that were never read here.
     delete([from, to]) {
       for (const key of from === to ? [from] : known.keys()) {
         if (key < from || key > to) continue;

@@ -1,17 +1,25 @@
+// Saves an open timeline from reading its whole window of messages from the store for each snapshot.
+//
+// Any tab may write messages. So a conversation's stored `History` counts all writes in `writes`, and lists
+// the `seq` ranges of the last ones in `written`. If the count has grown by 2, the last 2 ranges are stale.
 import type { History, StoredMessage } from "../core/model.ts";
 import { addSpan, spanAt, type Span } from "../core/spans.ts";
 import type { Records } from "./records.ts";
 
+/** An empty range. */
 const NOTHING: Span = [0, -1];
 
 /** The messages that a timeline has read last. It reads again only those that a tab has written since. */
 export class MessageCache {
   readonly #id: string;
+  /** The device's epoch at the last update. It grows when all stored messages become outdated. */
   #epoch: number | undefined;
+  /** `History.writes` at the last update. */
   #writes = 0;
   /** `#messages` are all stored messages of this range, oldest first. */
   #range = NOTHING;
   #messages: StoredMessage[] = [];
+  /** The result of the last `pick`. `undefined`: the store lacks the message. */
   #picked = new Map<number, StoredMessage | undefined>();
 
   constructor(id: string) {
@@ -23,6 +31,7 @@ export class MessageCache {
    * transaction. The signal `changed` cannot replace it, because a signal may come after the next read.
    */
   async update(records: Records, { writes = 0, written = [] }: History) {
+    // The ranges at the start of `written` that were handled before. Negative: the list has dropped new ones.
     const seen = written.length - (writes - this.#writes);
     if (seen < 0 || records.device.epoch !== this.#epoch) {
       [this.#range, this.#messages] = [NOTHING, []];
@@ -43,12 +52,14 @@ export class MessageCache {
   /** The last `limit` messages from `from` through `to`, oldest first. */
   async last(records: Records, from: number, to: number, limit: number) {
     const [first, last] = this.#range;
+    // Read only the parts on both sides of the cached range.
     const [before, after] = await Promise.all([
       records.messages(this.#id, from, Math.min(to, first - 1), limit, true),
       records.messages(this.#id, Math.max(from, last + 1), to, limit, true),
     ]);
     const kept = this.#messages.filter(({ seq }) => from <= seq && seq <= to);
     const messages = (this.#messages = [...before.reverse(), ...kept, ...after.reverse()].slice(-limit));
+    // If the limit has cut the result, the cache is complete only from its first message on.
     this.#range = from > to ? NOTHING : [messages.length < limit ? from : messages[0]!.seq, to];
     return messages;
   }

@@ -3,6 +3,7 @@ import type { Rejection } from "../api.ts";
 import type { Content } from "../contract.ts";
 import type { Records } from "./records.ts";
 
+/** One record has all drafts. records.ts reserves the letter "e" for it. */
 const KEY = "e drafts";
 /** Beyond this many, a device deletes the oldest. */
 const EDIT_DRAFTS_MAX = 20;
@@ -13,6 +14,7 @@ export interface EditDraft {
   /** The content in which `text` replaces the text. */
   content: Content;
   text: string;
+  /** Set if the user has sent the edit, and the cluster has rejected it. */
   rejection?: Rejection;
 }
 

@@ -3,6 +3,15 @@
 //
 // - Within a span, which is a range of `seq`, the store has each message that the user can see.
 // - These messages have all edits, deletions and reactions through the history's revision.
+//
+// A `seq` is a message's position in its conversation. A revision numbers the conversation's changes. A page
+// is a response of `ListMessages`, and a delivery is a message that the stream has brought.
+//
+// `pagedSeq` is the conversation's end at the last page. A delivery up to there may be a copy from before the
+// history's revision. It would break the second promise, so it extends no span.
+//
+// The device's epoch grows when it misses inbox entries, which alone tell what the user has hidden. A history
+// with a lower epoch is outdated, and the next page of messages replaces it.
 import type * as contract from "../contract.ts";
 import { changedBy, isGone, isListed, merge, withoutOriginal } from "../core/messages.ts";
 import type { History, StoredMessage } from "../core/model.ts";
@@ -10,6 +19,9 @@ import { addSpan, spanAt, spansAfter } from "../core/spans.ts";
 import { threadId } from "../ids.ts";
 import { END, type Records } from "./records.ts";
 
+/**
+ * The length of `hiddenSeqs`, which keeps a late page from bringing back a message that the user has hidden.
+ */
 const HIDDEN_SEQS_MAX = 1_000;
 /** The messages that a pruned conversation keeps. */
 export const KEPT_MESSAGES = 200;
@@ -17,6 +29,7 @@ export const KEPT_MESSAGES = 200;
 /** The user sees nothing through this `seq`. */
 export const floorOf = (history: History) => Math.max(history.firstSeq - 1, history.hiddenThroughSeq);
 
+/** The stored history, or an empty one that is not stored yet. */
 export async function historyOf(records: Records, id: string): Promise<History> {
   const empty = { revision: 0, lastRevision: 0, lastSeq: 0, pagedSeq: 0, firstSeq: 1, hiddenThroughSeq: 0 };
   return (
@@ -41,14 +54,14 @@ export async function changeHistory(records: Records, id: string, change: (histo
   records.putHistory(history);
 }
 
-/** For a new message, it needs no request to the store. */
+/** The stored copy of a message. Beyond `storedSeq` there is none, so a new message needs no request. */
 export const storedCopy = (
   records: Records,
   { id, storedSeq = END }: History,
   { seq = 0 }: contract.Message,
 ) => (seq > storedSeq ? undefined : records.message(id, seq));
 
-/** Gives the row of a message's thread the new copy of its root. */
+/** Updates the copy of a thread's root, the message to which it replies, in the thread's row of the list. */
 async function putRoot(records: Records, parent: string, message: StoredMessage) {
   const row = await records.row(threadId(parent, message.seq));
   if (row) records.putRow({ ...row, root: merge(row.root as StoredMessage, withoutOriginal(message)) }, row);
@@ -75,7 +88,8 @@ async function putMessages(
     if (isSent) records.deleteOutboxEntry(sent);
 
     if (received.deletion?.reason === "UNAVAILABLE") {
-      // Within the spans, a deletion arrives as a change. So a readable copy outlasts other sources.
+      // UNAVAILABLE: the cluster cannot read the message now. A stored copy in a span is still valid, because
+      // a deletion would have arrived as a change. So it stays, unless this is such a change.
       if (source !== "change" && stored[index] && spanAt(history.spans, seq)) continue;
       history.hasUnavailable = true;
     }
@@ -85,10 +99,12 @@ async function putMessages(
       history.hiddenSeqs = [...history.hiddenSeqs, seq].slice(-HIDDEN_SEQS_MAX);
     }
 
+    // Store only what the timeline shows.
     if (!isListed(received) || seq <= floorOf(history) || history.hiddenSeqs.includes(seq)) continue;
     if (!stored[index] && source !== "page" && spanAt(history.spans, seq)) continue;
     records.putMessage(history, {
       ...merge(stored[index], withoutOriginal(received)),
+      // With its former place in the outbox, the message stays on the screen while earlier ones are missing.
       ...(isSent && { outboxPlace: sent.place }),
     });
   }
@@ -98,6 +114,7 @@ async function putMessages(
 export function storeDelivery(records: Records, message: contract.Message) {
   const seq = message.seq!;
   return changeHistory(records, message.conversation_id!, async history => {
+    // A system message about an edit or a deletion contains the changed message.
     const changed = changedBy(message);
     const trimmedSeq = message.system?.trimmed?.through_seq ?? 0;
     history.firstSeq = Math.max(history.firstSeq, trimmedSeq + 1);
@@ -121,7 +138,10 @@ export async function storeLiveMessage(records: Records, message: contract.Messa
   if (seq === end + 1 && seq > history.pagedSeq) await storeDelivery(records, message);
 }
 
-/** Stores an acknowledged message as it was sent. The cluster's copy replaces it. */
+/**
+ * Stores an acknowledged message as it was sent. The cluster's copy replaces it. `mayDiffer`: the cluster may
+ * have stored another content, and no inbox entry is sure to bring that.
+ */
 export function storeSent(records: Records, message: StoredMessage, mayDiffer: boolean) {
   const { seq } = message;
   return changeHistory(records, message.conversation_id!, async history => {
@@ -139,12 +159,13 @@ export function storeUpdate(records: Records, frame: contract.MessagesUpdated) {
   const { after_revision = 0, revision = 0, messages = [] } = frame;
   return changeHistory(records, frame.conversation_id!, async history => {
     await putMessages(records, history, messages);
+    // After a missed frame the revision stays behind `lastRevision`, so the timeline asks for the changes.
     if (after_revision <= history.revision) history.revision = Math.max(history.revision, revision);
     history.lastRevision = Math.max(history.lastRevision, revision);
   });
 }
 
-/** The range of which a page has all messages. */
+/** The range of which a page has all messages. The last page reaches the conversation's end or its start. */
 function coverage(request: contract.ListMessagesRequest, page: contract.ListMessagesResponse) {
   const { before_seq, after_seq, around_seq } = request;
   const { covered_from = END, covered_to = 0, last_seq = 0, next_page_token: hasMore } = page;
@@ -167,11 +188,14 @@ export async function storePage(
   const { changed_after_revision: afterRevision, min_seq = 0 } = request;
   await records.putProfiles(page.profiles ?? []);
   await changeHistory(records, request.conversation_id!, async history => {
+    // A page of a later epoch has been stored while this one was in flight.
     if (epoch < history.epoch) return;
 
+    // A request asks for a range of messages, for the changes after a revision, or for single `seqs`.
     const isRange = afterRevision === undefined && !request.seqs;
+    // `reset`: the cluster cannot list the changes, so all stored messages may be outdated.
     if (page.reset || (isRange && epoch > history.epoch)) {
-      // Messages after the page's end have arrived while it was in flight.
+      // Those after the page's end stay: they have arrived while it was in flight, so they are current.
       records.deleteMessages(history, 0, last_seq);
       Object.assign(history, { spans: spansAfter(history.spans, last_seq), revision, epoch });
       if (page.reset) history.lastRevision = revision;
@@ -186,7 +210,8 @@ export async function storePage(
     // A page of changes advances the revision, and adds no span.
     history.pagedSeq = Math.max(history.pagedSeq, last_seq);
     if (afterRevision !== undefined) {
-      // No revision reports a repair, so the messages are read again.
+      // No revision reports that an unavailable message is readable again. An epoch below each of the
+      // device's makes the timeline read all messages again.
       if (history.hasUnavailable) Object.assign(history, { epoch: -1, hasUnavailable: false });
       // Another page may have added messages meanwhile, which this request did not ask about.
       const isComplete = afterRevision <= history.revision && min_seq <= (history.spans[0]?.[0] ?? END);
@@ -200,7 +225,8 @@ export async function storePage(
     for (const { seq } of await records.messages(history.id, from, to)) {
       if (!listed.has(seq)) records.deleteMessages(history, seq, seq);
     }
-    // A page that was in flight for long lacks the changes that were stored meanwhile.
+    // A page that was in flight for long lacks the changes that were stored meanwhile. With the lower
+    // revision, the timeline asks for them again.
     history.revision = history.spans.length ? Math.min(history.revision, revision) : revision;
     history.spans = addSpan(history.spans, from, to);
   });

@@ -22,8 +22,10 @@ function wrap(table: IDBObjectStore): Transaction {
     put: (key, value) => void table.put(value, key),
     delete: range => void (range[0] <= range[1] && table.delete(bound(range))),
     async scan<Value>(range: KeyRange, limit: number, reverse = false) {
+      // IndexedDB throws for an inverted range, and takes a limit of 0 as no limit.
       if (range[0] > range[1] || limit <= 0) return [];
       if (!reverse) return result<Value[]>(table.getAll(bound(range), limit));
+      // `getAll` reads only forwards. A cursor's request succeeds again after each `continue`.
       const values: Value[] = [];
       const request = table.openCursor(bound(range), "prev");
       for (let cursor; (cursor = await result(request)) && values.push(cursor.value) < limit;)
@@ -35,6 +37,7 @@ function wrap(table: IDBObjectStore): Transaction {
 
 /** A store in the browser's IndexedDB. */
 export function indexedDbStore(name: string): Store {
+  /** Unset: the next transaction opens the database. Rejected: it must stay closed. */
   let database: Promise<IDBDatabase> | undefined;
   async function open() {
     const request = indexedDB.open(name, 1);
@@ -66,6 +69,7 @@ export function indexedDbStore(name: string): Store {
         transaction.onabort = () => reject(described(transaction.error));
       });
       const working = work(wrap(transaction.objectStore(TABLE)));
+      // Failed work must change nothing. `abort` throws if the transaction has ended already.
       working.catch(() => transaction.abort()).catch(() => {});
       return (await Promise.all([working, committed]))[0];
     },

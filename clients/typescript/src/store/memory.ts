@@ -1,6 +1,7 @@
 import { serial } from "../tasks.ts";
 import type { KeyRange, Store } from "./store.ts";
 
+/** Values are JSON text, so that each reader gets its own copy, as from the other stores. */
 type Entry = [key: string, value: string | Uint8Array];
 
 /** A store that lasts as long as this object: for shared computers, and for tests. */
@@ -19,6 +20,7 @@ export function memoryStore(): Store {
     }
     return low;
   }
+  /** The start and the exclusive end of a range in `entries`. `to + "\0"` is the first key after `to`. */
   const indexes = ([from, to]: KeyRange) => [rank(from), Math.max(rank(from), rank(to + "\0"))] as const;
 
   async function scan<Value>(range: KeyRange, limit: number, reverse = false): Promise<Value[]> {
@@ -37,6 +39,8 @@ export function memoryStore(): Store {
           const [start, end] = indexes(range);
           const removed = entries.splice(start, end - start, ...added);
           undo.push(() => {
+            // Cut off the tail, and append it with `removed` instead of `added`. A spread of many arguments
+            // into `splice` could overflow the stack.
             for (const entry of [...removed, ...entries.splice(start).slice(added.length)])
               entries.push(entry);
           });

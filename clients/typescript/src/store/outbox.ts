@@ -1,4 +1,8 @@
-// Adds changes to the outbox.
+// Adds changes to the outbox: the user's writes that the cluster has not confirmed. Views show them at once,
+// and sync/sender.ts sends them in the order of their `place`.
+//
+// Many changes have a position, the `seq` of a message. It is valid only in its history generation, a text
+// that changes when the cluster's data is rewound. After a restore, "delete 7" could delete another message.
 import type { Content } from "../contract.ts";
 import type { Change, OutboxEntry } from "../core/model.ts";
 import { CarillonError, lostRootError } from "../errors.ts";
@@ -53,8 +57,12 @@ export async function enqueue(
 ) {
   check(change);
   // IndexedDB stores more than JSON. Such an entry could never be sent, and would block the later ones.
+  // The copy drops such values. `putOutboxEntry` assigns the place.
   const added: OutboxEntry = { ...JSON.parse(JSON.stringify(change)), conversation, place: 0 };
+  // The user has acted on a screen of a lost history. The change is treated as `dropPositions` treats older
+  // ones.
   if (!records.acceptsGeneration(generation) && !dropPosition(added)) return;
+  // Only the last draft and the highest read position count, so a new one replaces the queued one.
   if (change.kind === "read" || change.kind === "draft") {
     const previous = (await records.outbox(conversation)).find(entry => entry.kind === change.kind);
     if (previous?.kind === "read" && change.kind === "read" && previous.seq >= change.seq) return;
@@ -74,6 +82,7 @@ export async function retry(records: Records, conversation: string, id: string) 
   const entry = await findSend(records, conversation, id);
   if (entry?.kind !== "send" || !entry.rejection) return;
   records.deleteOutboxEntry(entry, true);
+  // It keeps its files. Without `firstAttemptMs` the cluster does not take it for an old retry.
   records.putOutboxEntry({ ...entry, rejection: undefined, firstAttemptMs: undefined }, true);
 }
 

@@ -13,6 +13,11 @@
 //     g CONVERSATION              see ../messenger/permissions-view.ts
 //     i, j, k                     see ../bot/incoming.ts
 //     p                           see ../push/target.ts
+//
+// A row is one conversation in the user's list. Its key changes when it moves, so `c` finds it by id. A
+// history says which ranges of a conversation's messages the store has. The outbox has the writes that the
+// cluster has not confirmed. The device record has totals of rows and outbox, so change them only through
+// `Records`.
 import type { Profile } from "../contract.ts";
 import type { DeviceRecord, History, OutboxEntry, StoredMessage, Summary } from "../core/model.ts";
 import { parentOf, threadRoot } from "../ids.ts";
@@ -23,15 +28,17 @@ import { checkVersion } from "./versions.ts";
 
 /** A number beyond every `seq` and time. */
 export const END = Number.MAX_SAFE_INTEGER;
-/** The keys with the positions of all rows of threads. */
+/** The `c` keys of all threads. ";" is the character after ":". */
 const THREAD_ROWS: KeyRange = ["c thread:", "c thread;"];
 /** The limit of a scan whose range has a limit of its own. */
 const UNLIMITED = 2 ** 31 - 1;
 /** The length of `History.written`. A timeline that has missed more reads its whole window. */
 const WRITTEN_RANGES_MAX = 32;
 
+/** Pads a number to the length of `END`, so that keys sort like their numbers. */
 export const digits = (number: number) => String(number).padStart(16, "0");
 export const only = (key: string): KeyRange => [key, key];
+/** The keys that have further parts after `prefix`. "!" is the character after the space. */
 export const under = (prefix: string): KeyRange => [`${prefix} `, `${prefix}!`];
 const messageKey = (id: string, seq: number) => `m ${id} ${digits(seq)}`;
 const outboxKey = (entry: OutboxEntry) => `o ${entry.conversation} ${digits(entry.place)}`;
@@ -41,6 +48,7 @@ export type ListPart = "listed" | "archived" | "hidden";
 export const partOf = ({ state }: Summary): ListPart =>
   state?.hidden ? "hidden" : state?.archived ? "archived" : "listed";
 
+/** Sorts pinned rows first, and then the most recently active ones. */
 export const rowKey = (row: Summary) =>
   `r ${partOf(row)} ${row.state?.pinned ? 0 : 1} ${digits(END - (row.active_at_ms ?? 0))} ${row.conversation_id}`;
 
@@ -51,7 +59,9 @@ export interface Changes {
   outboxes: Set<string>;
   profiles: Set<string>;
   all?: boolean;
-  /** That count of the device, if a timeline has changed. */
+  /**
+   * Set if a timeline has changed: the messages stored since the last pruning. The leading tab prunes by it.
+   */
   storedSincePrune?: number;
 }
 
@@ -114,6 +124,7 @@ export class Records {
   /** The rows of a part in their order, from the start or after a `rowKey`. */
   rows(part: ListPart, limit: number, afterKey?: string) {
     const [from, to] = under(`r ${part}`);
+    // With a space appended, the range begins just after `afterKey`.
     return this.untyped.scan<Summary>([afterKey ? `${afterKey} ` : from, to], limit);
   }
 
@@ -121,6 +132,7 @@ export class Records {
   putRow(row: Summary, stored: Summary | undefined) {
     const id = row.conversation_id;
     const [now, before] = [row.state?.notifications, stored?.state?.notifications];
+    // A thread's row has a copy of its parent's notification setting. Note what `#inheritLevels` must copy.
     if (threadRoot(id)) {
       row = { parentNotifications: stored?.parentNotifications, ...row };
       if (!row.parentNotifications) this.#newThreads.add(id);
@@ -130,6 +142,7 @@ export class Records {
     if (!stored || rowKey(stored) !== key) {
       if (stored) this.untyped.delete(only(rowKey(stored)));
       this.untyped.put(`c ${row.conversation_id}`, key);
+      // The key is new. If a batch moves the row again before it writes, it need not delete this key.
       this.untyped.noteAbsent?.(key);
     }
     this.untyped.put(key, row);
@@ -141,6 +154,7 @@ export class Records {
   /** Copies the settings of parents into the rows of their threads, so that each row alone tells its badge. */
   async #inheritLevels() {
     const keys = this.#changedLevels.size ? await this.untyped.scan<string>(THREAD_ROWS, UNLIMITED) : [];
+    // The last part of a row's key is its id.
     const changed = keys
       .map(key => key.split(" ").at(-1)!)
       .filter(id => this.#changedLevels.has(parentOf(id)));
@@ -185,6 +199,7 @@ export class Records {
   putMessage(history: History, message: StoredMessage) {
     this.untyped.put(messageKey(history.id, message.seq), message);
     this.device.storedSincePrune++;
+    // A history without the field has an unknown last message, and `END` keeps it so.
     history.storedSeq = Math.max(history.storedSeq ?? END, message.seq);
     this.#noteWritten(history, message.seq, message.seq);
   }
@@ -194,6 +209,10 @@ export class Records {
     this.#noteWritten(history, from, to);
   }
 
+  /**
+   * Logs a changed range for the timelines' caches in cache.ts. A range that continues the last one extends
+   * it, but only within a transaction: a cache may have seen an older one.
+   */
   #noteWritten(history: History, from: number, to: number) {
     const { id, writes = 0, written = [] } = history;
     if (this.#writing.has(id) && written.at(-1)?.[1] === from - 1) from = written.pop()![0];
@@ -210,6 +229,7 @@ export class Records {
 
   /** The start of a conversation's outbox. It has the message that is in flight or next, if there is one. */
   async outboxHead(id: string) {
+    // Each send reads this, and the outbox may be long. So read little, and more only if that has no message.
     for (let limit = 2; ; limit *= 4) {
       const head = await this.outbox(id, limit);
       if (head.length < limit || head.some(entry => entry.kind === "send" && !entry.rejection)) return head;
@@ -233,6 +253,7 @@ export class Records {
   /** Deletes an entry that exists, and its files unless `keepsFile`. */
   deleteOutboxEntry(entry: OutboxEntry, keepsFile = false) {
     this.untyped.delete(only(outboxKey(entry)));
+    // "/" is the character after ".", so the range has all files of the message.
     if (entry.kind === "send" && entry.files && !keepsFile)
       this.untyped.delete([`f ${entry.id}.`, `f ${entry.id}/`]);
     this.device.outboxCount--;
@@ -255,27 +276,34 @@ export class Records {
   async putProfiles(profiles: Profile[], isComplete = false) {
     const stored = await Promise.all(profiles.map(profile => this.profile(profile.user_id!)));
     profiles.forEach((profile, index) => {
+      // How much older the received profile is than the stored one. Negative: it is newer, or the first.
       const age = stored[index] ? (stored[index].changed_at_ms ?? 0) - (profile.changed_at_ms ?? 0) : -1;
       if (age >= 0 && !isComplete) return;
-      // Only the pages of a broadcast have the profile of a sender of another tenant.
+      // A complete profile without a time is empty. It must not replace a known one: only the pages of a
+      // broadcast have the profile of a sender of another tenant.
       if (age > 0 && !profile.changed_at_ms) return;
       this.untyped.put(`u ${profile.user_id}`, profile);
       this.changes.profiles.add(profile.user_id!);
     });
   }
 
-  /** Whether the store may take data of this history generation. The first known one becomes the store's. */
+  /**
+   * Whether the store may take data of this history generation, a text that changes when the cluster's data
+   * is rewound. The first known one becomes the store's.
+   */
   acceptsGeneration(generation: string | undefined) {
     return !generation || (this.device.historyGeneration ??= generation) === generation;
   }
 
   /** Deletes all that came from the cluster. The outbox and the device's id stay. */
   clearCache() {
+    // The letters are those of the layout above.
     for (const letter of "crtmug") this.untyped.delete(under(letter));
     const { device } = this;
     device.cursor = device.changeToken = device.isListComplete = device.listHead = undefined;
     device.unreadTotal = 0;
     device.badgeSteps = undefined;
+    // A new epoch tells the timelines that the messages which they hold in memory are outdated.
     device.epoch++;
     this.changes.all = true;
   }

@@ -27,12 +27,14 @@ export function sqliteDriverStore(driver: SqliteDriver): Store {
     let last: Promise<unknown[]> = Promise.resolve([]);
     function next(sql: string, ...parameters: SqliteValue[]) {
       last = last.then(() => driver.query(sql, parameters));
+      // `put` and `delete` are not awaited. Their errors surface before the commit, through `last`.
       last.catch(() => {});
       return last as Promise<{ value: string | Uint8Array }[]>;
     }
 
     async function scan<Value>(range: KeyRange, limit: number, reverse = false): Promise<Value[]> {
       const sql = `SELECT value FROM records WHERE key BETWEEN ? AND ? ORDER BY key ${reverse ? "DESC" : ""} LIMIT ?`;
+      // SQLite takes a negative limit as no limit.
       const rows = await next(sql, ...range, Math.max(0, limit));
       return rows.map(({ value }) => (typeof value === "string" ? JSON.parse(value) : value));
     }
@@ -56,6 +58,8 @@ export function sqliteDriverStore(driver: SqliteDriver): Store {
     transaction: (mode, work) =>
       inTurn(async () => {
         if (!isReady) await prepare();
+        // In WAL mode only FULL survives a power failure. SQLite allows the change only outside a
+        // transaction.
         if (mode !== "read") await query(`PRAGMA synchronous = ${mode === "durable" ? "FULL" : "NORMAL"}`);
         await query(mode === "read" ? "BEGIN" : "BEGIN IMMEDIATE");
 
@@ -66,6 +70,7 @@ export function sqliteDriverStore(driver: SqliteDriver): Store {
           await query("COMMIT");
           return result;
         } catch (error) {
+          // A queued statement must not run after the rollback.
           await statements().catch(() => {});
           // After some errors SQLite has rolled back already.
           await query("ROLLBACK").catch(() => {});

@@ -1,3 +1,5 @@
+// The key-value interface on which the SDK keeps its data. IndexedDB, SQLite and memory implement it, and
+// records.ts defines the keys.
 /** The keys from `from` through `to`. */
 export type KeyRange = readonly [from: string, to: string];
 

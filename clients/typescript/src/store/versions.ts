@@ -8,7 +8,8 @@ import type { Transaction } from "./store.ts";
  * which may do nothing: an older SDK must reject the store.
  */
 export const MIGRATIONS: ((transaction: Transaction, device: DeviceRecord) => Promise<void>)[] = [
-  // Version 2: the row of a thread has its parent's level, and the badge follows it. Rows get it with the next page.
+  // Version 2: a thread's row in the list has its parent's notification level, and the badge follows it. The
+  // range finds any such row. With the list marked incomplete, all rows are read again, and get the level.
   async (transaction, device) => {
     if ((await transaction.scan(["c thread:", "c thread;"], 1)).length) device.isListComplete = undefined;
   },

@@ -1,5 +1,9 @@
 // Reads the window of a timeline, and decides which page it lacks. The window is the range of messages that a
 // snapshot has. It lies within one span, a range of which the store has all messages, so it shows no gap.
+//
+// A position is a `seq`. Not each one has a visible message, so the window counts messages, and not
+// positions. For example, the store has the spans 1-40 and 90-100, and the window is at 90-100. If it wants
+// older messages, it stays in its span, and `missing` asks for those before 90. That page extends the span.
 import type { ListMessagesRequest } from "../contract.ts";
 import type { History, StoredMessage } from "../core/model.ts";
 import { addSpan, spanAt, type Span } from "../core/spans.ts";
@@ -14,7 +18,10 @@ export const NEWEST_ENTRIES = 120;
 /** The spans in which a new window looks for the newest message. */
 const SEARCHED_SPANS_MAX = 20;
 
-/** The range of a window, which lies in one span, and the messages that it still wants on each side. */
+/**
+ * The range of a window, which lies in one span, and the messages that it still wants on each side. `from >
+ * to` is an empty window that has yet to grow.
+ */
 export interface Position {
   from: number;
   to: number;
@@ -24,8 +31,10 @@ export interface Position {
   newer: number;
 }
 
+/** It lies in no span, so `readWindow` starts at the newest messages. */
 export const AT_END: Position = { from: END, to: END, isAtEnd: true, older: 0, newer: 0 };
 
+/** An empty window just after `seq`, which wants half a page on each side. */
 export function around(seq: number, itemsMax: number): Position {
   const items = Math.min(PAGE_ITEMS, itemsMax);
   return {
@@ -70,17 +79,20 @@ export async function readWindow(
 ): Promise<Window> {
   const { id } = history;
   const pageItems = Math.min(PAGE_ITEMS, itemsMax);
-  // The first span starts at 0, so a window in it has no older messages.
+  // The user sees nothing through the floor, so that range counts as known. A window in this first span
+  // starts at 0, and has no older messages.
   const spans = addSpan(history.spans, 0, floorOf(history));
   let { from, to, isAtEnd, older, newer } = position;
   let span = spanAt(spans, to);
   let messages: StoredMessage[] = [];
 
   // The store has nothing at the position. Ask for a page there, unless the position is beyond the end.
+  // `lastSeq` is reliable only after a page, which sets `pagedSeq`.
   if (!isAtEnd && !span) {
     if (history.pagedSeq && to > lastSeq)
       return readWindow(records, history, AT_END, lastSeq, itemsMax, cache);
     const missing = { around_seq: to };
+    // A window that had messages has lost its span, for example by pruning, and must grow again.
     const restarted = from > to ? position : around(to, itemsMax);
     return { position: restarted, messages, beyondGap: [], hasOlder: false, hasNewer: false, missing };
   }
@@ -101,11 +113,12 @@ export async function readWindow(
     span = isLeftBehind ? newest : await newestSpan(records, id, spans);
     [from, to, messages] = [span[1] + 1, span[1], []];
   } else if (messages.length > itemsMax) {
+    // New messages have filled the window, so the oldest one leaves.
     messages = messages.slice(1);
     from = messages[0]!.seq;
   }
 
-  // All messages of the window were hidden or trimmed.
+  // All messages of the window were hidden or trimmed, so it grows again around its place.
   if (!isAtEnd && !messages.length && !older && !newer) ({ older, newer } = around(to, itemsMax));
 
   // Grow towards older messages.
@@ -114,6 +127,7 @@ export async function readWindow(
   const before = await records.messages(id, span[0], from - 1, wanted + 1, true);
   const added = before.slice(0, wanted).reverse();
   messages = [...added, ...messages];
+  // The read has asked for one more. Without that one, the window reaches the start of its span.
   from = before.length > wanted ? (added[0]?.seq ?? from) : span[0];
   let hasOlder = from > 0;
   older = hasOlder ? Math.max(0, older - added.length) : 0;
@@ -145,6 +159,7 @@ export async function readWindow(
   else if (lacksOlder) missing = { before_seq: from };
   else if (!isAtEnd && newer) missing = { after_seq: to };
 
+  // The user's own messages have an `outboxPlace`. They must not vanish from the screen once they are sent.
   const later = gap > 0 ? await records.messages(id, to + 1, lastSeq, itemsMax, true) : [];
   return {
     position: { from, to, isAtEnd, older, newer: isAtEnd ? 0 : newer },

@@ -1,4 +1,15 @@
 // The work of the leading tab: it holds the stream, stores its events, and sends the outbox.
+//
+// All tabs of a user share one store, and one of them leads. Views read only the store, so this file turns
+// events into transactions. The inbox is the user's numbered list of all that is new, and the cursor is its
+// last stored entry. Both change in one transaction, so a new stream loses and repeats nothing.
+//
+// Large groups and rooms bypass the inbox: their messages come as `timeline_message`. A row is one
+// conversation in the list. If an event does not tell its new row, the leader reads the list from the
+// cluster.
+//
+// The history generation changes when the cluster's data is rewound, as by a restore. Stored data of another
+// generation is wrong, so the leader drops it.
 import type { ConnectionEvent, ConnectionOptions } from "../connection/api.ts";
 import { Connection } from "../connection/connection.ts";
 import type { Context, PlainStatus, Signal } from "../context.ts";
@@ -56,6 +67,7 @@ const isOtherCluster = (error: unknown) => isRejection(error) && error.reason ==
 /** What an event changes in the store. It returns whether the list must be read. */
 type Work = (records: Records) => Promise<boolean | void>;
 
+/** The inbox entry of an event, if it has one. */
 const entryOf = ({ type, data }: ConnectionEvent) =>
   type === "message" || type === "state" || type === "contact" || type === "unknown" ? data : undefined;
 
@@ -83,6 +95,7 @@ export class Leader {
   #isListStale = false;
   #isReadingList = false;
   #isPruning = false;
+  /** Whether the list is from an earlier connection, so that names and pictures in it may be outdated. */
   #needsNames = false;
 
   constructor(
@@ -115,7 +128,8 @@ export class Leader {
           this.#setStatus("connecting");
           await this.#clearCache().catch(context.report);
         } else if (error instanceof CarillonError && !error.isTransient) {
-          // The stream of the next leader may have replaced this one. A write then ends this turn.
+          // The stream of the next leader may have replaced this one. A write fails in a tab that no longer
+          // leads, and aborts the signal. This tab then does not report "closed" to the others.
           await context.write(async () => {}).catch(() => {});
           this.#setStatus("closed", error);
           break;
@@ -152,6 +166,7 @@ export class Leader {
     if (this.#signal.aborted) return;
 
     this.#needsNames = Boolean(isListComplete);
+    // `listHead` is the inbox entry through which the rows are current. It is unset before the first page.
     this.#firstPage = listHead === undefined ? readFirstPage(context, this.#signal) : undefined;
     const connection = (this.#connection = new Connection({
       ...this.#options,
@@ -176,6 +191,7 @@ export class Leader {
         const events = [first, ...connection.takeWaiting(BATCH_EVENTS_MAX - 1)];
         for (const event of events) {
           if (this.#signal.aborted) return;
+          // If the stream was opened with a generation, the connection compares it, and reports a change.
           if (event.type === "history_changed" || (event.type === "connected" && !historyGeneration)) {
             // The first page of the list may have given the store a generation that the stream does not know.
             const generation = event.data.history_generation;
@@ -262,6 +278,7 @@ export class Leader {
   /** Stores events in one transaction. Returns whether they needed one. */
   async #store(events: ConnectionEvent[]) {
     const messages = events.flatMap(event => messageOf(event) ?? []);
+    // Events are in order, so the last message of each conversation wins.
     const newestSeqs = new Map(
       messages.filter(one => one.content).map(one => [one.conversation_id, one.seq!]),
     );
@@ -296,6 +313,7 @@ export class Leader {
         // The list comes first: it is current after one call, however long the catch-up takes.
         return async ({ device, changes }) => {
           device.cursor ??= data.inbox_cursor;
+          // Messages expire by the cluster's clock, so all views must refresh after a change.
           if (Math.abs(data.clock_offset_ms - (device.clockOffsetMs ?? 0)) > CLOCK_NOISE_MS) {
             device.clockOffsetMs = data.clock_offset_ms;
             changes.all = true;
@@ -304,6 +322,8 @@ export class Leader {
         };
       case "live_message":
         return records => storeLiveMessage(records, data);
+      // The cluster has skipped entries, which may have hidden messages. A new epoch makes timelines read
+      // theirs again.
       case "inbox_expired":
         return async ({ device, changes }) => {
           device.cursor = data.through;
@@ -320,6 +340,7 @@ export class Leader {
           if (!isSkipped && (await this.#keepsMessages(records, id))) await storeDelivery(records, data);
           return applyTimelineMessage(records, data, later > 0);
         };
+      // It tells only a conversation's end. An open timeline then sees a gap, and reads the messages.
       case "timeline_head":
         return async records => {
           const { conversation_id: id = "", last_seq = 0 } = data;
@@ -343,6 +364,7 @@ export class Leader {
     const { conversation_id: id = "", sender_id, system } = message ?? {};
     if (entryOf(event)) {
       if (sender_id !== this.#context.user) this.#readSender(message);
+      // The node ignores the watch of a conversation that the user is not in, so repeat it after a join.
       const mayHaveJoined = this.#notFound.includes(id) || (system?.members_added && this.#watches.has(id));
       if (mayHaveJoined) this.#watches.send(this.#connection!, true);
     } else if (event.type === "timeline_message" && this.#watches.has(id)) this.#readLargeSender(message);
@@ -354,11 +376,13 @@ export class Leader {
     return this.#watches.has(id) || Boolean(await records.history(id));
   }
 
+  /** Stores an entry with the cursor. Returns whether the list must be read. */
   async #storeInboxEntry(records: Records, entry: contract.InboxEntry) {
     const { conversation_id: id = "", hidden_through_seq: seq = 0 } = entry.state ?? {};
     if (id && seq !== (await historyOf(records, id)).hiddenThroughSeq) {
       await changeHistory(records, id, history => {
-        // It moves back if the cluster has lost the end of the conversation.
+        // It moves back if the cluster has lost the end of the conversation. `firstSeq` may then be too high
+        // as well, and the next page tells the right one.
         if (seq < history.hiddenThroughSeq) history.firstSeq = 1;
         history.hiddenThroughSeq = seq;
       });
@@ -396,6 +420,7 @@ export class Leader {
     this.#isReadingList = false;
   }
 
+  /** Refreshes the names in the first rows. After a failure, the next read of the list tries again. */
   async #readNames() {
     this.#needsNames = false;
     await pause(NAMES_DELAY_MS, this.#signal);

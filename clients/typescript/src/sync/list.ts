@@ -1,4 +1,13 @@
 // Keeps the stored conversation list current.
+//
+// The leading tab calls it. A row is one conversation in the list. Rows change in two ways: an inbox entry is
+// applied locally, or `ListConversations` replaces them. Three fields of the device record join the two.
+//
+// `listHead`: the rows include all inbox entries through this one, so those must not be applied again.
+//
+// `changeToken`: with it, the cluster returns only the rows that have changed since.
+//
+// `isListComplete`: all pages were stored once. Until then, each read starts from the beginning.
 import type { Context } from "../context.ts";
 import type * as contract from "../contract.ts";
 import { withoutOriginal } from "../core/messages.ts";
@@ -17,7 +26,8 @@ const SENDERS_MAX = 500;
 const ALL_ROWS = { filter: "CONVERSATION_FILTER_ALL" } as const;
 
 async function storeRows(records: Records, page: contract.ListConversationsResponse) {
-  // The stream decides when the store changes its generation.
+  // The history generation changes when the cluster's data is rewound. Only the stream's handler may reset
+  // the store for that, so this error is transient: the read is repeated.
   if (!records.acceptsGeneration(page.history_generation))
     throw new CarillonError("unavailable", "the list is of another history generation", "", {}, 0);
   const rows = (page.conversations ?? []).map(row =>
@@ -28,6 +38,7 @@ async function storeRows(records: Records, page: contract.ListConversationsRespo
   // An empty first page ends the loading of the list, too.
   if (records.device.listHead === undefined) records.changes.all = true;
   records.device.listHead ??= 0;
+  // Keep the oldest token: rows that were stored with it may not be in this read.
   records.device.changeToken ??= page.change_token;
 }
 
@@ -69,6 +80,7 @@ export async function readList(context: Context, signal: AbortSignal, firstPage?
         await records.putProfiles(current.conversations?.flatMap(row => row.last_sender ?? []) ?? []);
       if (current.next_page_token) return;
       Object.assign(records.device, { isListComplete: true, listHead: first.inbox_head ?? 0 });
+      // Token and head are those of the first page, because rows may have changed while the others were read.
       if (changed_after) records.device.changeToken = first.change_token;
     });
     // The views read the first rows before a large page takes the store and the processor.
@@ -92,6 +104,7 @@ export async function readNames(context: Context, signal: AbortSignal) {
   await context.write(async records => {
     for (const { conversation_id, other_user, last_sender, last_message, root } of conversations) {
       const row = await records.row(conversation_id!);
+      // A preview of another message belongs to entries that the row has not seen, or has passed.
       const preview = row?.last_message?.seq === last_message?.seq && { last_sender, last_message };
       if (row) records.putRow({ ...row, other_user, ...preview, root: root && withoutOriginal(root) }, row);
     }
@@ -108,6 +121,7 @@ export function senderReader(context: Context, signal: AbortSignal, intervalMs: 
   let isReading = false;
   return async ({ sender_id, conversation_id, content }: contract.Message = {}) => {
     if (!content || !sender_id) return;
+    // A set keeps the order of insertion. Move the sender to the end, and evict the oldest.
     senders.delete(sender_id);
     if (senders.add(sender_id).size > SENDERS_MAX) senders.delete(senders.values().next().value!);
     ids.add(conversation_id!);
@@ -133,7 +147,10 @@ export function senderReader(context: Context, signal: AbortSignal, intervalMs: 
   };
 }
 
-/** Stores an update. Returns whether the list must be read. */
+/**
+ * Stores an updated row with the profile of its preview's sender. Returns whether the list must be read: the
+ * event did not tell the whole row (`isStale`), or the store lacks that profile.
+ */
 async function storeRow(
   records: Records,
   stored: Summary,
@@ -156,6 +173,7 @@ export async function applyInboxEntry(records: Records, entry: contract.InboxEnt
   const id = (entry.message ?? entry.state)?.conversation_id;
   if (!id || entry.inbox_seq! <= (records.device.listHead ?? 0)) return false;
   const row = await records.row(id);
+  // Only the cluster can provide the row of a new conversation.
   return !row || storeRow(records, row, afterInboxEntry(row, entry, records.device.user));
 }
 

@@ -1,5 +1,10 @@
 // Sends the outbox. Each conversation has two queues: its messages, and its other entries. A queue sends one
 // entry at a time. Entries keep their order, except that a message waits for no read position and no draft.
+//
+// The outbox has the user's writes that the cluster has not confirmed. It is in the store, so any tab adds
+// entries, and only the leading tab runs a `Sender`. An entry leaves in the transaction that stores its
+// effect, so no view loses or doubles it. Retries are safe: a message has its id, and other changes have a
+// key.
 import type { Call, KeptKey } from "../connection/api.ts";
 import type { Connection } from "../connection/connection.ts";
 import type { Context } from "../context.ts";
@@ -65,6 +70,7 @@ export class Sender {
     return !this.#stopped.signal.aborted && this.#context.status.state === "online";
   }
 
+  /** Wakes each conversation that has entries. Retries if the store fails. */
   async #wakeAll() {
     for (let tried = 0; this.#isOnline; tried++) {
       try {
@@ -77,6 +83,7 @@ export class Sender {
     }
   }
 
+  /** Marks both queues of a conversation as waiting, after a change of its outbox. */
   #wake(id: string) {
     for (const queue of ["m" + id, "o" + id]) {
       this.#waiting.add(queue);
@@ -111,15 +118,19 @@ export class Sender {
     this.#running.set(queue, running);
     for (let tried = 1; this.#isOnline && !signal.aborted; tried++) {
       try {
-        // One transaction changes both, so the entries' positions belong to this generation.
+        // The history generation changes when the cluster's data is rewound. One transaction then changes it
+        // and the outbox, so each `seq` in these entries belongs to this generation.
         const [outbox, generation] = await context.read(
           async records =>
             [await records.outboxHead(queue.slice(1)), records.device.historyGeneration] as const,
         );
         const entries = outbox.filter(entry => !entry.rejection);
+        // Take the first entry that this queue must wait for. If that belongs to the other queue, stop: its
+        // end wakes this one.
         const entry = entries.find(({ kind }) => !ofMessages || (kind !== "read" && kind !== "draft"));
         if (!entry || (entry.kind === "send") !== ofMessages) return;
         running.entry = entry;
+        // The next key replaces the draft, which aborts the signal. Other entries must not wait for that.
         if (entry.kind === "draft" && entries.length === 1) await pause(DRAFT_DELAY_MS, signal);
         if (signal.aborted) break;
         return await this.#attempt(entry, generation, signal).catch(error =>
@@ -166,7 +177,8 @@ export class Sender {
     const { reason, message, metadata } = error;
     // The attempts with an expired key can no longer take effect, so the entry gets a new one.
     if (reason === "IDEMPOTENCY_KEY_EXPIRED") throw error;
-    // After ALREADY_APPLIED an earlier attempt has succeeded, and the inbox brings its effect.
+    // After HISTORY_CHANGED the entry's `seq` may name another message. After ALREADY_APPLIED an earlier
+    // attempt has succeeded, and the inbox brings its effect.
     const endsSilently = reason === "HISTORY_CHANGED" || reason === "ALREADY_APPLIED";
     if (endsSilently && entry.kind !== "send") return void (await this.#finish(entry));
 
@@ -181,7 +193,9 @@ export class Sender {
       throw error;
     }
 
-    // A draft stays on this device if it is too long, or if its conversation has no messages.
+    // A rejected message stays, for the user to retry or discard. A draft stays on this device if it is too
+    // long, or if its conversation has no messages. A rejected edit becomes a draft, so that its text is not
+    // lost. Other entries end with a report, except a read position or a draft of an unlisted conversation.
     if (entry.kind === "send" || (entry.kind === "draft" && entry.update.draft?.text)) {
       await this.#ifQueued(entry, records =>
         records.putOutboxEntry({ ...entry, rejection: { reason, message, metadata } }),
@@ -222,6 +236,7 @@ export class Sender {
         if (row) records.putRow(withRead(row, read_seq, unread), row);
       });
     } else if ("update" in entry) {
+      /** The fields of the conversation's row in the list that the entry changes, as comparable text. */
       const stateOf = async (records: Records) => {
         const state = (await records.row(conversation_id))?.state ?? {};
         return JSON.stringify(Object.keys(entry.update).map(name => state[name as keyof typeof state]));
@@ -246,6 +261,7 @@ export class Sender {
         async records => [await records.message(conversation_id, seq), records.device.epoch] as const,
       );
       const request = { conversation_id, seqs: { seqs: [seq] } };
+      // A reaction always needs the page: frames for all watchers do not say which reactions are the user's.
       const isCurrent = !stored || (revisionOf(stored) >= revision && !("reaction" in entry));
       const page = isCurrent ? undefined : await call("ListMessages", request);
       await this.#finish(entry, async records => {
@@ -270,6 +286,7 @@ export class Sender {
     // The stored content keeps the addresses of the outbox. Only the sent copy has those of the cluster.
     let json = JSON.stringify(entry.content);
     for (const file of entry.files ?? []) {
+      // Upload the file, and store its address. Either step finds out if the user has discarded the entry.
       if (!file.url && !((file.url = await this.#upload(entry, file, signal)) && (await save({})))) return;
       json = json.replaceAll(`"${OUTBOX_SCHEME + file.key}"`, `"${file.url}"`);
     }
@@ -302,6 +319,7 @@ export class Sender {
 
       // The cluster can no longer recognise a duplicate. So the message goes again only if no page has it.
       ack = await this.#findSent(entry, error);
+      // Without the old time it counts as a new message. The change of the outbox wakes the queue again.
       if (!ack) return void (await save({ firstAttemptMs: undefined }));
     }
 
@@ -320,7 +338,8 @@ export class Sender {
     };
     await this.#finish(entry, async records => {
       // A filter or a review may have changed the content. The inbox brings the cluster's copy, but not that
-      // of a large group or a room. A room need not have a row, and a full thread takes no further member.
+      // of a large group or a room. A room need not have a row in the list; its id has no ":", unlike that of
+      // a direct conversation. A full thread takes no further member, so the sender has no visible row of it.
       const row = await records.row(conversation_id);
       const lacksInbox = threadRoot(conversation_id)
         ? !row || row.state?.hidden
@@ -369,8 +388,10 @@ export class Sender {
       // The URL of an earlier attempt may have expired.
       if (isRejection(thrown)) return isRetry ? this.#upload(entry, file, signal) : Promise.reject(error);
       this.#uploads.set(conversation, target);
+      // The first failures are transient, so the queue retries.
       if (signal.aborted || (++target.failed < ATTEMPTS_MAX && error.code === "unavailable")) throw error;
       // If the cluster answers, only the media store is out of reach, and the later messages must not wait.
+      // The new error has no retry delay, so it rejects the entry. If the call fails, the queue retries.
       target.failed = 0;
       await call("GetServerInfo", {});
       throw new CarillonError(error.code, error.message, error.reason);
@@ -390,6 +411,7 @@ export class Sender {
         message => message.sender_id === user && message.client_message_id === entry.id,
       );
       if (found) return { seq: found.seq, sent_at_ms: found.sent_at_ms, duplicate: true };
+      // Pages go back in time. Once they are older than the first attempt, the message was not stored.
       if (!next_page_token || messages.at(-1)?.sent_at_ms! < entry.firstAttemptMs! - CLOCK_ERROR_MS) return;
       page_token = next_page_token;
     }

@@ -1,3 +1,5 @@
+// To watch is to tell the node which conversations and users are on the screen, so that it sends their
+// changes, typing and presence. All tabs share the stream of the leading tab, which keeps one `Watches`.
 import type { Connection } from "../connection/connection.ts";
 import type { Signal } from "../context.ts";
 
@@ -9,6 +11,7 @@ type Lists = Extract<Signal, { type: "watch" }>;
 /** Joins what the tabs have on their screens into the lists of one stream. The newest ids win. */
 export class Watches {
   readonly #tabs = new Map<string, Lists>();
+  /** The last lists that were sent, as JSON. */
   #sent = "";
 
   has = (id: string) => [...this.#tabs.values()].some(lists => lists.conversations.includes(id));
@@ -17,6 +20,7 @@ export class Watches {
 
   /** Returns whether the tab is new. */
   set(lists: Lists) {
+    // The deletion moves the tab to the end of the map, so its ids are the newest.
     const isNew = !this.#tabs.delete(lists.tab);
     this.#tabs.set(lists.tab, lists);
     return isNew;
@@ -31,6 +35,7 @@ export class Watches {
     connection.setActive([...this.#tabs.values()].some(lists => lists.isActive));
     const [conversation_ids, user_ids] = (["conversations", "users"] as const).map(kind => {
       const newestFirst = [...this.#tabs.values()].flatMap(lists => lists[kind]).reverse();
+      // Sorted, so that another order alone is no change.
       return [...new Set(newestFirst)].slice(0, WATCHED_MAX[kind]).sort();
     });
     // A node without the feature rejects the field, also if it is false.

@@ -1,3 +1,5 @@
+// The live view of the user's feed: the posts of followed authors and the messages of channels, newest first.
+// Unlike a timeline it has no store. It holds a window of posts in memory, and reads them from the cluster.
 import type { TimelineItem } from "../api.ts";
 import type { Context, Signal } from "../context.ts";
 import type { Content, Expiry, ListFeedResponse, Message } from "../contract.ts";
@@ -11,6 +13,7 @@ import { LiveView, reuse, reuseFields } from "./view.ts";
 
 /** The calls of one read. Only pages that are empty, or cut by their bytes, need more than two. */
 const PAGES_MAX = 50;
+/** A digest is a hash of 6 bytes that changes with its message. This is its length in base64. */
 const DIGEST_CHARACTERS = 8;
 const KNOWN_DIGESTS_MAX = 500;
 
@@ -25,7 +28,9 @@ interface Position {
 
 const idOf = ({ conversation_id, seq }: Message) => `${conversation_id}#${seq}`;
 
-/** All messages of a page. `known` are those that its request has named. */
+/**
+ * All messages of a page. It leaves out `known`, those that its request has named, and says where they go.
+ */
 function complete({ messages = [], digests = "", known_runs = [] }: ListFeedResponse, known: Post[]) {
   const posts = messages.map((message, index) => ({
     ...message,
@@ -42,16 +47,18 @@ function complete({ messages = [], digests = "", known_runs = [] }: ListFeedResp
  */
 export class FeedView extends LiveView<FeedSnapshot> implements Feed {
   readonly #inTurn = serial();
+  /** The wanted window. A move replaces the object, so it differs from `#shown.position` until it is read. */
   #position = this.#newest();
   /** The result of the last read, with the position at which it was. */
   #shown: { position?: Position; messages: Post[]; hasOlder: boolean } = { messages: [], hasOlder: false };
-  /** The history generation of `#shown` and `#position`. */
+  /** The history generation of `#shown` and `#position`. It changes when the cluster's data is rewound. */
   #generation: string | undefined;
   /** The read that has not begun yet. */
   #next: Promise<void> | undefined;
   #error: CarillonError | undefined;
   #failures = 0;
   #retryAtMs: number | undefined;
+  /** The senders whose missing profiles were requested. */
   #askedUsers = new Set<string>();
   #unwatch: (() => void) | undefined;
 
@@ -64,6 +71,7 @@ export class FeedView extends LiveView<FeedSnapshot> implements Feed {
     if (this.#shown.hasOlder && this.#shown.position === this.#position) {
       const wanted = this.#position.size + this.#newest().size;
       const size = Math.min(wanted, this.context.limits.windowItemsMax);
+      // A full window slides: it skips as many of its newest posts as it gains older ones.
       this.#position = { ...this.#position, skipped: wanted - size, size };
       this.refresh();
     }
@@ -89,6 +97,7 @@ export class FeedView extends LiveView<FeedSnapshot> implements Feed {
     { conversation, seq, content }: Pick<TimelineItem, "conversation" | "seq" | "content">,
     text?: string,
   ) => {
+    // A repost that adds nothing of its own stands for its original, so that becomes the target.
     const [first, ...others] = content?.attachments ?? [];
     const target = (!content?.text && !others.length && first?.repost) || {
       conversation_id: conversation,
@@ -168,6 +177,10 @@ export class FeedView extends LiveView<FeedSnapshot> implements Feed {
     }));
   }
 
+  /**
+   * Reads the posts at a position. The result's position starts at the token after the skipped posts, so
+   * later reads skip nothing.
+   */
   async #readWindow({ start, skipped, size }: Position) {
     const known = this.#shown.messages.filter(post => post.digest).slice(0, KNOWN_DIGESTS_MAX);
     const known_digests = known.map(post => post.digest).join("") || undefined;
@@ -178,6 +191,7 @@ export class FeedView extends LiveView<FeedSnapshot> implements Feed {
       const page = await this.context.call("ListFeed", { page_token, page_size, known_digests });
       const found = complete(page, known);
       page_token = page.next_page_token ?? "";
+      // If the feed ends among the skipped posts, they are shown instead of an empty window.
       if (skipped && page_token) [start, skipped] = [page_token, skipped - found.length];
       else messages.push(...found);
       if (!page_token) break;
@@ -212,6 +226,7 @@ export class FeedView extends LiveView<FeedSnapshot> implements Feed {
       this.#askedUsers = new Set(unknown);
     }
 
+    // Expired posts vanish without a read. They expire by the cluster's clock.
     const messages = shown.messages.filter(message => atTime(message, nowMs + clockOffsetMs).content);
     const expiries = messages.map(({ expires_at_ms: atMs }) => atMs && atMs - clockOffsetMs);
     this.refreshAt([...expiries, this.#retryAtMs], nowMs);

@@ -1,3 +1,8 @@
+// The live view of one part of the conversation list, such as the archive. A row is one conversation, and the
+// window is the first rows. Each snapshot has the stored rows, with the outbox's unsent changes applied.
+//
+// The list may be long and changes often. So the view keeps its window in memory, and reads only changed rows
+// again. The store sorts rows by `rowKey`, and so does the view.
 import type { ConversationList, ConversationListSnapshot, ConversationRow } from "../api.ts";
 import type { Context, Signal } from "../context.ts";
 import type { Summary } from "../core/model.ts";
@@ -31,7 +36,7 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
   }
 
   loadMore = (count?: number) => {
-    // An event handler passes its event.
+    // As an event handler, this function gets an event instead of a count.
     this.#size =
       Math.max(PAGE_ROWS, this.getSnapshot().rows.length) + (typeof count === "number" ? count : PAGE_ROWS);
     return this.refresh();
@@ -45,7 +50,7 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
     if (signal.type !== "changed") return signal.type === "statusChanged";
     const { all, rows, outboxes } = signal.changes;
     for (const id of rows) this.#changed?.add(id);
-    // Then one scan of the window is cheaper.
+    // With more changed rows than the window has, one scan of the window is cheaper.
     if (all || (this.#changed?.size ?? 0) > this.#size) this.#changed = undefined;
     return all || rows.size + outboxes.size > 0;
   }
@@ -55,25 +60,29 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
     const lastKey = changed && this.#entries.at(-1)?.key;
     if (!lastKey) return (await records.rows(this.#part, count)).map(toEntry);
     const kept = this.#entries.filter(entry => !changed.has(entry.summary.conversation_id));
+    // A changed row after `lastKey` is left to the scan below, because unknown rows may come before it.
     for (const summary of await Promise.all([...changed].map(id => records.row(id)))) {
       if (summary && partOf(summary) === this.#part && rowKey(summary) <= lastKey)
         kept.push(toEntry(summary));
     }
     const added = await records.rows(this.#part, count - kept.length, lastKey);
-    // A row may have moved to the end in a transaction whose signal has not arrived yet.
+    // A row may have moved to the end in a transaction whose signal has not arrived yet. Drop its old copy.
     const addedIds = new Set(added.map(summary => summary.conversation_id));
     const entries = kept.filter(entry => !addedIds.has(entry.summary.conversation_id)).sort(byKey);
     return [...entries, ...added.map(toEntry)].slice(0, count);
   }
 
   protected async compute(previous: ConversationListSnapshot) {
+    // A view without subscribers gets no signals, so it reads all rows.
     const changed = this.isOpen ? this.#changed : undefined;
     const size = this.#size;
     this.#changed = new Set();
     const reading = this.context.read(async records => {
+      // An unsent message does not change its row. Unsent read positions, drafts, settings and edits do.
       const outbox = (await records.outbox()).filter(entry => entry.kind !== "send");
       const ids = [...new Set(outbox.map(entry => entry.conversation))];
       const pending = (await Promise.all(ids.map(id => records.row(id)))).filter(row => row !== undefined);
+      // One more row tells `hasMore`, and each pending row may leave the window.
       this.#entries = await this.#readEntries(records, changed, size + 1 + pending.length);
       return { device: records.device, outbox, pending };
     });
@@ -93,6 +102,8 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
     }
     const shown = entries.sort(byKey).slice(0, size);
 
+    // Previews expire and mutes end by the cluster's clock. The keys of `badgeSteps` are such times, too: at
+    // each, the badge changes by its value.
     const { clockOffsetMs = 0 } = device;
     const nowMs = Date.now() + clockOffsetMs;
     /** The times at which each row changes without an event. */
@@ -109,10 +120,12 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
     const next = shown.map(
       (entry, index) => (!endsMs[index]!.length && entry.row) || toRow(entry.summary, nowMs),
     );
+    // The app may open each listed id, also one of a kind that this SDK does not know.
     for (const row of next) this.context.listedIds.add(row.id);
     const rows = reuse(previous.rows, next);
     shown.forEach((entry, index) => (entry.row = rows[index]));
 
+    // `listHead` is unset until the first page of the list is stored.
     const loading =
       device.listHead === undefined && !["offline", "suspended"].includes(this.context.status.state);
     const badge = Math.max(0, badgeAt(badgeSteps, nowMs));

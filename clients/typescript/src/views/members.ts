@@ -1,3 +1,5 @@
+// Typing and receipts of one open timeline. The stream brings both as ephemeral events, which may be lost,
+// and the SDK keeps them only in memory. So typing ends by a timer, and a receipt only ever moves forward.
 import type { Context } from "../context.ts";
 import type { EphemeralEvent, Receipt } from "../contract.ts";
 
@@ -11,7 +13,7 @@ const RECEIPTS_MAX = 500;
 export class MemberActivity {
   readonly #context: Context;
   readonly #id: string;
-  /** The end of each user's typing, and the last entry when it began. */
+  /** The end of each user's typing, and the conversation's last `seq` at their last event. */
   readonly #typing = new Map<string, { untilMs: number; afterSeq: number }>();
   readonly #receipts = new Map<string, Receipt>();
   #typingSentAtMs = 0;
@@ -63,6 +65,8 @@ export class MemberActivity {
   }
 
   setTyping(isTyping: boolean) {
+    // Whether the others see this user typing. For a start it ends early, so that the event is repeated in
+    // time.
     const isShown = Date.now() - this.#typingSentAtMs < (isTyping ? TYPING_REPEAT_MS : TYPING_SHOWN_MS);
     if (isShown === isTyping || this.#context.status.state !== "online") return;
     this.#typingSentAtMs = isTyping ? Date.now() : 0;

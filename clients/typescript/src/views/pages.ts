@@ -1,3 +1,10 @@
+// Decides which `ListMessages` request an open timeline makes next, and when. A response is a page.
+//
+// The stored `History` has spans, the ranges of messages that the store has completely. It also has the
+// revision through which they include edits, deletions and reactions. Only the stream reports later changes.
+// After a break, such as a reconnect, the stored messages are therefore unverified until a page has come.
+//
+// The device's epoch grows when it misses inbox entries. Messages of an older epoch must be read again.
 import type { Context } from "../context.ts";
 import type { ListMessagesRequest, ListMessagesResponse } from "../contract.ts";
 import type { History } from "../core/model.ts";
@@ -17,8 +24,10 @@ export class PageLoader {
   readonly #id: string;
   /** Whether a page has told the conversation's end and revision since the last break. */
   #isVerified = false;
+  /** Counts the breaks, so that a page which was requested before one verifies nothing. */
   #breaks = 0;
   #last: ListMessagesRequest | undefined;
+  /** How often `#last` was repeated in a row, for the back-off. */
   #repeats = 0;
 
   constructor(context: Context, id: string) {
@@ -43,6 +52,7 @@ export class PageLoader {
     missing: ListMessagesRequest | undefined,
     restart: ListMessagesRequest,
   ) {
+    // The start of the stored messages. Unset: there are none.
     const min_seq = history.spans[0]?.[0];
     if (history.epoch < epoch || (!min_seq && !this.#isVerified)) return restart;
     const lacksChanges = min_seq && (!this.#isVerified || history.revision < history.lastRevision);
@@ -57,7 +67,8 @@ export class PageLoader {
   ) {
     if (!request) this.#last = this.error = undefined;
     if (!request || this.running || this.#context.status.state !== "online") return;
-    // The same request again has failed, or has not helped.
+    // If the timeline wants the same request again, the last one has failed or has not helped. It waits for
+    // the back-off, or after a rejection for the next break.
     const isRepeat = isEqual(request, this.#last);
     if (isRepeat && (isRejection(this.error) || Date.now() < this.retryAtMs)) return;
     this.#repeats = isRepeat ? this.#repeats + 1 : 0;
@@ -75,6 +86,8 @@ export class PageLoader {
       const page = await this.#context.call("ListMessages", request);
       await this.#context.write(records => storePage(records, request, page, epoch));
       const hasAllChanges = request.changed_after_revision === undefined || !page.next_page_token;
+      // `reset`: the cluster cannot list the changes. The stored messages are dropped, and must be read
+      // again.
       this.#isVerified = breaks === this.#breaks && hasAllChanges && !page.reset;
       this.error = undefined;
       return page;

@@ -1,6 +1,10 @@
 // The messages that their senders are still writing (docs/chat/partial-messages.md). Each timeline has its
 // own, in memory. It compares them with the messages that it is about to show. So a message replaces its
 // partial item in one snapshot, however it has reached the store.
+//
+// A bot streams its text in pieces: ephemeral events with an offset and a text, which may be lost or
+// repeated. The cluster stores only the finished message, with the same `client_message_id`. A stop asks the
+// bot to end.
 import type { PartialProgress, TimelineItem } from "../api.ts";
 import type { Context } from "../context.ts";
 import type { EphemeralEvent, Message } from "../contract.ts";
@@ -22,6 +26,7 @@ interface Unfinished {
   interruptedAtMs: number;
   /** When to repeat the stop, if the user has asked for it. */
   stopDueMs?: number;
+  /** Whether a snapshot had the item. The finished message then keeps its id, so the UI keeps its element. */
   wasShown?: boolean;
 }
 
@@ -67,9 +72,11 @@ export class Partials {
     const partial = this.#unfinished.get(id);
     const known = partial?.message.content?.text ?? "";
     if (!partial || offset > known.length) return;
+    // A stop from before an interruption is not repeated when the sender continues.
     if (stateOf(partial) === "interrupted") partial.stopDueMs = undefined;
 
     partial.message.content = {
+      // A repeated piece changes nothing. Any other one replaces the text from its offset on.
       text: known.startsWith(text, offset) ? known : known.slice(0, offset) + text,
       markdown,
     };
@@ -80,6 +87,7 @@ export class Partials {
     if (partial.stopDueMs) this.stop(id);
   }
 
+  /** Adds an item, unless its message is finished. At the limit it needs an interrupted one to replace. */
   #begin(id: string, message: Message) {
     if ([...this.#finished.values()].includes(id)) return;
     if (this.#unfinished.size === PARTIALS_MAX) {
@@ -106,6 +114,8 @@ export class Partials {
       const ofSender = messages.filter(message => message.sender_id === sender_id);
       const finished = ofSender.findLast(message => message.client_message_id === client_message_id);
       const isLater = (message?: Message) => (message?.seq ?? 0) > partial.afterSeq;
+      // An interrupted item goes once its sender has written another message. If the window starts after the
+      // last piece, that message may be outside of it.
       const mayHaveWrittenAgain = ofSender.some(isLater) || (hasOlder && isLater(messages[0]));
       if (finished || (mayHaveWrittenAgain && stateOf(partial) === "interrupted"))
         this.#unfinished.delete(id);

@@ -1,3 +1,10 @@
+// The view of one conversation's messages, and the user's writes to it. A write goes into the outbox, the
+// stored queue of changes that the cluster has not confirmed, and shows at once. The window is the range of
+// messages that a snapshot has, and `seq` is a message's position. A page is a response of `ListMessages`.
+//
+// Two values of the device invalidate stored data. The epoch grows when the device misses inbox entries: the
+// messages must be read again. The history generation changes when the cluster's data is rewound, as by a
+// restore: a `seq` may then name another message. So each write carries the generation that the user saw.
 import type { Delivery, SendOptions, Timeline, TimelineItem, TimelineSnapshot } from "../api.ts";
 import type { Context, Signal } from "../context.ts";
 import type * as contract from "../contract.ts";
@@ -18,6 +25,7 @@ import { LiveView, reuse, reuseFields } from "./view.ts";
 
 /** A function that loads resolves after this many pages, also if the window still lacks some. */
 const AWAITED_PAGES_MAX = 10;
+/** The cluster's limit for the `seqs` of one request. */
 const REPLIED_SEQS_MAX = 500;
 /** A timeline asks again for the profiles of its senders after it has seen this many others. */
 const ASKED_USERS_MAX = 5_000;
@@ -64,24 +72,29 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
   readonly id: string;
   readonly #pages: PageLoader;
   readonly #cache: MessageCache;
-  /** The stored profiles of the last snapshot, and the users whose profiles have changed since. Unset: all. */
+  /** The stored profiles of the last snapshot. */
   #profiles = new Map<string, contract.Profile | undefined>();
+  /** The users whose stored profiles have changed since. Unset: any may have, so all are read again. */
   #changedUsers: string[] | undefined;
-  /** The message that must stay in the window: see `Timeline.keep`. */
+  /** The message that the user reads after scrolling up. New messages must not push it out of the window. */
   #keptSeq: number | undefined;
   #members: MemberActivity;
   #partials: Partials;
   /** The history generation of the last snapshot. */
   #generation: string | undefined;
-  /** That generation at the time when the application asked for the running write. */
+  /**
+   * That generation at the time when the application asked for the running write. One field is enough,
+   * because `inOrder` starts a conversation's next write only after the last one has ended.
+   */
   #writeGeneration: string | undefined;
   #position: Position;
   /** What the application has asked of the window since the last snapshot began. */
   #moves: ((position: Position) => Position)[] = [];
   #lastSeq = 0;
+  /** Whether the user's conversation list had this conversation at the last snapshot. */
   #isListed = false;
   #needsReceipts = true;
-  /** The last news of the message in flight. */
+  /** What the leading tab last reported about the message that it sends, such as the upload's progress. */
   #inFlight: { id: string; delivery: Delivery } | undefined;
   /** The senders and the replied messages that were asked for. */
   #askedUsers = new Set<string>();
@@ -108,6 +121,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     if (replyTo) content = { ...content, reply_to_seq: replyTo };
     await this.#change({ kind: "send", id, content, expiry, writtenAtMs: Date.now() });
     this.#members.onSend();
+    // Show the new message: release the kept one, and replace all pending moves by a jump to the end.
     this.keep();
     this.#moves = [position => (position.isAtEnd ? position : AT_END)];
     if (this.isOpen) this.refresh();
@@ -125,6 +139,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
             "MESSAGE_NOT_FOUND",
           );
         const message = (await records.outbox(this.id)).reduce(withChange, stored);
+        // Keep the attachments. The formatting belongs to the old text.
         content = { ...message.content, text: content, styles: undefined, markdown: undefined };
       }
       await this.#enqueue(records, { kind: "edit", seq, content });
@@ -143,8 +158,9 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
 
   markRead = async (through?: number) => {
     const { items, readSeq, row } = this.getSnapshot();
-    // An event handler passes its event.
+    // As an event handler, this function gets an event instead of a `seq`.
     const seq = typeof through === "number" ? through : items.findLast(item => item.seq)?.seq;
+    // A room has no member list, and counts nothing as unread.
     if (row?.summary.kind === "CONVERSATION_KIND_ROOM") return;
     // The user has left the thread, and only watches it.
     if (row?.root && row.summary.state?.hidden) return;
@@ -198,7 +214,10 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     return this.context.watch("conversations", this.id);
   }
 
-  /** The view may have missed changes, so it asks again for all that it has asked for. */
+  /**
+   * A break is any time after which the view may have missed changes. It asks again for all that it has asked
+   * for.
+   */
   #onBreak() {
     this.#pages.onBreak();
     this.#needsReceipts = true;
@@ -211,6 +230,8 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     const { id } = this;
     if (signal.type === "changed") {
       const { all, rows, timelines, outboxes, profiles } = signal.changes;
+      // Anything in the store may have changed, so check the messages and read the stored profiles again.
+      // Receipts and repeated requests matter only after a break of the stream, which is `statusChanged`.
       if (all) {
         this.#pages.onBreak();
         this.#changedUsers = undefined;
@@ -240,6 +261,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
       records.outbox(id),
     ]);
     const { last_seq = 0, hidden_through_seq = 0 } = summary?.state ?? {};
+    // The conversation's row in the list may know more than the history. This changes only the local copy.
     history.hiddenThroughSeq = Math.max(history.hiddenThroughSeq, hidden_through_seq);
     const lastSeq = Math.max(history.lastSeq, last_seq);
 
@@ -298,6 +320,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
 
   protected async compute(previous: TimelineSnapshot) {
     const { context } = this;
+    // Take both before the read. A page that ends or a move that comes during it causes another snapshot.
     const wasRunning = this.#pages.running;
     const position = this.#moves.splice(0).reduce((moved, move) => move(moved), this.#position);
     const stored = await context.read(records => this.#read(records, position));
@@ -323,13 +346,16 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     // Ask for the next page. The window's own messages come before those to which they reply.
     const unasked = stored.missingSeqs.filter(seq => !this.#askedSeqs.has(seq)).slice(0, REPLIED_SEQS_MAX);
     const replied = unasked.length ? { seqs: { seqs: unasked } } : undefined;
+    // The request that fills the window from nothing, if the store has no valid messages. It aims at the
+    // wanted position, because without messages `window` may have moved. The first `seq` is 1.
     const restart = position.isAtEnd ? {} : { around_seq: Math.max(1, position.to) };
     const request = this.#pages.next(history, epoch, window.missing ?? replied, restart);
     // A page that was running during the read may have changed what is missing. Its end causes a refresh.
     if (this.isOpen && !wasRunning) {
       this.#pages.start(request, epoch, page => {
         if (request === replied && !this.#pages.error) {
-          // A page may end early. The next request asks for the rest.
+          // Mark the `seqs` as asked, so that one which the cluster never returns causes no loop. A page has
+          // them in ascending order, and may end early. The next request then asks for the rest.
           const through = page?.next_page_token ? (page.messages?.at(-1)?.seq ?? 0) : Infinity;
           this.#askedSeqs = new Set(stored.missingSeqs.filter(seq => seq <= through));
         }
@@ -343,6 +369,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
       for (const sender of profiles.keys()) if (!this.#askedUsers.has(sender)) context.fetchProfile(sender);
       if (this.#askedUsers.size > ASKED_USERS_MAX) this.#askedUsers.clear();
       for (const sender of profiles.keys()) this.#askedUsers.add(sender);
+      // Only members read receipts, and a large group has too many.
       if (this.#needsReceipts && isListed && !summary?.state?.large) {
         this.#needsReceipts = false;
         this.#members.readReceipts().then(() => this.refresh());

@@ -7,6 +7,7 @@ import { LiveView } from "./view.ts";
 export class KnownView<Value> extends LiveView<Value> {
   constructor(context: Context, get: () => Value) {
     super(context, get());
+    // `emptied` gives the snapshot after a sign-out. The value stays readable then.
     this.getSnapshot = this.emptied = get;
   }
 
@@ -14,6 +15,7 @@ export class KnownView<Value> extends LiveView<Value> {
   protected compute = async () => this.getSnapshot();
 }
 
+/** A user's stored profile. The cluster announces no changes, so each opening and reconnect fetches it. */
 export class ProfileView extends LiveView<Profile | undefined> {
   readonly #userId: string;
 
@@ -36,6 +38,7 @@ export class ProfileView extends LiveView<Profile | undefined> {
   }
 }
 
+/** Whether a user is online. Only the stream tells, for watched users, so it is unknown while offline. */
 export class PresenceView extends LiveView<Presence | undefined> {
   readonly #userId: string;
   #presence: Presence | undefined;

@@ -1,3 +1,6 @@
+// The base of all views. A view gives the app immutable snapshots, and computes a new one after a signal: a
+// notice from any tab that the store or the connection has changed. Equal parts of two snapshots keep their
+// identity, so a UI framework such as React renders only what has changed.
 import type { View } from "../api.ts";
 import type { Context, Signal } from "../context.ts";
 import { CarillonError, retryMs } from "../errors.ts";
@@ -12,6 +15,7 @@ const TIMER_MS_MAX = 86_400_000;
 export function isEqual(one: any, other: any): boolean {
   if (one === other) return true;
   if (!one || !other || typeof one !== "object" || typeof other !== "object") return false;
+  // An error's message is not enumerable, so two errors would look equal below.
   if (one instanceof Error || one.length !== other.length) return false;
   for (const key in one) if (!isEqual(one[key], other[key])) return false;
   for (const key in other) if (!(key in one) && other[key] !== undefined) return false;
@@ -73,6 +77,7 @@ export abstract class LiveView<Snapshot> implements View<Snapshot> {
   getSnapshot = () => this.#snapshot;
 
   subscribe = (listener: (snapshot: Snapshot) => void) => {
+    // An object of its own lets the same function subscribe twice.
     const subscription = { listener };
     if (this.#listeners.add(subscription).size === 1) {
       const unlisten = this.context.listen(
@@ -97,6 +102,7 @@ export abstract class LiveView<Snapshot> implements View<Snapshot> {
     return (this.#next ??= this.#inTurn(async () => {
       const waitMs = this.#publishedAtMs + FRAME_MS - performance.now();
       if (waitMs > 0) await new Promise(resolve => setTimeout(resolve, waitMs));
+      // Calls until here share this refresh. A later one may have a change that `compute` misses.
       this.#next = undefined;
       clearTimeout(this.#timer);
       const snapshot = this.#isSignedOut ? this.emptied() : await this.compute(this.#snapshot);
@@ -114,7 +120,10 @@ export abstract class LiveView<Snapshot> implements View<Snapshot> {
     }).catch(error => this.#onFailure(error)));
   }
 
-  /** Retries after an error of the store, because no further signal may come. */
+  /**
+   * Retries after an error of the store, because no further signal may come. A `CarillonError`, such as that
+   * of a closed chat, would only recur.
+   */
   #onFailure(error: unknown) {
     if (!this.#failures) this.context.report(error);
     if (!(error instanceof CarillonError)) this.refreshAt([Date.now() + retryMs(this.#failures++)], 0);

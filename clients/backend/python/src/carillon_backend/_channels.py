@@ -1,4 +1,11 @@
-"""The connections to the nodes, and the loops that retry calls on them."""
+"""The connections to the nodes, and the loops that retry calls on them.
+
+The generated services make each call through a `Caller`, or an `AsyncCaller` with the same logic.
+It repeats a failed attempt on the next node, as long as `Attempts` allows that.
+
+All attempts of a change carry the same idempotency key, so the cluster applies the change once. A
+key begins with the cluster's time, so the first attempt may have to ask a node for that.
+"""
 
 import asyncio
 import dataclasses
@@ -40,11 +47,13 @@ class Channels:
             for match in parsed
         ]
         self.current = 0
+        # The last answer of `GetServerInfo`, which all callers share.
         self.key_source: KeySource | None = None
 
     def failed(self, index: int, path: str, cause: grpc.RpcError) -> CarillonError:
         """Returns the error of an attempt, and changes the node if another one may do better."""
         error = from_rpc_error(cause, path, self.endpoints[index])
+        # Another call may have changed the node already.
         if error.retryable and self.current == index:
             self.current = (index + 1) % len(self.all)
         return error
@@ -63,6 +72,7 @@ class BaseCaller:
         return method(request, timeout=attempts.timeout_s(), metadata=headers)
 
     def _ask_for_server_info(self, index: int, attempts: Attempts) -> Any:
+        # Only the API key. Otherwise the audit log would record it as a call of the user.
         headers = tuple(header for header in self.headers if header[0] == "authorization")
         return self._attempt(index, SERVER_INFO_PATH, b"", headers, attempts)
 
@@ -77,6 +87,7 @@ class BaseCaller:
                 f"{path} needs a {method.input_type.name}, not {type(request).__name__}"
             )
         attempts = Attempts(self.timeout_s if timeout_s is None else timeout_s)
+        # Encoded once, so that all attempts have the same generated id.
         return with_retry_id(request).SerializeToString(), attempts
 
 
@@ -85,6 +96,7 @@ class Caller(BaseCaller):
         self, path: str, request: Message, response: type[Response], timeout_s: float | None
     ) -> Response:
         encoded, attempts = self._prepare(path, request, timeout_s)
+        # The header with the idempotency key. It stays empty if the cluster accepts none.
         key: Headers = ()
         while True:
             index = self.channels.current

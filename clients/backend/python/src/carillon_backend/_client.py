@@ -1,4 +1,8 @@
-"""The clients of a cluster."""
+"""The clients of a cluster.
+
+An application backend authenticates with an API key, whose scopes decide which calls it may make.
+With the header `carillon-user`, the key acts as that user.
+"""
 
 import copy
 import re
@@ -44,6 +48,7 @@ class BaseClient:
         """
         self._headers: tuple[tuple[str, str], ...] = ()
         if api_key is not None:
+            # Printable ASCII without spaces. A key from a file often ends with a line break.
             if not re.fullmatch(r"[!-~]+", api_key := api_key.strip()):
                 raise ValueError("the API key is malformed; create one with `carillon api-key`")
             self._headers = (("authorization", f"Bearer {api_key}"),)
@@ -61,6 +66,7 @@ class BaseClient:
         """
         headers = dict(self._headers)
         for name, text in (("carillon-reason", reason), ("carillon-actor", actor)):
+            # A header must be ASCII. An empty text also removes that of an earlier `with_audit`.
             headers[name] = urllib.parse.quote(text.encode(errors="replace")[:AUDIT_TEXT_BYTES_MAX])
         client = copy.copy(self)
         client._headers = tuple((name, value) for name, value in headers.items() if value)

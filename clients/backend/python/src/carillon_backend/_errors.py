@@ -23,6 +23,10 @@ class CarillonError(Exception):
 
 
 def from_rpc_error(cause: grpc.RpcError, path: str, endpoint: str) -> CarillonError:
+    """Converts the error of one attempt. Its details decide about a retry, and its code does not.
+
+    Each error of a node has details, and a temporary one has a RetryInfo among them.
+    """
     error = CarillonError()
     error.code, error.metadata = cause.code(), {}
     trailers: Iterable[tuple[str, bytes]] = cause.trailing_metadata() or ()  # type: ignore[assignment]

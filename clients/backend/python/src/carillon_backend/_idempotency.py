@@ -1,4 +1,9 @@
-"""Idempotency keys, as in docs/sdks/protocol/idempotency.md."""
+"""Idempotency keys, as in docs/sdks/protocol/idempotency.md.
+
+All attempts of a change carry the same idempotency key, so the cluster applies the change once. A
+key begins with a time, and the cluster rejects it if that is more than 10 minutes from its own. The
+local clock may be wrong, so the time comes from GetServerInfo.
+"""
 
 import re
 import time
@@ -7,7 +12,8 @@ import uuid
 from . import v1
 
 SERVER_INFO_PATH = "/carillon.v1.Chat/GetServerInfo"
-# Reads, sends and read marks need no key, because a repetition changes nothing.
+# Reads change nothing, a message has its own id, and a read position only grows. So these calls
+# need no key.
 TAKES_NO_KEY = re.compile(
     r"/((Check|Explain|Get|Inspect|List|Search|Sync)\w*|MarkRead|Send(Partial)?Message)$"
 )
@@ -23,6 +29,8 @@ class KeySource:
         self._answered_at_s = time.time()
 
     def is_current(self) -> bool:
+        # The wall clock also runs while the machine sleeps. If it jumps back, the client asks
+        # again.
         return abs(time.time() - self._answered_at_s) < SERVER_INFO_KEPT_S
 
     def new_header(self) -> tuple[tuple[str, str], ...]:

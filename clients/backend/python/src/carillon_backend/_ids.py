@@ -1,4 +1,8 @@
-"""The ids that this package checks or generates."""
+"""The ids that this package checks or generates.
+
+An attempt may succeed although its response is lost. The cluster stores one message, conversation
+or report for each id, so a call sets the id once, before its first attempt.
+"""
 
 import copy
 import re
@@ -8,6 +12,8 @@ from google.protobuf.message import Message
 
 from . import v1
 
+# The cluster's rule. ',' and '/' are separators, for example in the conversation id
+# direct:alice,bob.
 USER_ID = re.compile(r"(?:(?![,/])[!-~]){1,128}")
 # The field by which the cluster recognises a repeated request.
 RETRY_ID_FIELDS: dict[type[Message], str] = {

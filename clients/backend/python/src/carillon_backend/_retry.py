@@ -1,4 +1,9 @@
-"""The rule for retries, from "Errors" in docs/reference/errors.md."""
+"""The rule for retries, from "Errors" in docs/reference/errors.md.
+
+An attempt is repeated if the connection has failed, or if the node's error names a delay. The wait
+is that delay, or else an exponential backoff with jitter. If the wait would pass the deadline, the
+call fails at once with the real error.
+"""
 
 import random
 import time

@@ -1,4 +1,8 @@
-"""Streams a message, as in docs/backend/streaming.md."""
+"""Streams a message, as in docs/backend/streaming.md.
+
+A bot uses this for text that a language model is still writing. A reader can ask the bot to stop;
+the cluster reports that only in its response to a piece of the text.
+"""
 
 import asyncio
 import concurrent.futures
@@ -19,7 +23,8 @@ PIECE_INTERVAL_S = 0.1
 REPEAT_INTERVAL_S = 2.0
 # The contract's `content_bytes_max`, without the tag and the length of the text.
 TEXT_BYTES_MAX = 65_532
-# If the other fields leave less for the text, the node rejects the message.
+# A lower bound, so that splitting always advances. If the other fields leave less for the text, the
+# node rejects the message.
 TEXT_BYTES_MIN = 1_024
 STATUS_CHARACTERS_MAX = 64
 
@@ -52,7 +57,9 @@ class Writer:
         self._id = request.client_message_id or str(uuid.uuid4())
         self._bytes_max = max(TEXT_BYTES_MAX - request.content.ByteSize(), TEXT_BYTES_MIN)
         self._text = self._status = ""
+        # The characters of `_text` that the readers have, and whether text or status is newer.
         self._shown, self._changed = 0, False
+        # The earliest time of the next piece, and when the whole text is due again.
         self._piece_at = self._repeat_at = 0.0
 
     def add(self, chunk: str | Status) -> Iterator[v1.SendMessageRequest]:
@@ -65,15 +72,20 @@ class Writer:
         # A full message ends after a line in its second half, or else between two characters.
         while len(encoded := self._text.encode()) > self._bytes_max:
             line_end = encoded.rfind(b"\n", self._bytes_max // 2, self._bytes_max) + 1
+            # `errors="ignore"` drops a character that the limit has cut, so the next message has
+            # it.
             yield self.take(len(encoded[: line_end or self._bytes_max].decode(errors="ignore")))
 
     def take(self, length: int | None = None) -> v1.SendMessageRequest:
         """Returns the message with the start of the text, or with all of it."""
         request, text = copy.deepcopy(self._request), self._text[:length]
         request.client_message_id = self._id
+        # A message cannot be empty, so the last resort is an ellipsis.
         request.content.text = text or request.content.text or "…"
-        # The next id follows from this one, so a bot that answers again sends no second copy.
+        # The next id is a hash of this one. A bot that crashes and answers again with the same
+        # first id thus repeats all ids, and the cluster stores no second copy.
         self._id = hashlib.sha256(self._id.encode()).hexdigest()
+        # 0 forces a repetition, which resets `_shown` for the next message.
         self._text, self._repeat_at = self._text[len(text) :], 0.0
         return request
 
@@ -88,6 +100,7 @@ class Writer:
             self._shown, self._repeat_at = 0, time.monotonic() + REPEAT_INTERVAL_S
         partial = v1.PartialMessage(
             client_message_id=self._id,
+            # The contract counts in UTF-16 code units.
             offset=len(self._text[: self._shown].encode("utf-16-le")) // 2,
             text=self._text[self._shown :],
             status=self._status,
@@ -120,6 +133,8 @@ def stream_message(
         may_stop: Gets a user's id, and decides whether that user's stop counts.
     """
     writer, result, iterator = Writer(request), Streamed([]), iter(chunks)
+    # The iterator may block, and pieces must still go out. So a thread reads it, one chunk at a
+    # time and with the caller's context variables.
     reader, context = concurrent.futures.ThreadPoolExecutor(1), contextvars.copy_context()
     reading, failure = reader.submit(context.run, iterator.__next__), None
 
@@ -136,6 +151,7 @@ def stream_message(
                 result.sent += map(chat.send_message, writer.add(reading.result()))
                 reading = reader.submit(context.run, iterator.__next__)
     finally:
+        # A running generator cannot be closed, so this waits in the thread behind the last read.
         if close := getattr(iterator, "close", None):
             reader.submit(context.run, close)
         reader.shutdown(wait=False)
@@ -183,5 +199,6 @@ async def stream_message_async(
 
     result.sent.append(await chat.send_message(writer.take()))
     if not result.stopped:
+        # Raises the error of the iterator, if it had one.
         reading.result()
     return result

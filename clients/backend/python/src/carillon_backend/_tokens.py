@@ -1,4 +1,8 @@
-"""User tokens, as in docs/backend/tokens.md."""
+"""User tokens, as in docs/backend/tokens.md.
+
+The application backend signs a JWT for a user, and the nodes verify it with the public key or the
+shared secret.
+"""
 
 import time
 

@@ -1,4 +1,8 @@
-"""The requests that a cluster posts to your backend, as in docs/backend/webhooks.md."""
+"""The requests that a cluster posts to your backend, as in docs/backend/webhooks.md.
+
+A node posts two kinds of signed requests: batches of events, and reviews. In a review, the backend
+accepts, rejects or replaces a message before the cluster stores it.
+"""
 
 import base64
 import contextlib
@@ -28,7 +32,7 @@ class WebhookError(Exception):
 
 
 def decode_secret(secret: str) -> bytes:
-    """Reads a secret as the nodes do."""
+    """Reads a secret as the nodes do: base64 after `whsec_`, and otherwise the text's bytes."""
     secret = secret.strip()
     key = secret.encode()
     if secret.startswith(SECRET_PREFIX):
@@ -62,12 +66,14 @@ class WebhookVerifier:
     def _parse(self, body: bytes, headers: Headers, message: Body) -> Body:
         try:
             self._verify(body, dict(headers.items()))
+            # A newer node may send more fields.
             return json_format.Parse(body, message, ignore_unknown_fields=True)
         # The library raises ValueError for a malformed signature, and for invalid UTF-8.
         except (WebhookVerificationError, ValueError, json_format.ParseError) as cause:
             raise WebhookError(f"the webhook request is invalid: {cause}") from cause
 
     def _verify(self, body: bytes, headers: dict[str, str]) -> None:
+        # One secret must verify the request. If none does, the caller gets the last one's error.
         *others, last = self._verifiers
         for verifier in others:
             with contextlib.suppress(WebhookVerificationError):

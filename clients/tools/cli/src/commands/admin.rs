@@ -1,4 +1,9 @@
 //! `carillon admin`: monitors and changes a cluster.
+//!
+//! This file declares the subcommands and passes each to its module. It implements only the small
+//! ones, which make a call and print a table or JSON. A shard is a range of the data with its own
+//! Raft group. Shard 0 is the meta group, which has the cluster's own settings and no slots. In the
+//! API, the node ID 0 means none.
 
 mod actor;
 mod audit;
@@ -53,7 +58,8 @@ pub struct AdminArguments {
 
 impl AdminArguments {
     /// Whether the command promotes or demotes a cluster, and is not one for an emergency. The
-    /// Kubernetes operator would undo it.
+    /// Kubernetes operator would undo it, so the kubectl plugin rejects it unless the `ImCluster`
+    /// is paused.
     pub fn is_planned_role_change(&self) -> bool {
         match &self.command {
             AdminCommand::Promote(arguments) => {
@@ -393,6 +399,7 @@ fn show_nodes(nodes: Vec<proto::NodeStatus>, output: Output) -> anyhow::Result<(
             },
             format::bytes(node.state_bytes),
             format::bytes(node.log_bytes),
+            // The slowest round trip to another node.
             match node.round_trips_us.iter().max() {
                 None | Some(0) => String::new(),
                 Some(us) => format!("{:.1} ms", f64::from(*us) / 1_000.0),
@@ -434,6 +441,7 @@ fn shard_table(shards: &[proto::ShardStatus]) -> comfy_table::Table {
         let leader = shard.replicas.iter().find(|r| r.role() == Role::Leader);
         let seen = leader.or_else(|| shard.replicas.iter().max_by_key(|r| r.applied_index));
         let applied = seen.map_or(0, |r| r.applied_index);
+        // The lag is that of the slowest replica that answers. An unreachable one has no role.
         let known = |r: &&proto::ReplicaStatus| r.role() != Role::Unknown;
         let behind = shard.replicas.iter().filter(known);
         let behind = behind.map(|r| r.applied_index).min();

@@ -1,4 +1,7 @@
 //! `carillon api-key create`: API keys for the application backend.
+//!
+//! The command calls no cluster. It generates a secret, and a TOML entry that describes the key.
+//! The key works once an operator adds this entry to the key file of the nodes.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -103,6 +106,7 @@ pub fn run(command: ApiKeyCommand, output: Output) -> anyhow::Result<()> {
         conversations: patterns(arguments.for_conversations)?,
     };
     let (secret, entry) = make(&arguments.name, &arguments.scopes)?;
+    // `Restrictions` prints as further lines of the entry.
     let mut entry = format!("{entry}{restrictions}");
     let roles: Vec<&str> = arguments
         .console_roles
@@ -110,6 +114,7 @@ pub fn run(command: ApiKeyCommand, output: Output) -> anyhow::Result<()> {
         .map(|role| role.name())
         .collect();
     if !roles.is_empty() {
+        // The debug form of a list of plain names is a valid TOML array.
         entry += &format!("console_roles = {roles:?}\n");
     }
 

@@ -1,4 +1,8 @@
 //! `carillon call`: makes any unary call of `carillon.v1`, with JSON in and out.
+//!
+//! It finds the method in the protobuf descriptors that are compiled in (`CONTRACT`), so a new
+//! method needs no code here. Methods of `Chat` act as a user. The other services are for the
+//! application backend.
 
 use anyhow::{Context, ensure};
 use carillon_client::BackendClient;
@@ -53,7 +57,8 @@ pub async fn run(arguments: CallArguments, cluster: &Cluster) -> anyhow::Result<
         .into();
 
     let service = method.parent_service().full_name();
-    // The process ends after this call.
+    // The client needs a `&'static str`. The leak is harmless, because the process ends after this
+    // call.
     let path = format!("/{service}/{name}").leak();
     let response = if service == "carillon.v1.Chat" {
         let user = arguments.user;
@@ -97,7 +102,9 @@ fn find_method(name: &str) -> anyhow::Result<MethodDescriptor> {
 /// valid names.
 fn check_fields(kind: &Kind, value: &Value) -> anyhow::Result<()> {
     match (kind, value) {
+        // A repeated field has the kind of its elements.
         (_, Value::Array(items)) => items.iter().try_for_each(|item| check_fields(kind, item)),
+        // The keys of a map are data, and no field names.
         (Kind::Message(message), Value::Object(fields)) if !message.is_map_entry() => {
             for (name, value) in fields {
                 let field = message.get_field_by_name(name);
@@ -107,6 +114,8 @@ fn check_fields(kind: &Kind, value: &Value) -> anyhow::Result<()> {
                     return Err(unknown(message.name(), "field", name, &names));
                 };
                 check_fields(&field.kind(), value)?;
+                // Parses this field alone, so that the error can name it. The recursion comes
+                // first, so the innermost invalid field is reported.
                 DynamicMessage::deserialize(message.clone(), serde_json::json!({ name: value }))
                     .with_context(|| {
                         format!("the field {name} of {} is invalid", message.name())

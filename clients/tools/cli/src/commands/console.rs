@@ -1,4 +1,7 @@
 //! `carillon console`: a link that signs in to the web console.
+//!
+//! An operator who can make admin calls gets a token that works once, briefly, and only at the node
+//! that has issued it. So the link needs no identity provider.
 
 use anyhow::Context as _;
 use carillon_client::AdminClient;
@@ -42,6 +45,8 @@ pub async fn print_link(
     let created = admin.call(CreateConsoleLinkRequest {}).await;
     let created = created.context("cannot create a link to the console")?;
     let base = url.unwrap_or(&created.url).trim_end_matches('/');
+    // The token is empty in development mode, which needs no login. Browsers do not send the part
+    // after `#` in their requests.
     let link = match created.token.as_str() {
         "" => format!("{base}/"),
         token => format!("{base}/#/login/{token}"),

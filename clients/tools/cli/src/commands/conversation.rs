@@ -1,4 +1,8 @@
 //! `carillon conversation`: a user's conversations.
+//!
+//! `list` shows one page as that user sees it. A *page token* continues this list. A *change token*
+//! asks a later list for only the conversations that have changed. The *badge* is the number on the
+//! icon of the app.
 
 use anyhow::Context as _;
 use carillon_client::proto as v1;
@@ -79,6 +83,7 @@ struct ListFilter {
 }
 
 impl ListFilter {
+    /// Returns the selection; `None` for the default. clap allows at most one of the options.
     fn request(&self) -> Option<Which> {
         let filter = match (&self.changed_after, self.archived, self.all) {
             (Some(token), _, _) => return Some(Which::ChangedAfter(token.clone())),

@@ -1,4 +1,7 @@
 //! `carillon errors`: recent rejections, failed webhook requests and decisions about notifications.
+//!
+//! It helps a developer to find out why a call or a notification has failed. Each node keeps its
+//! entries only in memory, so an unreachable node leaves a gap, which the command reports.
 
 use anyhow::Context as _;
 use carillon_client::BackendClient;
@@ -36,6 +39,8 @@ pub async fn run(
     let request = v1::ListRecentErrorsRequest {
         user_id: arguments.user.unwrap_or_default(),
         conversation_id: arguments.conversation.unwrap_or_default(),
+        // clap has checked the name. Without `--kind` it is empty, and the default selects all
+        // kinds.
         kind: Kind::from_str_name(&kind).unwrap_or_default().into(),
         page_size: arguments.limit,
     };

@@ -1,4 +1,7 @@
 //! `carillon group`: creates groups and adds members.
+//!
+//! A user's settings may forbid others to add them. The cluster then *invites* that user, who
+//! becomes a member only by accepting.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -96,6 +99,7 @@ async fn create(
     };
     let group = api.create_conversation(kind, id, name, &members).await;
     let group = group.context("cannot create the group")?;
+    // The response does not list the invited users. Each named user who is no member is one.
     let named: BTreeSet<&str> = members
         .into_iter()
         .chain([&*arguments.actor.user])
@@ -163,6 +167,7 @@ fn listed(file: &Path) -> anyhow::Result<Vec<String>> {
         .collect())
 }
 
+/// Adds any number of users, in several calls. It reports numbers instead of names.
 async fn add_many(
     actor: &Actor,
     group: &str,

@@ -1,4 +1,11 @@
 //! `carillon explain`, `carillon user inspect` and `carillon conversation inspect`.
+//!
+//! They are diagnostic calls of the application backend: why a user did not get a message, and what
+//! the cluster stores about a user or a conversation. This file only formats the answers.
+//!
+//! An *inbox* is a user's numbered list of news, and a device's *cursor* is the last entry that it
+//! has processed. The *badge* is the number on the app's icon. A conversation's *outbox* has the
+//! entries that have not reached all inboxes. The *cold tier* is the object store for old messages.
 
 use anyhow::Context as _;
 use carillon_client::BackendClient;
@@ -62,6 +69,8 @@ pub async fn explain(
             Stage::Device if !step.device_id.is_empty() => printable(&step.device_id),
             stage => stage.as_str_name().to_lowercase(),
         };
+        // A step is a stored fact, or is inferred from today's settings, which may have changed
+        // since the message. An unknown or skipped step has no source.
         let source = match step.outcome() {
             _ if step.from_current_settings => "settings",
             Outcome::Unknown | Outcome::Skipped => "",
@@ -89,7 +98,8 @@ pub async fn show_user(
     let response = server.call(v1::InspectUserRequest { user_id }).await;
     let response = response.context(doing)?;
     let mut parts = vec![printable(&response.summary)];
-    // Without an account, the shard has not answered.
+    // The account is absent if the user's shard has not answered. The numbers are then unknown,
+    // too.
     if let Some(account) = &response.user {
         let (head, expired) = (response.inbox_head, response.inbox_expired_through);
         let (badge, unread) = (response.badge, response.unread_total);
@@ -180,6 +190,7 @@ pub async fn show_conversation(
         let page = server.call(request).await;
         let mut page = page.with_context(|| format!("cannot inspect {id}"))?;
         left = left.saturating_sub(page.members.len() as u32);
+        // Keep the facts and the token of the newest page, with the members of all pages.
         all.members.append(&mut page.members);
         page.members = all.members;
         all = page;

@@ -1,7 +1,8 @@
 //! `carillon bench live` and `kubectl carillon bench`: measures a cluster that has real users.
 //!
 //! The load has a fixed rate and end, goes to groups of its own, and stops when the cluster falls
-//! behind. Latency counts from the scheduled time of a send.
+//! behind. Sends do not wait for earlier ones, and latency counts from the scheduled time of a
+//! send. So a stall of the cluster raises the latencies, and does not lower the load unnoticed.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -22,7 +23,7 @@ use crate::{confirm, output};
 const BACKLOG_S_MAX: u32 = 5;
 /// The load stops when this many sends have failed.
 const FAILED_MAX: usize = 100;
-/// Number of calls that measure the way to the cluster. The fastest one counts.
+/// Number of trivial calls that measure the network delay to the cluster. The fastest one counts.
 const ROUND_TRIPS: usize = 11;
 /// Time limit for asking a node for its version.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -97,7 +98,8 @@ pub async fn run(
     let (mut groups, mut measurement) = (Vec::new(), Measurement::default());
     let load = async {
         for number in 0..arguments.groups {
-            // The id has each possible tenant separator, so it is valid in each cluster.
+            // A cluster with tenants needs its separator in each id. This id has each possible one
+            // (`-`, `.` and `_`), so it is valid in each cluster.
             let user = format!("{prefix}.user_{number}");
             let owner = backend.as_user(&user)?;
             let reader = format!("{user}-reader");
@@ -133,6 +135,8 @@ pub async fn run(
         .map_or(ExitCode::SUCCESS, |_| NOT_DONE.into()))
 }
 
+/// Sends to the groups in turn: message number `next` is due `next / rate` seconds after the start.
+/// After an early stop, the sends in flight are not counted.
 async fn send(
     arguments: &LiveBenchArguments,
     groups: &[(Api, ConversationId)],

@@ -1,4 +1,7 @@
 //! `carillon media get`, and the upload for `carillon send --file`.
+//!
+//! An uploaded file has an address of the form `media:…`, which messages carry. Files are streamed
+//! in both directions, so their size does not affect the memory.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -62,6 +65,7 @@ pub async fn run(command: MediaCommand, cluster: &Cluster, output: Output) -> an
     let api = api(cluster, &actor.user)?;
     let file = api.download(&url).await;
     let file = file.with_context(|| format!("cannot read {url}"))?;
+    // Stdout gets only the bytes of the file, without a report.
     let Some(path) = save else {
         write(file, std::io::stdout()).await?;
         return Ok(());
@@ -88,7 +92,8 @@ async fn write(
     Ok(size_bytes)
 }
 
-/// Uploads a file, and returns an attachment with it.
+/// Uploads a file, and returns an attachment with it. The file is not decoded, so the attachment
+/// has no dimensions and no duration.
 pub async fn attachment(api: &Api, path: &Path) -> anyhow::Result<v1::Attachment> {
     let doing = || format!("cannot upload {}", path.display());
     let file = File::open(path).await.with_context(doing)?;

@@ -1,4 +1,8 @@
 //! `carillon send|history|sync`: sends and reads messages.
+//!
+//! `history` reads one conversation, whose messages are numbered by `seq`. `sync` reads a user's
+//! *inbox*: the news of all their conversations, numbered by `inbox_seq`. A *cursor* is the last
+//! inbox entry that the reader has.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -53,6 +57,7 @@ pub struct SendArguments {
     text: Vec<String>,
 }
 
+/// Asks the cluster to send the message after `wait`, by the clock of this machine.
 async fn schedule(
     api: &Api,
     conversation: &ConversationId,
@@ -111,6 +116,7 @@ pub async fn send(
         return schedule(&api, &conversation, id, content, delay, output).await;
     }
     let expiry = arguments.expires_in.map(|after| v1::Expiry {
+        // The protocol has whole seconds, so a shorter time becomes 1 s.
         after_seconds: u32::try_from(after.as_secs().max(1)).unwrap_or(u32::MAX),
         starts_on_read: arguments.expire_after_read,
     });
@@ -119,6 +125,7 @@ pub async fn send(
         client_message_id: id.to_string(),
         content: Some(content),
         expiry,
+        // 0 means unknown: with `--id`, an earlier command may have made the first attempt.
         first_attempt_ms: 0,
     };
     let sent = api.call(request).await;
@@ -167,6 +174,7 @@ pub async fn history(
     output: Output,
 ) -> anyhow::Result<()> {
     let conversation = arguments.target.id(&arguments.actor.user);
+    // The cluster returns some kinds of ranges newest first. These are reversed below.
     let (range, is_newest_first) = match (arguments.from, arguments.around, arguments.changed_after)
     {
         (Some(seq), ..) => (Range::forward_from(seq), false),
@@ -199,6 +207,8 @@ pub async fn history(
                     format::content(message),
                 ]);
             }
+            // The revision is too old, or beyond the last one, so the cluster cannot list the
+            // changes.
             if page.reset {
                 output::line("these changes are not known; run it without --changed-after")?;
             } else {
@@ -279,6 +289,8 @@ pub async fn sync(
     Ok(())
 }
 
+/// Formats an inbox entry: a change of the user's own state of a conversation, or a message. Any
+/// other entry shows as an unsupported message.
 fn entry_cells(entry: &v1::InboxEntry) -> [String; 6] {
     if let Some(state) = &entry.state {
         let kept = format::state(state, format::now_ms());

@@ -1,4 +1,8 @@
 //! The commands, one file or folder each.
+//!
+//! `run` dispatches the parsed command line of `carillon`. Import, export, benchmarks and
+//! Kubernetes are separate programs. For those, `become_program` replaces this process, and returns
+//! only an error.
 
 pub mod admin;
 pub mod api_key;
@@ -122,6 +126,7 @@ pub enum Command {
     Bench(ForwardedArguments),
 }
 
+/// Runs a command. Only `dev` and `admin` choose their own exit code.
 pub async fn run(arguments: Arguments<Command>) -> anyhow::Result<ExitCode> {
     let Arguments {
         output,

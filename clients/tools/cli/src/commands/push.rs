@@ -1,4 +1,7 @@
 //! `carillon push`: lists and tests push targets, and sends notifications.
+//!
+//! A *push target* is the address at which a provider, such as APNs or FCM, reaches one device.
+//! Listing devices is a call of the user. Testing and sending are calls of the application backend.
 
 use anyhow::Context as _;
 use carillon_client::proto::{self as v1, push_result::Outcome, user::Restriction};
@@ -171,6 +174,8 @@ async fn send(arguments: SendArguments, cluster: &Cluster, output: Output) -> an
         stored.with_context(|| format!("cannot send the notification {id}"))?;
     }
     let mut result = json!({ "notification_id": id });
+    // The cluster accepts a notification for any user ID, and delivers it later. Without this
+    // check, a mistyped ID would look like a success.
     match unreachable_users(&arguments.users, cluster).await {
         Ok(users) => {
             for (user, cause) in &users {
@@ -178,7 +183,8 @@ async fn send(arguments: SendArguments, cluster: &Cluster, output: Output) -> an
             }
             result["unreachable_user_ids"] = users.into_iter().map(|(user, _)| user).collect();
         }
-        // The notification is stored, so a failure would only cause a repetition.
+        // The notification is stored. A failure of the command would only make the user send it
+        // again.
         Err(error) => output::note(&format!(
             "warning: cannot check that the users have push targets: {error:#}"
         ))?,
@@ -258,6 +264,7 @@ fn table(devices: &[v1::Device]) -> String {
     output::table_text(&table)
 }
 
+/// Formats a provider's last answer: its message, or else its status code.
 pub(super) fn describe(result: &v1::PushResult) -> String {
     let outcome = result.outcome().as_str_name().to_lowercase();
     match result.message.as_str() {

@@ -1,4 +1,7 @@
 //! `carillon search`: full-text search in messages.
+//!
+//! The cluster parses the query and ranks the results. This command passes the words on, reads
+//! enough pages, and highlights the matches. The chat uses `all` and `marked`, too.
 
 use anyhow::Context as _;
 use carillon_client::proto as v1;
@@ -99,6 +102,7 @@ pub async fn run(
         filter: arguments.filter.as_deref().map(parse_filter).transpose()?,
         page_size: arguments.limit,
         page_token: String::new(),
+        // Dates in the query, as in `after:2026-03-01`, mean local days.
         time_zone: format::time_zone(),
         posts: arguments.posts,
     };
@@ -145,7 +149,9 @@ pub async fn run(
     Ok(())
 }
 
-/// Reads pages until there are enough results. A page may be empty after filtering.
+/// Reads pages until there are enough results. A page may be short or empty although more follow,
+/// because the cluster filters the hits of its index. `total` and `incomplete` are those of the
+/// first page.
 pub async fn all(
     api: &Api,
     mut request: v1::SearchRequest,
@@ -167,6 +173,8 @@ pub fn marked(hit: &v1::SearchHit, paint: Paint) -> String {
     let (mut text, mut at) = (String::new(), 0);
     for range in &hit.ranges {
         let (start, end) = (range.start as usize, range.end as usize);
+        // Ranges are byte offsets in ascending order. An invalid one ends the highlighting, and the
+        // rest is shown plain.
         let parts = hit.snippet.get(at..start).zip(hit.snippet.get(start..end));
         let Some((before, words)) = parts else {
             break;

@@ -1,4 +1,8 @@
 //! `carillon token check`: why the cluster accepts or rejects a user's token.
+//!
+//! A developer of the application backend uses it to debug the tokens with which users sign in. The
+//! cluster runs the checks. The command prints them in any case, and fails if the token is
+//! rejected.
 
 use anyhow::Context as _;
 use carillon_client::BackendClient;

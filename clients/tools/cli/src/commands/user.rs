@@ -1,4 +1,7 @@
 //! `carillon user`: manages users as the application backend.
+//!
+//! The application backend is the trusted server of the product, which has an API key. So these
+//! commands name the user whom they change, and need no `--as`.
 
 mod deletion;
 
@@ -95,6 +98,7 @@ struct UpdateArguments {
 impl UpdateArguments {
     /// Converts the options to the protocol's form.
     fn into_proto(self) -> v1::ProfileUpdate {
+        // 0 means that the status does not expire.
         let until_ms = self.status_for.map_or(0, |length| {
             let length_ms = i64::try_from(length.as_millis()).unwrap_or(i64::MAX);
             now_ms().saturating_add(length_ms)

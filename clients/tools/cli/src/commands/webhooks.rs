@@ -1,5 +1,8 @@
 //! `carillon webhooks`: tests the webhook, and manages the events that the application backend
 //! rejected.
+//!
+//! The cluster posts events, such as new messages, to the webhook of the application backend. It
+//! keeps a rejected event as a *dead letter*, until a retry succeeds or an operator deletes it.
 
 use anyhow::Context as _;
 use carillon_client::BackendClient;
@@ -82,6 +85,7 @@ pub async fn run(
                 deleted.context("cannot delete the events")?;
             }
             let shown = match (output, ids.len()) {
+                // The request serves as the output, because it lists the ids.
                 (Output::Json, _) => output::json(&to_value(&v1::DeleteDeadLettersRequest { ids })),
                 (Output::Table, 1) => output::line("deleted 1 event"),
                 (Output::Table, count) => output::line(&format!("deleted {count} events")),
@@ -126,6 +130,8 @@ async fn retry(server: &BackendClient, mut ids: Vec<String>, output: Output) -> 
         let all = answer.events.into_iter();
         let (posted, waiting): (Vec<_>, Vec<_>) = all.partition(|event| event.result.is_some());
         let last = posted.last().and_then(|event| event.result.as_ref());
+        // Without any posted event, the loop would never end. After a timeout, each further event
+        // would probably wait as long.
         let is_stuck = waiting.len() == count
             || last.is_some_and(|result| result.outcome() == Outcome::TimedOut);
         events.extend(posted);

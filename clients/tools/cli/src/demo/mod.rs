@@ -1,5 +1,8 @@
 //! The users and conversations of `carillon dev --demo` and `kubectl carillon demo`. The picture in
 //! the README shows them.
+//!
+//! Each step can be repeated, so a second run completes an interrupted one. The last step sets a
+//! marker in a profile, after which runs change nothing.
 
 use std::time::Duration;
 
@@ -28,6 +31,7 @@ pub const PICTURE_TYPE: &str = "image/png";
 /// The attribute of Dave's profile that marks the demo as complete. A later run then changes nothing,
 /// so it cannot undo what users have changed.
 const COMPLETE: &str = "demo-complete";
+/// Maximum time to wait until a message is in a user's inbox, the list of their news.
 const DELIVERY_LIMIT: Duration = Duration::from_secs(10);
 
 /// Creates the demo's data once; after an interruption it adds the rest. `api_of` returns the
@@ -132,13 +136,14 @@ async fn mark_read(user: &Api, conversation: &ConversationId, seq: u64) -> Resul
     };
     let inbox = user.follow(0);
     let delivery = inbox.try_any(|entry| std::future::ready(entry.message.is_some_and(is_awaited)));
-    // The entry of an interrupted run may have left the inbox.
+    // A timeout is no error: the entry of an interrupted run may have expired from the inbox.
     if let Ok(delivered) = tokio::time::timeout(DELIVERY_LIMIT, delivery).await {
         delivered?;
     }
     user.mark_read(conversation.clone(), seq).await.map(drop)
 }
 
+/// Creates a group, unless an earlier run has done so.
 async fn group(
     owner: &Api,
     id: &str,

@@ -1,4 +1,8 @@
 //! Formats messages as text: contents, attachments, deletions and system messages.
+//!
+//! The command-line tools print these texts to terminals. So all public functions return text that
+//! has passed through `printable`, which replaces control characters. A *system message* is an
+//! entry about a change, such as a new member. Its *actor* is the user who made the change.
 
 use carillon_client::proto as v1;
 use v1::attachment::Kind;
@@ -9,6 +13,7 @@ use v1::text_style::Style;
 
 use super::{format_time, printable};
 
+/// Stands for a message or an attachment that this release cannot show.
 const UNKNOWN: &str = "[unsupported message; update carillon]";
 
 /// Formats a message with its reactions, pin and number of replies, on one or more lines.
@@ -85,6 +90,7 @@ fn content_text(content: Option<&v1::Content>) -> String {
 pub fn words(content: &v1::Content) -> String {
     let mut text = String::new();
     let attachments = content.attachments.iter().map(attachment);
+    // A terminal shows no styles, so the target of a link would be invisible behind its label.
     let links = content.styles.iter().filter_map(|one| match &one.style {
         Some(Style::LinkUrl(url)) => Some(printable(&format!("[link {url}]"))),
         _ => None,
@@ -116,8 +122,11 @@ fn attachment(attachment: &v1::Attachment) -> String {
         Some(Kind::Forwarded(forwarded)) => {
             let messages = forwarded.messages.iter().map(|message| {
                 let said = content_text(message.content.as_ref());
-                // A further line of the text must not look like another copy.
+                // The deeper indent keeps a further line of the text from posing as another
+                // sender's message.
                 let said = said.replace('\n', "\n    ");
+                // A copy is verified if the cluster has found it equal to its original. The
+                // forwarder may have invented any other.
                 let doubt = if message.verified {
                     ""
                 } else {
@@ -166,7 +175,8 @@ fn actor_or_moderator(actor_id: &str) -> &str {
     }
 }
 
-/// Describes a change whose users the group hides from the reader; `None` for any other.
+/// Describes a change whose users the group hides from the reader; `None` for any other. The
+/// cluster then sends the change with empty ids.
 fn concealed(change: &Change) -> Option<&'static str> {
     Some(match change {
         Change::Created(change) if change.actor_id.is_empty() => "the group was created",

@@ -2,6 +2,10 @@
 //!
 //! The bans come last, because the import makes calls as these users. A tag marks each ban that is
 //! pending, so that a later run neither misses one nor repeats one that an admin has lifted.
+//!
+//! The cluster may already have these users, from an earlier run or from real use. Its data wins:
+//! the import fills only empty fields, and bans only users whom it has created. An *omission* is a
+//! part of the file that the import leaves out and reports.
 
 use anyhow::Context as _;
 use carillon_client::ClientError;
@@ -28,6 +32,7 @@ impl Accounts {
             None => {}
         }
         let needs_tag = user.is_deactivated && is_new(known);
+        // The tag alone is what an interrupted run has left.
         if needs_tag || known.tags == [PENDING_TAG] {
             self.pending.insert(user.id.clone());
         }
@@ -41,6 +46,7 @@ fn is_new(known: &v1::User) -> bool {
     known.restriction.is_none() && profile.is_none_or(|profile| profile.changed_at_ms == 0)
 }
 
+/// Returns an update that replaces all tags of a user.
 fn tagged(user: &str, tags: Vec<String>) -> v1::UserUpdate {
     v1::UserUpdate {
         user_id: user.to_owned(),
@@ -54,6 +60,8 @@ impl Import<'_> {
     pub async fn ban_deactivated(&self, is_needed: impl Fn(&str) -> bool) -> anyhow::Result<()> {
         for user in self.accounts.pending.iter().filter(|user| !is_needed(user)) {
             let cannot = || format!("cannot ban the deactivated user {user}");
+            // A newer file may have reactivated the user. The tag goes last, so that an
+            // interruption cannot lose the ban.
             if self.export.is_deactivated(user) {
                 let banned = self.backend.ban_user(user, None, BAN_REASON).await;
                 banned.with_context(cannot)?;
@@ -78,13 +86,16 @@ impl Import<'_> {
             {
                 let needs_tag = accounts.add(user, &known);
                 let is_active = known.restriction.is_none();
+                // The user existed before the import, or an admin has lifted the ban. They stay
+                // active.
                 if user.is_deactivated && is_active && !accounts.pending.contains(&user.id) {
                     self.omissions
                         .add(Omission::Deactivation, &format!("user {}", user.id));
                 }
 
                 let blocks = user.blocks.iter();
-                // Two accounts may have become one user.
+                // The cluster rejects calls as a restricted user. If two accounts were mapped to
+                // one user, a block between them would name that user.
                 for block in blocks.filter(|block| is_active && block.user_id != user.id) {
                     let blocked = self.chat.as_user(&user.id)?.call(block.clone()).await;
                     blocked.with_context(|| format!("cannot set the blocks of {}", user.id))?;
@@ -97,6 +108,8 @@ impl Import<'_> {
 
                 let update = self.profile_update(user, known).await?;
                 if needs_tag {
+                    // One update sets both, because a user with a profile is no longer new in the
+                    // next run.
                     updates.push(v1::UserUpdate {
                         update: update.and_then(|changed| changed.update),
                         ..tagged(&user.id, vec![PENDING_TAG.to_owned()])

@@ -1,5 +1,9 @@
 //! Imports the reactions and pins of a conversation. The cluster skips those that it has, so each
 //! run sends all of them.
+//!
+//! *Annotations* are these reactions and pins. The file numbers its messages by *index*, and the
+//! cluster by *seq*. `Progress::seq_of` maps them, so the messages must be imported first. The
+//! annotations of a message that the cluster lacks are skipped.
 
 use carillon_client::ClientError;
 use carillon_client::proto as v1;
@@ -31,7 +35,10 @@ pub(super) async fn import<'a>(
         annotations: Vec::new(),
         locations: Vec::new(),
     };
+    // Some formats do not say who has pinned a message.
     let or_owner = |user: &String| if user.is_empty() { owner } else { user }.clone();
+    // Pins that the file lists apart from their messages. A pin may belong to another timeline, the
+    // parent or a thread, which has its own call of this function.
     for pin in &exported.pins {
         if let Some(index) = timeline.index_of(&pin.message)?
             && let Some(seq) = progress.seq_of(index)
@@ -41,6 +48,7 @@ pub(super) async fn import<'a>(
             batch.push((seq, &message), by, None).await?;
         }
     }
+    // Without annotations, this avoids reading each message from the disk.
     for index in (0..timeline.messages).take_while(|_| exported.has_annotations) {
         let Some(seq) = progress.seq_of(index) else {
             continue;
@@ -105,6 +113,8 @@ impl Batch<'_> {
                 response => break response?,
             }
         };
+        // The cluster stores the valid annotations, and names the others by their index in the
+        // request.
         for rejected in response.rejected {
             let mut sent = request.annotations.iter().zip(&locations);
             if let Some((annotation, location)) = sent.nth(rejected.index as usize) {

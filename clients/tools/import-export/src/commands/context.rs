@@ -1,4 +1,7 @@
 //! The state of a running import.
+//!
+//! `carillon import` creates one `Import`. Its concurrent conversations share it by reference.
+//! Other modules add its methods.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -14,11 +17,14 @@ pub(super) const RETRIES_MAX: u32 = 2;
 
 /// What the imports of all conversations share.
 pub(super) struct Import<'a> {
+    /// The content of the file, sorted by conversation and time.
     pub export: &'a SortedExport,
     pub format: Format,
+    /// Counts what the import leaves out, for the report.
     pub omissions: &'a Omissions,
     pub files: Files<'a>,
     pub accounts: Accounts,
+    /// The connections for calls as the application backend, such as storing old messages.
     pub backend: BackendClient,
     /// The connections for calls as users: see [`Api::as_user`].
     pub chat: Api,

@@ -4,6 +4,12 @@
 //!
 //! Members come before messages, because they may not see earlier ones. A member who joined later
 //! comes after the last message that they must not read.
+//!
+//! The import acts as the *creator*: the first member who may read all messages. If the real owner
+//! joined *late*, the creator hands the group over at the end. The file numbers messages by
+//! *index*, and the cluster by *seq*; `Progress` maps them by reading the timeline. A *foreign*
+//! message is in the cluster, but not in the file. An *omission* is a part of the file that is left
+//! out and reported.
 
 mod threads;
 
@@ -44,7 +50,8 @@ const INVALID_MESSAGE: [Reason; 4] = [
     Reason::TooLarge,
     Reason::MediaNotFound,
 ];
-/// The reasons for which the cluster rejects the calls of a user who is not in an existing group.
+/// The reasons for which the cluster rejects the calls of a user who is not in an existing group:
+/// the group is invisible to them, but its id is taken.
 const OUTSIDER: [Reason; 2] = [Reason::ConversationExists, Reason::ConversationNotFound];
 
 struct ConversationImport<'a> {
@@ -52,6 +59,7 @@ struct ConversationImport<'a> {
     exported: &'a ExportedConversation,
     conversation: &'a Conversation,
     id: &'a str,
+    /// Makes calls as the user who owns the conversation in the cluster now.
     owner: Api,
     progress: Progress<'a>,
     /// The number of messages that this run has added.
@@ -73,7 +81,8 @@ pub(super) async fn import<'a>(
 ) -> anyhow::Result<u64> {
     let conversation = &exported.conversation;
     let owner = conversation.creator();
-    // An earlier run has completed the conversation, and then banned all its members.
+    // The sorter prefers an active creator, so this one has no active replacement. An earlier run
+    // has completed the conversation and then banned its members, so the import cannot read it.
     if import.export.is_deactivated(owner)
         && import.accounts.is_restricted(owner)
         && exists(import, conversation).await?
@@ -98,8 +107,8 @@ pub(super) async fn import<'a>(
     Err(error)
 }
 
-/// Whether the cluster has a conversation that none of its members can read. An annotation of no
-/// message changes nothing, but needs the conversation.
+/// Whether the cluster has a conversation that none of its members can read. The probe is an
+/// annotation for seq 0: it changes nothing, but fails if the conversation is missing.
 async fn exists(import: &Import<'_>, conversation: &Conversation) -> Result<bool, ClientError> {
     let request = v1::ImportAnnotationsRequest {
         conversation_id: conversation.id.clone(),
@@ -138,6 +147,8 @@ async fn import_as<'a>(
 ) -> anyhow::Result<u64> {
     let conversation = &exported.conversation;
     let api = import.chat.as_user(owner)?;
+    // A flat conversation keeps the replies in its own timeline, as an old release has imported
+    // them.
     let is_flat = threads::is_flat(import, exported, &api).await?;
     let timeline = if is_flat {
         import.export.flat(exported)
@@ -155,7 +166,8 @@ async fn import_as<'a>(
     };
 
     let existing = this.catch_up().await?;
-    // Any user can create an empty group with this id, and wait for the messages.
+    // Any user can create an empty group with this id, and wait for the messages. So another owner
+    // than the creator is accepted only if the group has messages already.
     let has_messages = this.progress.next_index > 0 || this.progress.foreign_at_ms.is_some();
     ensure!(
         has_messages || owner == conversation.creator(),
@@ -182,6 +194,7 @@ async fn import_as<'a>(
                 || group.creator_id == *conversation.creator());
         let banned = this.ban(is_ours).await;
         banned.context("cannot set its bans")?;
+        // `false` selects the members who read all messages. The late ones follow below.
         let added = this.add_members(is_ours, false).await;
         added.context("cannot add its members")?;
         this.catch_up().await?;
@@ -229,7 +242,9 @@ fn seconds_until(at_ms: i64) -> anyhow::Result<u32> {
 }
 
 impl ConversationImport<'_> {
-    /// Compares the timeline with the file. Returns the conversation, if it exists.
+    /// Compares the new entries of the timeline with the file. Returns the conversation, if it
+    /// exists. It must follow each change that adds system messages, because `send` names the next
+    /// seq.
     async fn catch_up(&mut self) -> anyhow::Result<Option<v1::Conversation>> {
         let existing = match self.owner.get_conversation(self.id).await {
             Ok(existing) => existing,
@@ -257,6 +272,7 @@ impl ConversationImport<'_> {
             _ => v1::ConversationKind::Group,
         };
         let members = self.conversation.members.iter();
+        // The first of them is the creator, who makes this call.
         let first = members.filter(|user| !self.is_late(user)).skip(1);
         let request = v1::CreateConversationRequest {
             conversation_id: self.id.to_owned(),
@@ -288,6 +304,7 @@ impl ConversationImport<'_> {
         let mut added = Vec::new();
         for user in &self.conversation.members[1..] {
             let is_deleted = self.import.accounts.deleted.contains(user);
+            // An unreadable entry may say that this follower has left.
             if is_deleted || self.progress.unreadable > 0 || self.progress.removed.contains(user) {
                 let location = format!("{}, user {user}", self.id);
                 self.import
@@ -306,6 +323,7 @@ impl ConversationImport<'_> {
         Ok(())
     }
 
+    /// Whether a member must not read the earliest messages.
     fn is_late(&self, user: &str) -> bool {
         self.conversation.joined_after_ms.contains_key(user)
     }
@@ -334,11 +352,14 @@ impl ConversationImport<'_> {
         if creator == owner {
             return Ok(());
         }
+        // `has_role` names the users whose role has ever changed. An earlier run has set it, or an
+        // admin has changed it since, so it stays.
         if !self.progress.has_role.contains(owner) {
             let role = Change::Role(v1::MemberRole::Owner.into());
             self.change_member(owner, role, may_change).await?;
         }
         self.owner = self.import.chat.as_user(owner)?;
+        // The transfer has made the creator an admin.
         if !self.progress.has_role.contains(creator) && !group.admins.contains(creator) {
             let role = Change::Role(v1::MemberRole::Member.into());
             self.change_member(creator, role, may_change).await?;
@@ -389,7 +410,8 @@ impl ConversationImport<'_> {
         let present = all_members(&self.owner, self.id).await?.into_iter();
         let present: HashSet<String> = present.map(|member| member.user_id).collect();
         for (user, until_ms) in bans {
-            // An admin may have lifted the ban since an earlier run.
+            // If an earlier run has reached the messages, it has set the bans. A banned user who is
+            // a member now was admitted by an admin.
             if !may_change || (self.progress.next_index > 0 && present.contains(user)) {
                 let location = format!("{}, user {user}", self.id);
                 self.import.omissions.add(Omission::Role, &location);
@@ -398,6 +420,7 @@ impl ConversationImport<'_> {
                     conversation_id: self.id.to_owned(),
                     action: Some(Action::Remove(v1::MemberRemoval {
                         member_id: user.clone(),
+                        // A ban that has ended still records the removal, with the shortest ban.
                         ban_seconds: seconds_until(*until_ms)?.clamp(1, BAN_SECONDS_MAX),
                     })),
                 };
@@ -438,7 +461,8 @@ impl ConversationImport<'_> {
         self.count_rejection(self.owner.call(request).await, Omission::Role, &location)
     }
 
-    /// Counts a part that the cluster rejected. Returns errors that another run may not have.
+    /// Counts a part that the cluster has rejected for good. Returns the errors that another run
+    /// may not have: credentials, outages, and errors without a reason.
     fn count_rejection<T>(
         &self,
         result: Result<T, ClientError>,
@@ -487,7 +511,9 @@ impl ConversationImport<'_> {
             // In a flat conversation, a reply refers to its root.
             if let Some(id) = message.reply_to.as_ref().or(message.root.as_ref()) {
                 reply_to = timeline.index_of(id)?;
-                // A reference cannot lead into or out of a thread.
+                // A reference cannot lead into or out of a thread. The target is in the file, but
+                // in another timeline. A reply in a thread needs no reference to its root, so that
+                // is no loss.
                 if reply_to.is_none()
                     && message.root.as_ref() != Some(id)
                     && flat.index_of(id)?.is_some()
@@ -500,7 +526,7 @@ impl ConversationImport<'_> {
             bytes += message.encoded_len();
             batch.push(Prepared {
                 index,
-                // The sorter has counted the other replies.
+                // A reply can only refer to an earlier message. The sorter has counted the others.
                 reply_to: reply_to.filter(|target| *target < index),
                 message,
             });
@@ -554,6 +580,7 @@ impl ConversationImport<'_> {
                 }
                 (Err(_), _) => {
                     let (earlier, later) = part.split_at(part.len() / 2);
+                    // `parts` is a stack, so the earlier half goes first, and the order stays.
                     parts.extend([later, earlier]);
                 }
             }
@@ -570,6 +597,7 @@ impl ConversationImport<'_> {
     ) -> v1::ImportedMessage {
         let mut content = one.message.content.clone();
         if let Some(target) = one.reply_to {
+            // A target in this same call has no seq yet. It will get the one at its offset.
             let seq = match target.checked_sub(part[0].index) {
                 Some(offset) => Some(self.progress.last_seq + 1 + offset),
                 None => self.progress.seq_of(target),

@@ -1,4 +1,13 @@
 //! `carillon export`: writes conversations as a user sees them, with their files.
+//!
+//! It writes JSON lines for `carillon import`, or a Parquet table of only the messages. Profiles
+//! come last, when all named users are known. What the file cannot hold is an *omission*, which the
+//! report counts.
+//!
+//! An import of the file must never show more than the source did. So the export also reads
+//! restrictions: bans, blocks and join times. If the credentials cannot read one, it writes a
+//! stricter one. A user's *posts* are the conversation `posts:<user>`, which followers read. A
+//! *thread* has the replies to one message, its *root*, in a *parent* conversation.
 
 mod source;
 mod threads;
@@ -35,7 +44,7 @@ use super::report::{self, ReportArguments};
 use super::restrictions::{add_bans, close, late_members};
 use super::{connect, has_reason, has_replies};
 
-/// Size from which the bytes of a file are written as a line.
+/// Size from which the bytes of a file are written as a line. That is 256 KiB in Base64.
 const PIECE_BYTES: usize = 192 << 10;
 /// Number of written files that are remembered. Beyond it, a file that several messages refer to
 /// may be written again.
@@ -158,7 +167,9 @@ pub async fn export(
     let has_own_posts = selected.contains_key(&own_posts);
     for (id, selection) in selected {
         let written = match export.user.get_conversation(id.as_str()).await {
-            // The user has left or hidden the parent of these threads.
+            // Each conversation in the user's list is selected whole. This one is selected only for
+            // its threads, so the user has left or hidden it, and the export respects that. The
+            // posts of other users are never in the list, so their threads are exported.
             Ok(parent)
                 if are_all
                     && !selection.is_whole
@@ -177,6 +188,7 @@ pub async fn export(
                     .conversation(conversation, selection, id == own_posts)
                     .await
             }
+            // The user has never posted.
             Err(ClientError::ConversationNotFound(_)) if id == own_posts => Ok(()),
             Err(ClientError::ConversationNotFound(_)) if are_all => {
                 omissions.add(Omission::HiddenConversation, &id);
@@ -189,7 +201,8 @@ pub async fn export(
     }
     bar.finish_and_clear();
 
-    // Blocks are private. Only posts need those of users outside the export.
+    // Blocks are private, so the file keeps only those of users who appear in it. With the user's
+    // posts it keeps all: a block is what keeps any other user from reading them.
     if !has_own_posts && let Some(own) = &mut export.privacy {
         own.blocks
             .retain(|block| export.users.contains(&block.user_id));
@@ -206,11 +219,13 @@ pub async fn export(
         output,
     )?;
     let tallies = omissions.tallies();
+    // Other omissions are expected. This one means that the cluster has lost stored messages.
     let has_lost = tallies.contains_key(&Omission::UnavailableMessage);
     Ok(ExitCode::from(if has_lost { INCOMPLETE } else { 0 }))
 }
 
-/// Counts the user's choices for threads as omissions, because an imported thread has no rows.
+/// Counts the user's choices for threads as omissions. An imported thread is in no user's
+/// conversation list, where such choices are stored.
 fn count_thread_states(states: &HashMap<String, v1::ConversationState>, omissions: &Omissions) {
     for (id, state) in states.iter().filter(|(id, _)| root_of(id).is_some()) {
         if state.pinned || state.draft.is_some() || state.notifications.is_some() {
@@ -280,7 +295,8 @@ async fn all_of(user: &Api) -> anyhow::Result<Vec<(String, v1::ConversationState
 /// Reads the privacy settings and the blocks of a user.
 async fn privacy(api: &Api, id: &str) -> Result<User, ClientError> {
     let mut settings = api.call(v1::GetSettingsRequest {}).await?.settings;
-    // These values may be defaults, which must not replace the stricter ones of another cluster.
+    // The cluster does not say whether the user chose these permissive values, or they are its
+    // defaults. Without them, the stricter defaults of another cluster apply.
     if let Some(settings) = &mut settings {
         settings.searchable.take_if(|is_on| *is_on);
         for who in [&mut settings.can_message, &mut settings.can_add] {
@@ -412,26 +428,33 @@ impl<'a> Export<'a> {
             _ => all_members(&self.user, &id).await?,
         };
 
-        let (is_group, may_have_bans) = match conversation.kind() {
+        // Only groups have join times and a list of bans to read. A table is never imported, so it
+        // needs no restrictions.
+        let (reads_group_rules, may_have_bans) = match conversation.kind() {
             _ if matches!(self.out, ExportWriter::Table(_)) => (false, false),
             v1::ConversationKind::Direct
             | v1::ConversationKind::Support
             | v1::ConversationKind::Broadcast => (false, false),
-            // The author's blocks are the bans of posts.
+            // The author's blocks are the bans of posts. The file has all of them only if the
+            // author is this user, and the privacy settings were readable.
             v1::ConversationKind::Posts => (false, !are_own_posts || self.privacy.is_none()),
             _ => (true, true),
         };
         let mut joined_after_ms = BTreeMap::new();
-        if is_group && conversation.history_visibility() != v1::HistoryVisibility::FromStart {
+        if reads_group_rules
+            && conversation.history_visibility() != v1::HistoryVisibility::FromStart
+        {
             joined_after_ms = late_members(&self.user, &conversation, &members).await?;
         }
 
         let last_seq = conversation.last_seq;
         let mut described = described(conversation, members, joined_after_ms);
+        // `source` pages through the timeline up to `last_seq`, which was read before the members.
         let mut source = self.source(&described, id.clone(), last_seq).await?;
-        let knows_bans = is_group && self.read_bans(&mut described).await?;
+        let knows_bans = reads_group_rules && self.read_bans(&mut described).await?;
 
-        // Without its bans, an imported conversation would be open to the banned users.
+        // Without its bans, an imported conversation would be open to the banned users. `close`
+        // lets only its admins admit users.
         if may_have_bans && !knows_bans && !self.ignores_bans {
             close(&mut described);
             self.omissions.add(Omission::Bans, &id);
@@ -447,10 +470,12 @@ impl<'a> Export<'a> {
                 let is_root = selection.roots.remove(&seq) || has_replies(&entry);
                 self.entry(&mut source, entry).await?;
                 if is_root {
+                    // `None`: the root is written already.
                     self.thread(&described, seq, None).await?;
                 }
             }
         }
+        // The pages did not have these roots, so `thread` writes each one through `source`.
         for seq in selection.roots {
             self.thread(&described, seq, Some(&mut source)).await?;
         }
@@ -459,6 +484,7 @@ impl<'a> Export<'a> {
 
     /// Adds the bans of a group. Returns whether the credentials can read them.
     async fn read_bans(&self, group: &mut Conversation) -> Result<bool, ClientError> {
+        // Only the owner and admins can list bans. `described` has put the owner first.
         let is_admin = group.admins.iter().any(|admin| admin == self.user_id);
         let admin = match group.members.first() {
             Some(owner) if self.reads_as_others && !is_admin => owner.as_str(),
@@ -490,6 +516,8 @@ impl<'a> Export<'a> {
     }
 
     /// Writes a message and its files. Counts an entry without a content as an omission.
+    /// `is_withheld` says that the other user of a direct conversation must not see it, for example
+    /// because they block the sender.
     async fn message(
         &mut self,
         entry: v1::Message,
@@ -560,6 +588,7 @@ impl<'a> Export<'a> {
             id: id_of(seq),
             sender: entry.sender_id,
             sent_at_ms: entry.sent_at_ms,
+            // This field, `root_at_us` and `is_placeholder` serve the readers of other formats.
             fraction_us: 0,
             reply_to: (reply_to_seq > 0).then(|| id_of(reply_to_seq)),
             root: thread.map(|(_, root)| root.to_string()),
@@ -688,7 +717,9 @@ impl<'a> Export<'a> {
     /// Reads the settings of another user, and their blocks of `users`, who are sorted.
     async fn privacy_among(&mut self, id: &str, users: &[&str]) -> anyhow::Result<Option<User>> {
         let read = privacy(&self.user.as_user(id)?, id).await;
-        // A user's token would be rejected once for each member.
+        // `NotAllowed` means that the credentials cannot act as other users, as with a user's
+        // token. They would be rejected once for each member, so this turns off all further reads
+        // as others.
         let is_token = |error| has_reason(error, &[Reason::NotAllowed]);
         self.reads_as_others = !read.as_ref().is_err_and(is_token);
         let mut user = if_permitted(read, self.omissions)?;
@@ -708,6 +739,7 @@ impl<'a> Export<'a> {
             let user_ids = ids.iter().map(|id| (*id).to_owned()).collect();
             let accounts = self.backend.call(v1::GetUsersRequest { user_ids }).await;
             let accounts = if_permitted(accounts, self.omissions)?.unwrap_or_default();
+            // Accounts come in the order of `ids`. Without the permission, the list is empty.
             let mut banned: HashSet<&str> = HashSet::new();
             for (id, account) in ids.iter().zip(accounts.users) {
                 banned.extend(account.restriction.map(|_| *id));
@@ -773,7 +805,8 @@ fn described(
         },
     };
 
-    // An import may need another member in the owner's place, and takes the first one.
+    // Two stable sorts give the order owner, admins, others. An import may need another member in
+    // the owner's place, and takes the first one, which should be an admin.
     members.sort_by_key(|member| member.role() != v1::MemberRole::Admin);
     members.sort_by_key(|member| member.role() != v1::MemberRole::Owner);
     let admins = members.iter();

@@ -2,6 +2,9 @@
 //!
 //! Carillon's exports contain their files, and Slack's may. Those of Telegram and Mattermost are in
 //! folders beside the export. A file is uploaded right before the first message that needs it.
+//!
+//! An *upload* has an address `media:…`, which only its own cluster resolves. A missing or rejected
+//! file does not stop the import: the message stays, and the report counts an omission.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -78,7 +81,8 @@ impl<'a> Files<'a> {
         }
     }
 
-    /// Whether the import copies the file at this place.
+    /// Whether the import copies the file at this place. An attribute is free text, so it counts
+    /// only if it is the address of an upload, and never as a path.
     fn is_copied(&self, reference: &mut FileReference<'_>) -> bool {
         is_upload(reference.url())
             || (self.has_paths() && !matches!(reference, FileReference::Attribute(_)))
@@ -173,7 +177,8 @@ impl<'a> Files<'a> {
                     Err(error) => return Err(error).context(format!("cannot upload {url}")),
                 }
             }
-            // The export may be from this cluster.
+            // The export lacks the bytes, but may be from this cluster. If the download starts, the
+            // address still works and stays.
             None if is_upload(&url) => match user.download(&url).await {
                 Ok(_) => return Ok(()),
                 Err(error) if has_reason(&error, &NO_SUCH_FILE) => {
@@ -225,6 +230,8 @@ impl<'a> Files<'a> {
     /// file of this machine.
     fn open_beside(&self, path: &str, folders: &[&str]) -> Option<FileRange> {
         let directory = self.directory.as_ref()?;
+        // `canonicalize` resolves `..` and links before the check. Each failure counts as a missing
+        // file.
         let path = directory.join(path).canonicalize().ok()?;
         let mut folders = folders.iter().map(|folder| directory.join(folder));
         if !folders.any(|folder| path.starts_with(folder)) || !path.is_file() {
@@ -238,6 +245,7 @@ impl<'a> Files<'a> {
     }
 }
 
+/// Points a reference to an upload. It corrects a stated size; an unknown size stays 0.
 fn refer_to(upload: v1::Media, mut reference: FileReference<'_>) {
     *reference.url() = upload.url;
     if let FileReference::Media(media) = reference
@@ -257,6 +265,7 @@ fn type_of(reference: &FileReference<'_>, file: &FileRange) -> String {
             mime_type(Path::new(&media.name)).to_owned()
         };
     }
+    // The signature of WebP is the longest: it ends at byte 12.
     let mut start = [0; 12];
     let start = file
         .file
@@ -273,6 +282,7 @@ fn type_of(reference: &FileReference<'_>, file: &FileRange) -> String {
 }
 
 /// Reads a part of a file. Several readers can share the file, since none moves its position.
+/// The reads block, although the trait is asynchronous.
 struct RangeReader(FileRange);
 
 impl AsyncRead for RangeReader {

@@ -2,6 +2,9 @@
 //!
 //! An import keeps no state of its own. It compares the cluster with the file and adds the rest, so
 //! the same command continues an interrupted import.
+//!
+//! An *omission* is a part of the file that is left out. The report counts each kind, and only some
+//! kinds change the exit code.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashSet};
@@ -96,6 +99,8 @@ pub async fn import(
     let owners = conversations
         .iter()
         .map(|entry| &entry.conversation.members[0]);
+    // A client needs some user; later calls name their own. An empty file and a dry run only print
+    // the report, and never connect.
     let any_user = owners.chain(export.users().map(|user| &user.id)).next();
     let Some(any_user) = any_user.filter(|_| !arguments.dry_run) else {
         return report(export, &Outcomes::new(), omissions, output);
@@ -113,6 +118,7 @@ pub async fn import(
         bar: output::progress_bar(output, total, "{bar:32} {pos}/{len} messages  {eta}"),
     };
 
+    // This check comes first, so that a cluster without the feature stays unchanged.
     import.check_threads().await?;
     import.accounts = import.profiles().await?;
     let outcomes = import.conversations().await;
@@ -126,6 +132,7 @@ pub async fn import(
     let owners: HashSet<&str> = failed.map(|failed| failed.creator().as_str()).collect();
     let banned = import.ban_deactivated(|user| owners.contains(user)).await;
     let code = report(export, &outcomes, omissions, output)?;
+    // An error of the bans is returned only now, so that the report is printed in any case.
     banned.map(|()| code)
 }
 
@@ -147,6 +154,7 @@ fn sorted(
     let mut sorter = ExportSorter::new(user_map, omissions).context(temporary)?;
     let file = File::open(&arguments.file).with_context(|| cannot_read(&arguments.file))?;
     match read(BufReader::new(file), format, &mut sorter) {
+        // Reading cannot fill a disk, so this error is from the temporary files of the sorter.
         Err(ReadError::Io(error)) if error.kind() == ErrorKind::StorageFull => {
             return Err(error).context(temporary);
         }
@@ -160,6 +168,7 @@ impl<'a> Import<'a> {
     async fn check_threads(&self) -> anyhow::Result<()> {
         let threaded = self.export.conversations().iter().find(|exported| {
             let settings = exported.conversation.settings.as_deref();
+            // A permission to reply (0 is unspecified) needs the feature, too.
             !exported.threads.is_empty() || settings.is_some_and(|all| all.reply_permission != 0)
         });
         let Some(threaded) = threaded else {

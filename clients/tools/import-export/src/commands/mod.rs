@@ -1,4 +1,7 @@
 //! The two commands, and what they share.
+//!
+//! The commands are `carillon import` and `carillon export`. A *thread* is a conversation with the
+//! replies to one message, its *root*.
 
 mod accounts;
 mod annotations;
@@ -21,10 +24,12 @@ use carillon_proto::errors::Reason;
 
 /// Time limit of a call with its retries. An election must not end a command that runs for hours.
 const CALL_LIMIT: Duration = Duration::from_secs(30);
+/// Time limit of one attempt of a call.
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(10);
 
 /// Returns the API for a user. Fails quickly if the cluster is unreachable.
 async fn connect(cluster: &Cluster, user: &str) -> anyhow::Result<Api> {
+    // This client has the short timeout of interactive commands, unlike the one that is returned.
     let probe = carillon_cli::commands::api(cluster, user)?;
     let reached = probe.call(v1::GetServerInfoRequest {}).await;
     reached.context("cannot reach the cluster")?;
@@ -35,7 +40,7 @@ async fn connect(cluster: &Cluster, user: &str) -> anyhow::Result<Api> {
     Ok(builder.user(user).api()?)
 }
 
-/// Whether the cluster has the feature `threads`.
+/// Whether the cluster has the feature `threads`. An older or not fully upgraded cluster lacks it.
 async fn has_threads(api: &Api) -> anyhow::Result<bool> {
     let info = api.call(v1::GetServerInfoRequest {}).await;
     let features = info.context("cannot read the cluster's features")?.features;

@@ -2,6 +2,11 @@
 //!
 //! Positions alone do not tell: system messages may lie between imported messages, and the cluster
 //! may have rejected some.
+//!
+//! The file numbers its messages by *index*, and the cluster numbers its entries by *seq*. An
+//! imported message has the file's id as its `client_message_id`, so both can be matched. An entry
+//! is *unreadable* if the owner does not get it, or gets it without that id. It may be a message of
+//! the file, so the import must not guess after it.
 
 use std::collections::HashSet;
 use std::io;
@@ -88,6 +93,7 @@ impl<'a> Progress<'a> {
                 length: 1,
             }),
         }
+        // The bar also counts the skipped messages before this one.
         self.import.bar.inc(index + 1 - self.next_index);
         (self.next_index, self.unreadable_at_end) = (index + 1, 0);
     }
@@ -143,7 +149,8 @@ impl<'a> Progress<'a> {
             return Ok(());
         };
 
-        // Each unreadable entry may be one of the messages in between.
+        // The cluster lacks the messages between the last match and this one, and cannot insert
+        // them now. Each unreadable entry may be one of them, so as many are not reported.
         for missing in self.next_index + self.unreadable_at_end..index {
             let missing = self.timeline.message(missing)?;
             self.import
@@ -167,10 +174,12 @@ impl<'a> Progress<'a> {
                 return Ok(false);
             }
             let message = self.timeline.message(index)?;
-            // The file may have lost a root that an earlier import has stored.
+            // A placeholder stands for a thread root that the file lacks, and its sender is a
+            // guess. An earlier import may have stored the real root.
             let is_sender = message.is_placeholder || message.sender == entry.sender_id;
             Ok(message.id == entry.client_message_id && is_sender)
         };
+        // The usual case needs no search by id.
         if is_at(self.next_index)? {
             return Ok(Some(self.next_index));
         }

@@ -1,4 +1,8 @@
 //! Reports what a command has left out.
+//!
+//! An *omission* is a part that an import or an export could not carry over, such as an unreadable
+//! entry. `Omissions` keeps a count and a few examples of each kind, so its memory is bounded. Only
+//! the file of `--left-out` has all of them.
 
 use std::fs::File;
 use std::io::BufWriter;
@@ -38,6 +42,7 @@ pub fn finish(omissions: &Omissions) -> anyhow::Result<()> {
     flushed.context("cannot write the file of --left-out")
 }
 
+/// Returns the report as text: each kind with its count, and the locations of its examples.
 pub fn lines(omissions: &Omissions) -> Vec<String> {
     let mut lines = Vec::new();
     for (what, tally) in omissions.tallies() {

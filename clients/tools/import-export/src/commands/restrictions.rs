@@ -1,5 +1,9 @@
 //! Finds the restrictions of a conversation that are not in its settings. An export keeps each one,
 //! or replaces it with a stricter one.
+//!
+//! They are the join times of members, bans, and the messages that a recipient cannot see. Without
+//! them, an import of the file would show users more than the source did. A `seq` is a position in
+//! a timeline. Seqs differ after an import, so the file states joins as times.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -9,7 +13,8 @@ use carillon_proto::limits::PAGE_ENTRIES_MAX;
 
 use super::has_replies;
 
-/// Whether an export has a line for an entry. It has one for a deleted root, too.
+/// Whether an export has a line for an entry. It also has one for a deleted message with replies,
+/// as the root of their thread.
 fn is_exported(entry: &v1::Message) -> bool {
     entry.content().is_some() || has_replies(entry)
 }
@@ -29,8 +34,10 @@ pub(super) async fn late_members(
         let end = group.last_seq.min(next + u64::from(PAGE_ENTRIES_MAX) - 1);
         let page = api.list_messages(group.conversation_id.as_str(), Range::seqs(next..=end));
         let entries = page.await?.messages;
+        // A page may be cut short, or have no readable entry.
         next = entries.last().map_or(end, |entry| entry.seq) + 1;
         for entry in entries {
+            // A message belongs to the first join after it.
             if is_exported(&entry)
                 && let Some((_, at_ms)) = joins.range_mut(entry.seq..).next()
             {
@@ -66,6 +73,7 @@ pub(super) async fn add_bans(admin: &Api, group: &mut Conversation) -> Result<()
                 Kind::Room if !ban.removed => &mut group.muted_until_ms,
                 _ => &mut group.banned_until_ms,
             };
+            // In other groups, the mute of a former member becomes a ban, which is stricter.
             ends.insert(ban.user_id, ban.banned_until_ms.max(ban.muted_until_ms));
         }
         request.page_token = page.next_page_token;
@@ -95,12 +103,13 @@ pub(super) fn close(conversation: &mut Conversation) {
     if settings.add_members_permission() == v1::GroupPermission::Everyone {
         settings.set_add_members_permission(v1::GroupPermission::Admins);
     }
+    // For a user's posts, joining means following. The author then approves each follower.
     if conversation.kind != Kind::Posts {
         settings.set_join_rule(v1::JoinRule::Invite);
     } else if settings.join_rule() == v1::JoinRule::Public {
         settings.set_join_rule(v1::JoinRule::OnRequest);
     }
-    // Every user can enter a room.
+    // Every user can enter a room, whatever its join rule is.
     if conversation.kind == Kind::Room {
         conversation.kind = Kind::Group;
     }

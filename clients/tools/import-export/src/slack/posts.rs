@@ -1,4 +1,11 @@
 //! The messages of a Slack export. <https://docs.slack.dev/reference/events/message>
+//!
+//! [`message`] converts one entry of a day's file. A message's words may be in its `text`, in its
+//! `blocks` (Slack's layout elements) and in its `attachments`, here called cards. All are joined
+//! into `marked`, a text in Slack's markup, which then becomes a text with styles.
+//!
+//! The timestamp `ts` is also the id of a message. `entry.skip` and `entry.omit_part` count what is
+//! left out, for the import's report.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -67,6 +74,7 @@ pub(super) fn message(
         _ if SYSTEM_SUBTYPES.iter().any(|kind| subtype.starts_with(kind)) => {
             return entry.skip(Omission::SystemMessage);
         }
+        // Only an explicit `null`. Without the field, the message may still have blocks or files.
         _ if post.get("text") == Some(&Value::Null) => return entry.skip(Omission::NoText),
         _ => {}
     }
@@ -106,7 +114,8 @@ pub(super) fn message(
         return entry.skip(Omission::NoText);
     }
 
-    // A root names itself. A `thread_broadcast` is one message, so it is only in its thread.
+    // `thread_ts` names the root, the message that the thread replies to. A root names itself, and
+    // 0 names none. A reply that was also sent to the channel is stored only in its thread.
     let root = microseconds(&post["thread_ts"]).filter(|root| ![0, at_us].contains(root));
     let is_pinned = !entry.list(post, "pinned_to").is_empty();
     let mut message = Message {
@@ -132,6 +141,7 @@ pub(super) fn message(
             entry.omit_part(Omission::UnreadablePart, "reactions");
             continue;
         };
+        // `users` may lack some of those whom `count` includes. The export has no times, hence 0.
         let (emoji, users) = (entry.reaction(&name), entry.ids(reaction, "users"));
         entry.omit_reactors(&emoji, &reaction["count"], users.len());
         users
@@ -154,6 +164,7 @@ fn content(post: &Value, names: &Names, entry: &mut Entry<'_>) -> v1::Content {
     let single = Some(&post["file"]).filter(|file| file.is_object() && post["files"].is_null());
     for file in entry.list(post, "files").iter().chain(single) {
         let name = first_text([&file["name"], &file["title"], &file["id"]]).unwrap_or_default();
+        // A copy in the archive wins. Without one, the attachment keeps its address at Slack.
         let upload = file["id"].as_str().and_then(|id| names.uploads.get(id));
         let linked = first_text([&file["url_private"], &file["external_url"]]);
         let Some(url) = upload.cloned().or(linked) else {
@@ -202,6 +213,7 @@ fn merge_blocks(marked: &mut String, post: &Value, entry: &mut Entry<'_>) {
         }
     }
     let words = words.trim_end();
+    // If one of the two texts contains the other, only the longer one stays.
     if words.contains(marked.as_str()) {
         words.clone_into(marked);
     } else if !marked.contains(words) {
@@ -225,6 +237,7 @@ fn append_blocks(marked: &mut String, block: &Value) {
         }
         (_, "raw_number") => marked.extend(first_text([&block["text"], &block["value"]])),
         (_, "date") => marked.push_str(field("fallback")),
+        // Controls and files have no form in a text.
         (_, "actions" | "button" | "input" | "file") => {}
         (Value::Object(_), _) => {
             for (name, part) in parts(block) {
@@ -283,6 +296,8 @@ pub(crate) fn append_cards(
         }
         lines.extend(text(&card["footer"]));
         let link = first_text([&card["original_url"], &card["from_url"]]);
+        // A card with a link is Slack's preview of that link. A shared message has a link, too, but
+        // its words belong to this message.
         if let Some(url) = link.filter(|_| card["is_share"] != true) {
             previews.push(preview(card, url));
             continue;
@@ -331,6 +346,7 @@ fn preview(card: &Value, url: String) -> v1::Attachment {
 fn microseconds(ts: &Value) -> Option<i64> {
     let ts = text(ts)?;
     let (seconds, fraction) = ts.split_once('.').unwrap_or((&ts, ""));
+    // The format pads or cuts the fraction to six digits, so `1.25` becomes `1250000`.
     let digits = format!("{seconds}{fraction:0<FRACTION_DIGITS$.FRACTION_DIGITS$}");
     let is_number = digits.bytes().all(|digit| digit.is_ascii_digit());
     digits.parse().ok().filter(|_| is_number)

@@ -1,4 +1,13 @@
 //! The contents of Telegram's messages.
+//!
+//! The reader of the export calls [`content`] for each message. Telegram writes a text as a string,
+//! or as a list of strings and styled parts. Carillon has one text with styles over ranges:
+//!
+//! ```text
+//! ["Hi ", {"type": "bold", "text": "Bob"}]  ->  "Hi Bob", bold from 3 with length 3
+//! ```
+//!
+//! `entry.omit` and `entry.omit_part` count what is left out, for the import's report.
 
 use std::path::Path;
 
@@ -28,6 +37,7 @@ const UNSUPPORTED_FIELDS: [&str; 6] = [
 /// Converts the content of a message. Polls, lists, contacts and games become text.
 pub(super) fn content(post: &Value, entry: &mut Entry<'_>) -> v1::Content {
     let mut words = StyledText::default();
+    // `text_entities` repeats `text` as a list of parts, so only one of them is read.
     let has_text = !post["text"].is_null();
     words.append(
         &post[if has_text { "text" } else { "text_entities" }],
@@ -67,6 +77,7 @@ pub(super) fn content(post: &Value, entry: &mut Entry<'_>) -> v1::Content {
 
     content.attachments.extend(attached_file(post, entry));
     content.attachments.extend(location(post, entry));
+    // The import leaves out an empty message, so a text stands for the missing file.
     if crate::content::is_empty(&content) {
         let words = text(&post["sticker_emoji"]).or_else(|| missing_file_text(post));
         content.text = words.unwrap_or_default();
@@ -174,10 +185,11 @@ fn location(post: &Value, entry: &mut Entry<'_>) -> Option<v1::Attachment> {
     })
 }
 
+/// Builds a text, and a style for each styled part of it.
 #[derive(Default)]
 struct StyledText {
     content: v1::Content,
-    /// The length of the text, in the unit of styles.
+    /// The length of the text in UTF-16 code units, in which styles count.
     length: u32,
     /// What precedes the next block instead of a line break, such as the start of a list item.
     separator: Option<&'static str>,
@@ -206,6 +218,8 @@ impl StyledText {
             Value::String(_) => self.append_line(block, entry),
             _ => {}
         }
+        // `parts` returns the fields that may have words, in the order of reading. The `items` of a
+        // list become lines, and the `cells` of a table's row share one.
         for (name, part) in parts(block) {
             match (name, part) {
                 // The block itself may have a style.
@@ -286,6 +300,7 @@ fn style(part: &Value) -> Option<Style> {
         "link" => {
             let url = text(&part["text"])?;
             let scheme = url.split_once("://").map(|(scheme, _)| scheme);
+            // In `example.com/?to=https://x`, the text before `://` is no scheme.
             let has_scheme = scheme.is_some_and(|scheme| !scheme.contains(['.', '/']));
             let prefix = if has_scheme { "" } else { "https://" };
             return Some(Style::LinkUrl(format!("{prefix}{url}")));
@@ -296,6 +311,7 @@ fn style(part: &Value) -> Option<Style> {
             return Some(Style::LinkUrl(format!("tel:{number}")));
         }
         "text_link" => return text(&part["href"]).map(Style::LinkUrl),
+        // Any other part is a mention if it has a `user_id`. Otherwise it has no style.
         _ => return Some(Style::UserId(user_id(&text(&part["user_id"])?))),
     };
     Some(Style::Emphasis(emphasis.into()))

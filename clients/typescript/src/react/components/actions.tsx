@@ -1,4 +1,8 @@
 // What a user can do with a message: the commands, their toolbar, and their dialogs.
+//
+// `commandsOf` turns the user's permissions into functions, so a toolbar shows a button exactly if its
+// function exists. An app's own toolbar gets the same commands. An item is unsent until it has a `seq`, its
+// position in the conversation. It is partial while a bot is still writing it.
 import { useMemo, useState, type ReactNode } from "react";
 import type { Chat, Timeline, TimelineItem } from "../../api.ts";
 import { hideMessages, pinMessage, unpinMessage, type Permissions } from "../../messenger/index.ts";
@@ -136,6 +140,7 @@ export function DefaultMessageActions(
   const entry = (onSelect: (() => void) | undefined, label: string, path: string, danger = false) =>
     onSelect ? [{ onSelect, label, path, danger }] : [];
 
+  // The menu repeats the buttons, because narrow screens hide those with the class `carillon-wide`.
   const items = [
     ...entry(reply, texts.reply, ICONS.reply),
     ...entry(
@@ -190,6 +195,7 @@ function MessageDialogView({ kind, item, source }: MessageDialog & { source: Com
       />
     );
   }
+  // The remaining kind is `delete`. To hide a message is to delete it only for this user.
   const may = source.permissions.message(item);
 
   const choice = (label: string, change: () => Promise<unknown>) => (

@@ -1,4 +1,8 @@
 // The only module that knows the library behind overlays.tsx. Import it only from deferred modules.
+//
+// It implements dialogs, popovers, menus and tabs. A deferred module loads on first use, so Ariakit stays out
+// of the app's first bundle. An overlay is open while it is rendered: it only calls `onClose`, and its owner
+// removes it. `useLayer` returns the element that holds it, in the browser's top layer.
 import * as Ariakit from "@ariakit/react";
 import { useId, useLayoutEffect, useMemo, useState, type ReactNode } from "react";
 import { useEnvironment } from "./context.tsx";
@@ -11,12 +15,14 @@ const GUTTER_PIXELS = 4;
 export function Dialog({ title, onClose, className = "", children }: DialogProps) {
   const { texts } = useEnvironment();
   const titleId = useId();
+  // A hidden marker at the dialog's place in the page. The layer is created near it.
   const [origin, setOrigin] = useState<HTMLElement | null>(null);
   // A nested dialog goes beside its parent, which then becomes inert as a whole.
   const layer = useLayer(origin?.closest<HTMLElement>(".carillon-dialog") ?? origin, onClose);
   const [hasInput, setHasInput] = useState(false);
-  // A dialog of Radix locks the page with this style. Ariakit's own lock restores all styles of the body,
-  // so the page would take no more clicks if both dialogs close together.
+  // The app may use the library Radix, whose dialogs lock the page with this style. Ariakit's own lock
+  // restores all styles of the body, so the page would take no more clicks if both dialogs close together. So
+  // it is off in that case.
   const isLocked = useMemo(() => origin?.ownerDocument.body.style.pointerEvents === "none", [origin]);
 
   const dialog = layer && (

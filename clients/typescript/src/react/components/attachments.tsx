@@ -1,3 +1,6 @@
+// Shows the content of a message: its attachments and its text. Forwarded messages and reposts contain
+// further contents, so `ContentView` is recursive. Senders choose all of this data, so links pass `safeLink`,
+// and labels pass `shorten`. An attachment's fallback is its text for clients that cannot show it.
 import { createContext, useContext, useState, type ReactNode } from "react";
 import type { TimelineItem } from "../../api.ts";
 import type { Attachment, Content, ForwardedMessage, Media, Repost } from "../../contract.ts";
@@ -23,6 +26,7 @@ const ViewerContext = createContext<((viewed: Viewed) => void) | undefined>(unde
 /** Shows the viewer for the pictures inside of it. The viewer stays when its message leaves the screen. */
 export function ViewerHost({ children }: { children: ReactNode }) {
   const [viewed, setViewed] = useState<Viewed>();
+  // The outermost host shows the viewer. In a timeline that is the one around all messages.
   if (useContext(ViewerContext)) return children;
   return (
     <>
@@ -35,7 +39,7 @@ export function ViewerHost({ children }: { children: ReactNode }) {
 interface ContentProps {
   item: TimelineItem;
   content: Content;
-  /** Tells this content from the others of the conversation. */
+  /** Tells this content from the others of the conversation. A player keeps its state under this key. */
   place: string;
 }
 
@@ -104,6 +108,8 @@ function ForwardedView(
   const { chat, texts } = useEnvironment();
   const [expanded, setExpanded] = useState(false);
   const shown = expanded ? messages : messages.slice(0, FORWARDED_SHOWN_MAX);
+  // Any user can write a copy. So it is marked unless the cluster has verified it, and its Markdown stays
+  // text.
   const senderIds = shown.map(message => message.sender_id ?? "");
   const names = useUserNames(chat, senderIds.filter(Boolean));
 
@@ -135,6 +141,7 @@ function ForwardedView(
 /** The original as it is now, with its author. A repost inside of it shows only its fallback text. */
 function RepostView({ repost, item, place }: Omit<ContentProps, "content"> & { repost: Repost }) {
   const { chat, texts } = useEnvironment();
+  // A feed's repost comes with its original. A timeline's does not, because the store keeps no copy of it.
   const fetched = useOriginal(chat, repost.original ? undefined : repost.conversation_id, repost.seq);
   const { content, sender_id: author } = repost.original ?? fetched.value ?? {};
   const [name] = useUserNames(chat, content && author ? [author] : []);

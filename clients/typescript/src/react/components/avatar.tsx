@@ -19,11 +19,16 @@ export function Avatar(props: AvatarProps) {
   return <Part {...props} />;
 }
 
-/** A circle. It shows uploads, and pictures from the provider's `mediaHosts`. */
+/**
+ * A circle. It shows uploads, and pictures from the provider's `mediaHosts`. Other hosts would learn the
+ * reader's IP address. The initials stay below the picture, in case it fails.
+ */
 export function DefaultAvatar({ name, userId, picture, online }: AvatarProps) {
   const { url } = usePictureUrl(picture);
   const [failedUrl, setFailedUrl] = useState<string>();
+  // The first letter or digit of each of the first two words.
   const initials = (name.match(/(?<!\S)[\p{L}\p{N}]/gu) ?? []).slice(0, 2).join("").toUpperCase();
+  // A simple hash onto the 360 degrees of the colour wheel, so a user has the same colour on all devices.
   const hue = [...(userId ?? name)].reduce(
     (sum, character) => (sum * 47 + character.codePointAt(0)!) % 360,
     0,

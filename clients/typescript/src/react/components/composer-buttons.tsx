@@ -1,3 +1,5 @@
+// The buttons beside the field for new messages. An app can replace them with the part `ComposerButtons`, and
+// can render `DefaultComposerButtons` in its part to add its own.
 import type { ReactNode } from "react";
 import { useEnvironment } from "./context.tsx";
 import { EmojiButton } from "./emoji.tsx";

@@ -1,4 +1,7 @@
 // What the composer shows above its field, or in its place.
+//
+// The composer is the field for new messages, and it owns all state. A timeline's window is the range of
+// messages that it has loaded, and a `seq` is a message's position.
 import { useEffect, useState } from "react";
 import { threadRoot } from "../../ids.ts";
 import type { Permissions } from "../../messenger/index.ts";
@@ -46,6 +49,7 @@ export function TargetQuote(props: TargetQuoteProps) {
   );
 }
 
+/** Opens a second timeline around the message, so that the visible one keeps its place. */
 function FarQuote(props: TargetQuoteProps) {
   const timeline = useTimeline(useEnvironment().chat, props.timeline.id, { around: props.seq });
   return <Quote {...props} timeline={timeline} />;
@@ -121,7 +125,10 @@ interface SuggestionListProps {
   onPick(user: Suggestion): void;
 }
 
-/** The users to mention. The focus stays in the composer's field. */
+/**
+ * The users to mention. The focus stays in the composer's field. That is why a press of the mouse button is
+ * prevented.
+ */
 export function SuggestionList({ id, users, active, onPick }: SuggestionListProps) {
   const { texts } = useEnvironment();
   const names = useDistinctNames(users);

@@ -1,3 +1,10 @@
+// The field in which a user writes, replies and edits. `useEditor` joins small hooks, one for each concern,
+// and the components only render its result. Terms:
+// - The draft is the unsent text with the message that it replies to. It is stored, and shared with other
+//   devices.
+// - The target is the message that the user replies to or edits. The parent component chooses it.
+// - The outbox is the device's queue of unsent messages. A send succeeds when it is there, also offline.
+// - Slow mode is a group's rule that members wait between messages. The cluster rejects an early one later.
 import { useEffect, useId, useImperativeHandle, useLayoutEffect, useRef, useState } from "react";
 import type { KeyboardEvent, Ref, RefObject } from "react";
 import type { TimelineItem } from "../../api.ts";
@@ -178,9 +185,12 @@ function TextField({ timeline, permissions, onEdit, editor }: EditorProps & { ed
   function onKeyDown(event: KeyboardEvent) {
     if (event.nativeEvent.isComposing || event.keyCode === INPUT_METHOD_KEY_CODE) return;
     const { key, shiftKey, ctrlKey, metaKey, altKey } = event;
+    // The step is modulo the length, so `length - 1` moves up.
     const step = { ArrowDown: 1, ArrowUp: suggestions.length - 1 }[key];
+    // Up in an empty field edits the user's last message. With `hasNewer`, that one may not be loaded.
     const editsLast = key === "ArrowUp" && !text && !targetSeq && !altKey && !timeline.hasNewer;
     const last = editsLast && timeline.items.findLast(({ own, kind }) => own && kind === "content");
+    // Enter sends, but makes a new line with Shift or on a touch screen. With Ctrl or Cmd it always sends.
     if (suggestion && step !== undefined) setActive((active + step) % suggestions.length);
     else if (suggestion && !shiftKey && (key === "Enter" || key === "Tab")) mention(suggestion);
     else if (last && onEdit && permissions.message(last).edit) onEdit(last);
@@ -259,9 +269,11 @@ type Message = ReturnType<typeof useMessage>;
 function useMessage({ timeline, target, onTargetEnd }: EditorProps) {
   const { id } = timeline;
   const [error, setError] = useState<Error>();
+  // `useKept` keeps the files while the user visits another conversation.
   const [files = [], setFiles] = useKept<File[]>(`files ${id}`);
   const [asFiles, setAsFiles] = useState(false);
   const [{ text: draft, replyTo }, setDraft] = useDraft(timeline, setError);
+  // Whether the user has typed into the draft. A stored edit must not take over the field then.
   const [isWriting, setWriting] = useState(false);
   const { editing, revise, endEdit } = useEdit(id, target, isWriting);
 
@@ -360,6 +372,7 @@ function useFocusAndTarget(
 ) {
   useEffect(() => {
     const busy = document.activeElement?.closest("input, textarea, [contenteditable], dialog");
+    // A dialog around the composer itself does not count.
     const isTyping = busy && !busy.contains(field.current);
     if (autoFocus && !isTyping && !isTouchScreen()) field.current!.focus({ preventScroll: true });
   }, [autoFocus]);
@@ -368,6 +381,8 @@ function useFocusAndTarget(
   const wasReply = useRef(false);
   useLayoutEffect(() => {
     const isReply = target?.action === "reply";
+    // Only the end of a reply target clears it. Without a target at the start, the stored draft keeps its
+    // reply.
     if (isReply || (wasReply.current && !target)) setDraft({ replyTo: target?.item.seq });
     wasReply.current = isReply;
     setWriting(false);
@@ -450,6 +465,7 @@ function useSending({ timeline, onSent, onTargetEnd }: EditorProps, inputs: Send
   /** Each send waits for the previous one, because a lookup of mentions could change their order. */
   const lastSubmit = useRef(Promise.resolve());
 
+  // A text of only spaces becomes empty, and any other stays untrimmed. Picked users win among equal names.
   const prepareText = () => prepare(chat, id, text.trim() && text, [...picked, ...sendersOf(timeline)]);
 
   function clear() {
@@ -460,6 +476,7 @@ function useSending({ timeline, onSent, onTargetEnd }: EditorProps, inputs: Send
   }
 
   async function saveEdit({ seq, content, rejection }: EditDraft) {
+    // An unchanged text is not sent, unless this is the retry of a rejected edit.
     const edited = (rejection || text !== content.text) && applyEdit(content, await prepareText());
     await endEdit(edited ? () => timeline.edit(seq, edited) : undefined);
     onTargetEnd?.();
@@ -473,6 +490,8 @@ function useSending({ timeline, onSent, onTargetEnd }: EditorProps, inputs: Send
       if (files.length) await sendFiles(chat, id, files, { content, replyTo, asFiles });
       else setLastSentId(await timeline.send(content, { replyTo }));
     } catch (error) {
+      // The user may have typed on, or left the conversation. Without a field, the text goes to the stored
+      // draft.
       if (field.current) setDraft({ text: text + field.current.value, replyTo });
       else await timeline.setDraft(text, { replyTo });
       if (files.length) setFiles(files);

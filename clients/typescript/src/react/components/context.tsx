@@ -1,3 +1,5 @@
+// The React context of all components: the chat, the texts, the formats, and the parts that an app has
+// replaced. A new value renders every message again, so each field keeps its identity while it is equal.
 import { createContext, useContext, useMemo, useState, type ReactNode } from "react";
 import type { Chat, TimelineItem } from "../../api.ts";
 import type { Attachment } from "../../contract.ts";
@@ -83,6 +85,7 @@ function useUnchanged<Value extends object>(value: Value): Value {
   const [earlier, setEarlier] = useState(value);
   const [before, now] = [Object.entries(earlier).flat(), Object.entries(value).flat()];
   if (before.length === now.length && before.every((entry, index) => entry === now[index])) return earlier;
+  // React allows a component to set its own state while it renders, and then renders it again.
   setEarlier(value);
   return value;
 }

@@ -1,3 +1,6 @@
+// The whole view of one conversation, with an optional thread beside it. A thread has the replies to one
+// message, its root, and the root's conversation is its parent. `threadRoot(id)` is unset for other ids, and
+// `parentOf(id)` returns them unchanged. A `seq` is a message's position.
 import { useCallback, useEffect, useMemo, useRef, useState } from "react";
 import type { DragEvent, ReactNode, RefObject } from "react";
 import type { TimelineItem } from "../../api.ts";
@@ -31,15 +34,19 @@ export interface ConversationViewProps {
 export function ConversationView(props: ConversationViewProps) {
   const { chat } = useEnvironment();
   const id = useMemo(() => chat.timeline(props.id).id, [chat, props.id]);
+  // The key is the parent, so that opening a thread keeps the parent's scroll position and composer.
   return <WithThread key={parentOf(id)} {...props} id={id} />;
 }
 
 /** Returns what is open: at first what the props name, and then what the user chooses. */
 function usePlace({ id, around }: ConversationViewProps) {
+  // `id` and `around` remember the props, to notice their change. `openId` is what is shown. `around` applies
+  // to the thread if `id` names one, and otherwise to the parent.
   const given = { id, around, openId: id, threadAround: threadRoot(id) && around };
   const [place, setPlace] = useState({ ...given, parentAround: threadRoot(id) ? undefined : around });
   if (place.id !== id || place.around !== around) {
-    // The parent keeps its position while a thread opens or closes.
+    // The parent keeps its position while a thread opens or closes. A new id that is no thread, and has no
+    // `around`, means that it closes.
     const stays = threadRoot(id) || (place.id !== id && !around);
     setPlace({ ...given, parentAround: stays ? place.parentAround : around });
   }
@@ -57,10 +64,12 @@ function WithThread(props: ConversationViewProps) {
   const { openId, parentAround, threadAround, open } = usePlace(props);
   const parentId = parentOf(openId);
   const root = threadRoot(openId);
+  // Decided once: if the view starts with a thread, the thread's composer gets the focus.
   const [focusesParent] = useState(autoFocus && !root);
   const element = useRef<HTMLDivElement>(null);
   const messages = useRef<TimelineHandle>(null);
 
+  // The ref keeps the callbacks stable, so that a new `onSelect` does not render all messages again.
   const onSelect = useRef(props.onSelect);
   useEffect(() => void (onSelect.current = props.onSelect));
   /** The element that had the focus when the user opened the thread. */
@@ -74,6 +83,7 @@ function WithThread(props: ConversationViewProps) {
     [parentId, select],
   );
   const close = () => {
+    // A thread that the props have opened has no opener, but the focus must still return to the parent.
     opener.current ??= element.current;
     select(parentId);
   };
@@ -142,6 +152,7 @@ function OpenConversation(props: OpenConversationProps) {
   const onReply = useCallback((item: TimelineItem) => setTarget({ action: "reply", item }), [setTarget]);
   const onEdit = useCallback((item: TimelineItem) => setTarget({ action: "edit", item }), [setTarget]);
 
+  // Without `preventDefault` the browser would open a dropped file, so it runs also if files are not allowed.
   function onDrag(event: DragEvent) {
     if (!event.dataTransfer.types.includes("Files")) return;
     event.preventDefault();
@@ -149,6 +160,7 @@ function OpenConversation(props: OpenConversationProps) {
     if (event.type === "drop") composer.current?.addFiles(event.dataTransfer.files);
   }
 
+  // The id of a support conversation ends with its customer, who alone can rate it.
   return (
     <div
       className="carillon-conversation"

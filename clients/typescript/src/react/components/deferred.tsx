@@ -1,3 +1,5 @@
+// Keeps dialogs, menus and the emoji picker out of an app's first bundle. The components run inside other
+// apps, which may have no `Suspense` and no error boundary.
 import { useEffect, useState, type ComponentType } from "react";
 import { useEnvironment } from "./context.tsx";
 import { IconButton, ICONS } from "./icons.tsx";
@@ -7,6 +9,7 @@ import { IconButton, ICONS } from "./icons.tsx";
  * it is empty while the code loads, shows a failure to the user, and tries again at its next use.
  */
 export function deferred<Props extends object>(load: () => Promise<ComponentType<Props>>) {
+  // All instances share it, so that later ones render at once.
   let Loaded: ComponentType<Props> | undefined;
   return function Deferred(props: Props) {
     const { texts } = useEnvironment();
@@ -19,6 +22,7 @@ export function deferred<Props extends object>(load: () => Promise<ComponentType
     }, []);
     if (state === "loaded" && Loaded) return <Loaded {...props} />;
     if (state !== "failed") return null;
+    // If the component is a dialog, its owner must close it. Opening it again then retries the load.
     const { onClose = () => setState("dismissed") } = props as { onClose?: () => void };
     return (
       <div

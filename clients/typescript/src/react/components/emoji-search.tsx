@@ -9,7 +9,10 @@ import { isTouchScreen, useKept } from "./hooks.ts";
 const COLUMNS = 8;
 /** Many devices show newer emoji as boxes. */
 const EMOJI_VERSION_MAX = 15;
-/** The numbers of the data's groups, in the order of `texts.emojiGroups`. */
+/**
+ * The numbers of the data's groups, in the order of `texts.emojiGroups`. Group 2 has only parts of emoji,
+ * such as skin tones.
+ */
 const GROUPS = [0, 1, 3, 4, 5, 6, 7, 8, 9];
 /** The data counts these from 1. */
 const TONES = ["light", "medium-light", "medium", "medium-dark", "dark"] as const;
@@ -64,6 +67,7 @@ async function loadEmoji(isChinese: boolean): Promise<EmojiData["emojis"]> {
 export function EmojiSearch({ onPick }: EmojiPickerProps) {
   const { texts } = useEnvironment();
   const [emojis, setEmojis] = useState<EmojiData["emojis"] | Error>();
+  // 0 is the default yellow, and 1 to 5 are `TONES`. The choice lasts until the page closes.
   const [tone = 0, setTone] = useKept<number>("skin tone");
   const isChinese = texts.locale?.startsWith("zh") ?? false;
   useEffect(() => void loadEmoji(isChinese).then(setEmojis, setEmojis), [isChinese]);
@@ -71,6 +75,8 @@ export function EmojiSearch({ onPick }: EmojiPickerProps) {
     return <p className="carillon-empty">{emojis ? texts.offline : texts.loading}</p>;
 
   const categories = GROUPS.map((index, place) => ({ index, label: texts.emojiGroups[place] ?? "" }));
+  // The library requires names for the tones. Only its own selector shows them, and the button below replaces
+  // it.
   const skinTones = byTone(() => "");
 
   return (

@@ -1,3 +1,5 @@
+// The emoji picker for reactions and for the composer. An app can replace it with the part `EmojiPicker`. The
+// full list is large, so `deferred` loads it when the picker first opens.
 import { useState } from "react";
 import { useEnvironment } from "./context.tsx";
 import { IconButton, ICONS } from "./icons.tsx";
@@ -14,6 +16,7 @@ export interface EmojiPickerProps {
 /** A button that opens the emoji picker. */
 export function EmojiButton({ label, onPick }: EmojiPickerProps & { label: string }) {
   const { EmojiPicker = DefaultEmojiPicker } = useEnvironment().parts;
+  // The button beside which the picker is open. Unset while it is closed.
   const [anchor, setAnchor] = useState<HTMLElement>();
   const close = () => setAnchor(undefined);
   return (

@@ -1,4 +1,6 @@
 // Dates, sizes and lists in the user's language.
+//
+// `ChatProvider` calls `createFormats` once for each language, because `Intl` formatters are slow to create.
 
 const DAY_MS = 24 * 60 * 60 * 1000;
 const UNIT_SECONDS = { day: 86_400, hour: 3_600, minute: 60, second: 1 };
@@ -45,10 +47,11 @@ export function createFormats(locale: string | undefined) {
       const days = daysBetween(ms, Date.now());
       return days < 1 ? time(ms) : days < WEEK_DAYS ? weekday(ms) : shortDate(ms);
     },
-    /** "0:42", or "5:59:42". */
+    /** "0:42", or "5:59:42": the time of an ISO date, without zero hours and a leading zero. Below a day. */
     countdown: (seconds: number) =>
       new Date(seconds * 1000).toISOString().replace(/^.*T(?:00:)?0?(.*)\..*/, "$1"),
     size(bytes: number) {
+      // Each unit is 1,000 times the previous one, so three digits make one step.
       const power = Math.min(Math.floor(Math.log10(Math.max(bytes, 1)) / 3), SIZE_UNITS.length - 1);
       const options = { style: "unit", unit: SIZE_UNITS[power], maximumFractionDigits: 1 } as const;
       return (bytes / 1000 ** power).toLocaleString(locale, options);

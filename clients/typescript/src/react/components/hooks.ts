@@ -1,4 +1,7 @@
 // Small hooks that several components share.
+//
+// The timeline renders only the messages on the screen, and conversations come and go. So state that must
+// survive that, such as a scroll position or chosen files, is kept for each chat outside of React.
 import { useCallback, useEffect, useMemo, useState } from "react";
 import type { Chat } from "../../api.ts";
 import { useMediaUrl } from "../views.ts";
@@ -17,6 +20,7 @@ export function useMemory<Value>(key: string) {
     return {
       get: () => values.get(key) as Value | undefined,
       set(value: Value | undefined) {
+        // A map keeps the order of insertion, so deleting first makes this key the newest.
         values.delete(key);
         if (value !== undefined) values.set(key, value);
         if (values.size > KEPT_VALUES_MAX) values.delete(values.keys().next().value!);
@@ -64,6 +68,7 @@ export function usePictureUrl(address: string | undefined, isWanted = false) {
   return { url: useMediaUrl(chat, foreignHost === undefined ? address : undefined), foreignHost };
 }
 
+/** An invalid URL has the host "", which counts as foreign. */
 function hostOf(url: string): string {
   try {
     return new URL(url).host;

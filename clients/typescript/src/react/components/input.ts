@@ -1,4 +1,7 @@
 // The state behind the composer's text field: the draft, the users to mention, and the content to send.
+//
+// The draft is the unsent text, which the cluster shares between the user's devices. A mention is `@` with a
+// name or an id. Marks are the Markdown signs that a user types, such as `**`.
 import { useCallback, useEffect, useRef, useState } from "react";
 import type { Chat } from "../../api.ts";
 import type { Content } from "../../contract.ts";
@@ -14,6 +17,7 @@ const DRAFT_DELAY_MS = 1000;
 const SUGGESTIONS_MAX = 6;
 /** A word after `@` counts as a name up to this length. The cluster searches at most 100 characters. */
 const NAME = /^[^\s@]{0,64}$/;
+/** The word after `@` in a finished text, without punctuation at its end: "bob" in "@bob.". */
 const NAME_START = /^[\p{L}\p{M}\p{N}_.-]{0,63}[\p{L}\p{M}\p{N}]/u;
 /** A message looks up this many unknown names. */
 const LOOKUPS_MAX = 10;
@@ -21,6 +25,7 @@ const LOOKUPS_MAX = 10;
 const PREPARE_MS_MAX = 3_000;
 
 export const MARKDOWN = library(() => import("./markdown.ts"));
+/** A cheap test for whether the parser is worth loading. */
 export const hasMarks = (text: string) => /~~|\|\||[*_`]|^> /m.test(text);
 
 /** Office programs copy a picture of the text beside the text. A copied picture may come with its address. */
@@ -41,7 +46,9 @@ const isSame = (one: Typed, other: Typed | undefined) =>
 /** The message in the field. It follows the stored draft, also of another device, unless the user types here. */
 export function useDraft({ draft, setDraft }: LiveTimeline, onError: (error: Error) => void) {
   const stored: Typed = { text: draft?.text ?? "", replyTo: draft?.reply_to_seq };
+  // What the user has typed here. While it is unset, the field shows the stored draft.
   const [typed, setTyped] = useState<Typed>();
+  // What the next `save` must write, and what the last one has written.
   const unsaved = useRef<Typed>(undefined);
   const saved = useRef<Typed>(undefined);
   const save = useCallback(() => {
@@ -53,15 +60,17 @@ export function useDraft({ draft, setDraft }: LiveTimeline, onError: (error: Err
   }, [setDraft, onError]);
 
   useEffect(() => {
-    // `stored` may not show the last save yet.
+    // `stored` may not show the last save yet. So a text needs no save only if both agree with it.
     unsaved.current = isSame(stored, typed) && isSame(stored, saved.current ?? typed) ? undefined : typed;
-    // Only typing starts a save. Else two devices would overwrite each other's draft without end.
+    // Only typing starts a save. Else two devices would overwrite each other's draft without end. An emptied
+    // field is saved at once, so that a sent text does not stay as a draft.
     const timer = setTimeout(save, typed?.text ? DRAFT_DELAY_MS : 0);
     return () => clearTimeout(timer);
   }, [typed, save]);
 
   // The user has gone on in another tab or on another device, and may have sent the text there.
   useEffect(() => {
+    // A page without the focus drops its text, unless that is unsaved, or the change is its own save.
     if (document.hasFocus() || unsaved.current || isSame(stored, saved.current)) return;
     saved.current = undefined;
     setTyped(undefined);
@@ -120,6 +129,7 @@ export function useSuggestions(timeline: LiveTimeline, beforeCaret: string, mayL
 /** Returns the content for a typed text. Looks for the members whom it names, and who are not `known`. */
 export async function prepare(chat: Chat, id: string, text: string, known: Mentionable[]): Promise<Content> {
   const users = [...known];
+  // Without marks, the only styles are the mentions of known users.
   const named = toContent(text, [], users).styles!.map(({ start }) => start);
   const unknown = mentionStarts(text)
     .filter(start => !named.includes(start))

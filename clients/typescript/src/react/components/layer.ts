@@ -1,4 +1,8 @@
 // Where overlays go in the page of another app.
+//
+// Dialogs, menus and popovers render into an element from `useLayer`. Their origin is the button or the place
+// that has opened them. A portal into `body` would lose the theme, and be inert behind a modal dialog of the
+// app.
 import { useEffect, useLayoutEffect, useRef, useState } from "react";
 import { useEscape } from "./hooks.ts";
 
@@ -11,6 +15,7 @@ const layers: HTMLElement[] = [];
  */
 function hostOf(origin: HTMLElement): Element {
   let host = origin.parentElement?.closest(".carillon, .carillon-layer") ?? origin.parentElement;
+  // A form that has a modal dialog inside is no obstacle: a host outside of that dialog would be inert.
   while (host && (host.closest("[inert], form:not(:has(dialog:modal))") || !host.checkVisibility()))
     host = host.parentElement;
   return host ?? document.body;
@@ -41,6 +46,8 @@ export function useLayer(origin: HTMLElement | null, onClose: () => void): HTMLE
       element.remove();
     };
   }, [origin]);
+  // Escape closes only the top layer. The focus must be on its origin, in it, or on an element around it,
+  // such as `body`. Elsewhere the key belongs to the app.
   useEscape(focused => {
     if (!layer || layer !== layers.at(-1)) return;
     if (focused === origin || layer.contains(focused) || focused.contains(layer)) return onClose;

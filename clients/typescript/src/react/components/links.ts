@@ -1,4 +1,7 @@
 // Finds the URLs in a text. A message that may have one loads this file with `import()`.
+//
+// `START` finds where a URL may begin, and the library decides where it ends. A span is a range of the text
+// with a style. The limits keep a hostile text from blocking the page.
 import { LinkifyIt } from "linkify-it";
 import { isCode, type Span } from "./markup.ts";
 
@@ -20,9 +23,14 @@ export function findLinks(text: string, styles: readonly Span[], end = text.leng
   const taken = styles.filter(span => isCode(span) || span.link_url);
   const links: Span[] = [];
   for (const { 0: prefix, index: start } of [...text.slice(0, end).matchAll(START)].slice(0, LINKS_MAX)) {
+    // This start lies inside the previous URL, for example in its query.
     if (start < (links.at(-1)?.end ?? 0)) continue;
+    // "www." gets a scheme, which the lengths below must leave out.
     const scheme = prefix.endsWith(".") ? "https://" : "";
+    // One character more than the limit shows that a URL is too long.
     const rest = scheme + text.slice(start, start + URL_LENGTH_MAX + 1);
+    // The library sees a letter in place of each sign. Only the length of its match is used, so the URL keeps
+    // them.
     const match = linkify.matchAtStart(HOST_BEFORE_WORD.exec(rest)?.[0] ?? rest.replace(SIGN_IN_NAME, "a"));
     const length = (match?.lastIndex ?? 0) - scheme.length;
     if (length <= 0 || length > URL_LENGTH_MAX) continue;

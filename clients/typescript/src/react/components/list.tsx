@@ -1,3 +1,6 @@
+// The list of the user's conversations, one row for each. The SDK's view holds a window: the first rows, to
+// which `loadMore` adds. A virtualizer renders only those on the screen. The focus stays on the list itself,
+// and `aria-activedescendant` names the row, because a row's element may be removed by scrolling.
 import { useVirtualizer, type Virtualizer } from "@tanstack/react-virtual";
 import {
   memo,
@@ -62,6 +65,7 @@ export function ConversationListView({
   const visible = virtualizer.getVirtualItems();
   const pointerY = useSteadyRows(virtualizer, rows);
   const nearEnd = hasMore && (virtualizer.range?.endIndex ?? 0) >= rows.length - PRELOAD_ROWS;
+  // `rows.length` repeats the effect if the end is still near after a page.
   useEffect(() => void (nearEnd && loadMore(LOAD_ROWS)), [nearEnd, rows.length, loadMore]);
 
   // The active row is the one that the keys have moved to, else the open conversation.
@@ -154,10 +158,12 @@ function useSteadyRows(virtualizer: Virtualizer<HTMLDivElement, Element>, rows: 
     const before = shown.current;
     shown.current = { rows, visible };
     const element = virtualizer.scrollElement;
+    // At the top, the user wants to see new rows arrive.
     if (before.rows === rows || !element?.scrollTop) return;
 
     // The anchor is the first row from the pointer on that has not changed its own place in the order.
     const offset = element.scrollTop + Math.max(0, pointerY.current - element.getBoundingClientRect().top);
+    // A row changes its own place when it gets a message or a pin. Rows above the pointer are the fallback.
     const anchors = [...before.visible.filter(({ end }) => end > offset), ...before.visible];
     for (const { index, start } of anchors) {
       const { id, activeAtMs, pinned } = before.rows[index]!;
@@ -194,8 +200,10 @@ const Row = memo(function Row(props: ConversationRowProps) {
 export function DefaultConversationRow({ row, nested }: ConversationRowProps) {
   const { texts, formats } = useEnvironment();
   const preview = usePreview(row);
+  // The title of a direct conversation is the other user's name, which gets the id if it is ambiguous.
   const userId = row.summary.name ? undefined : row.summary.other_user?.user_id;
   const name = useDistinctName(userId, row.title);
+  // `row.root` is set for a thread: the message that it replies to. Without a preview, that one is deleted.
   const rootText = useSummary(row.root?.preview ? row.summary.root?.content : undefined) || texts.thread;
   const title = !row.root ? name : nested ? rootText : texts.threadTitle(name, rootText);
 

@@ -1,4 +1,7 @@
 // Shows a text with the flag `markdown`. It builds elements from the parser's tokens, and never sets HTML.
+//
+// Bots send such texts, and a user can trick a language model into writing a hostile one. So each limit here
+// keeps a small text from producing a huge page, and nothing loads without a click.
 import { Lexer, Marked, type MarkedToken, type Token, type Tokens } from "marked";
 import { createElement, Fragment, memo, type ReactNode } from "react";
 import { cut, limitClusters, safeLink } from "./markup.ts";
@@ -9,6 +12,7 @@ const DEPTH_MAX = 16;
 const COLUMNS_MAX = 30;
 /** Thousands of short references can repeat the address of one definition. */
 const ADDRESS_LENGTH_MAX = 4_000;
+/** Matches a first line with more bars than a table of `COLUMNS_MAX` columns has. */
 const WIDE_ROW = new RegExp(`^([^|\\n]*\\|){${COLUMNS_MAX + 2}}`);
 const ENTITIES: Record<string, string> = { amp: "&", lt: "<", gt: ">", quot: '"', nbsp: "\u00a0" };
 const ELEMENTS = { paragraph: "p", strong: "strong", em: "em", del: "s" };
@@ -41,6 +45,7 @@ export const plainText = (text: string) => parse(text).map(wordsOf).join("").rep
 function wordsOf(token: Partial<Tokens.Generic>): string {
   const parts = token.tokens ?? token.items ?? (token.rows && [token.header, token.rows].flat(2));
   const words = parts ? parts.map(wordsOf).join("") : decode(token.text ?? "");
+  // Inline parts join without a space, and blocks need one around them.
   return /^(text|escape|strong|em|del|codespan|link|image)$/.test(token.type ?? "") ? words : ` ${words} `;
 }
 
@@ -99,6 +104,8 @@ function render(token: MarkedToken, withLinks: boolean, depth: number): ReactNod
     case "image":
     case "link": {
       const href = withLinks && token.href.length <= ADDRESS_LENGTH_MAX && safeLink(decode(token.href));
+      // A label has no links of its own. An empty one shows the address, but no more of it than its source is
+      // long.
       const label = token.text ? all(token.tokens, false) : cut(token.href, token.raw.length);
       return href
         ? createElement("a", { href, title: href, target: "_blank", rel: "noreferrer" }, label)
@@ -108,6 +115,7 @@ function render(token: MarkedToken, withLinks: boolean, depth: number): ReactNod
     case "hr":
       return <token.type />;
     default:
+      // Escapes show their character. Blank lines and definitions of links show nothing.
       return "text" in token && token.text;
   }
 }

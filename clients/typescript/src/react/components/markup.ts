@@ -1,4 +1,9 @@
 // Pure functions between what users type, the contract's styles, and what the components show.
+//
+// A message's text stays as it was typed, and a style names a range of it in UTF-16 code units. `**hi**` has
+// the style bold from 2, with length 2. The composer calls `toContent` and `applyEdit`. Readers call
+// `withoutMarks`, which turns it into "hi" and moves the style. Senders choose texts and styles, so the
+// limits here bound the work.
 import type { Content, Emphasis, TextStyle } from "../../contract.ts";
 import type { Texts } from "./texts.ts";
 
@@ -18,7 +23,9 @@ export const QUOTE = "> ";
 export const FENCE = "```";
 /** A letter of a script that puts spaces between its words. In the others, any letter may start a word. */
 export const SPACED_LETTER = "(?![\\p{sc=Han}\\p{scx=Hira}\\p{scx=Kana}\\p{sc=Thai}])[\\p{L}\\p{N}]";
+/** An `@` within a word or a path, as in an email address, starts no mention. */
 const MENTION_START = new RegExp(`(?<!${SPACED_LETTER}|[/_.])@`, "gu");
+/** Keeps `@ann` from matching in `@anna` or `@ann.lee`. */
 const WORD_CONTINUES = new RegExp(`^[-_.@]?${SPACED_LETTER}`, "u");
 /** A browser lays out all of a preview, also what it does not show. That takes seconds for some long texts. */
 const SUMMARY_LENGTH_MAX = 500;
@@ -50,6 +57,7 @@ export const mentionStarts = (text: string) => [...text.matchAll(MENTION_START)]
  */
 export function toContent(text: string, marked: TextStyle[], users: readonly Mentionable[]): Content {
   const code = toSpans(marked).filter(isCode);
+  // The longest name comes first, so that "@Ann Lee" does not match Ann.
   const names = users
     .flatMap(({ id, name }) => [name, id].map(name => ({ id, name: name.toLowerCase() })))
     .sort((a, b) => b.name.length - a.name.length);
@@ -62,6 +70,7 @@ export function toContent(text: string, marked: TextStyle[], users: readonly Men
     );
     return user ? [{ start, length: user.name.length + 1, user_id: user.id }] : [];
   });
+  // The cluster rejects a message beyond these limits, so further styles and mentions stay plain text.
   const styles = [...marked.slice(0, STYLES_MAX - MENTIONS_MAX), ...mentions.slice(0, MENTIONS_MAX)];
   return { text, styles, mentioned_user_ids: mentionedIn(styles) };
 }
@@ -79,6 +88,8 @@ export function applyEdit(before: Content, edited: Content): Content {
   while (head < shared && old[head] === text[head]) head++;
   while (head + tail < shared && old.at(-1 - tail) === text.at(-1 - tail)) tail++;
   const units = (characters: string[], count?: number) => characters.slice(0, count).join("").length;
+  // The edit has replaced `from` to `to` of the old text. `head` and `tail` count the equal characters around
+  // it.
   const [from, to] = [units(old, head), units(old, old.length - tail)];
   const growth = units(text) - units(old);
 
@@ -89,6 +100,7 @@ export function applyEdit(before: Content, edited: Content): Content {
     const length = end - start;
     if (end <= from) return [{ ...style, start, length }];
     if (start >= to) return [{ ...style, start: start + growth, length }];
+    // A changed mention may name another user. `edited` has it again if it still is one.
     if (style.user_id) return [];
     // The style covers the new part if it covered all of the old one. Else it ends at the change.
     const first = start <= from ? start : to + growth;
@@ -119,6 +131,7 @@ export const isCode = (span: Span) => span.emphasis === "EMPHASIS_CODE" || span.
 
 /** Returns where the marks of a style start and end, or nothing if the text does not have them. */
 function marksOf(text: string, { start, end, emphasis, code_language: language }: Span): [number, number][] {
+  // A quotation has a mark on each of its lines. The first one precedes the style, at the start of a line.
   const from = start - QUOTE.length;
   if (emphasis === "EMPHASIS_QUOTE" && text.endsWith(from ? `\n${QUOTE}` : QUOTE, start)) {
     const marks = [...text.slice(from, end).matchAll(/^> ?/gm)];
@@ -143,6 +156,7 @@ export function withoutMarks({ text = "", styles }: Content): { text: string; sp
   const covered = quotes.filter((one, at) => quotes.findIndex(other => overlap(one, other)) < at);
   const marks = spans.flatMap(span => (covered.includes(span) ? [] : marksOf(text, span)));
   if (!marks.length) return { text, spans };
+  // The units of marks become empty. `positions` then maps each old position to the new one.
   const units = text.split("");
   for (const [start, end] of marks) units.fill("", start, end);
   const positions = [0];
@@ -203,6 +217,7 @@ export function summarize(content: Content | undefined = {}, texts: Texts): stri
   let text = shorten(shown.text);
   for (const { start, end, emphasis } of shown.spans) {
     if (emphasis !== "EMPHASIS_SPOILER") continue;
+    // The blocks have the spoiler's length, so that the positions of later spans stay valid.
     text = text.slice(0, start).padEnd(Math.min(end, text.length), "░") + text.slice(end);
   }
   const first = content.attachments?.[0];

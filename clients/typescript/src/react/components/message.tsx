@@ -1,3 +1,6 @@
+// One item of a timeline: a system message, or a bubble with its reactions and its toolbar. An app can
+// replace `DefaultMessage`, and reuse the exported pieces. A command is unset if the user may not use it, so
+// the components test `commands` instead of permissions. A partial item is one that a bot is still writing.
 import { memo, useMemo, type ReactNode } from "react";
 import type { TimelineItem } from "../../api.ts";
 import { useProfile } from "../views.ts";
@@ -60,6 +63,7 @@ export function DefaultMessage({ children, ...props }: MessageProps & { children
   const { content, delivery, own } = item;
   const mentioned = !own && (content?.mentions_all || content?.mentioned_user_ids?.includes(chat.user));
 
+  // The only entry in the toolbar of a partial item is `copy`, so without it there is no toolbar.
   return (
     <article
       className="carillon-message"
@@ -119,6 +123,7 @@ export function BubbleContent({ item, commands, first, withSender, readCount }: 
   const { texts, formats } = useEnvironment();
   const { content, own } = item;
   const name = useDistinctName(item.sender, item.senderName);
+  // A name that is not shown is still rendered, hidden, for screen readers.
   const showsName = withSender && !own && first;
 
   return (
@@ -180,6 +185,7 @@ function ExpirySign({ item: { expiresAtMs, expiresAfterReadSeconds: seconds } }:
 
 function DeliverySign({ item: { delivery }, readCount }: { item: TimelineItem; readCount: number }) {
   const { texts } = useEnvironment();
+  // `Rejection` shows this state, with its reason.
   if (delivery.state === "rejected") return null;
   const read = readCount > 0;
   return (

@@ -1,4 +1,8 @@
 // Users choose their names, so a name that could be another user's gets its owner's id.
+//
+// That stops a user from posing as another one. Each component registers the names that it shows. When a
+// second user with the same looks appears, both get their ids, as in "Ann (@ann7)". `\p{DI}` matches
+// invisible characters.
 import { useEffect, useMemo, useSyncExternalStore } from "react";
 import type { Chat } from "../../api.ts";
 import { useNames } from "../views.ts";
@@ -54,8 +58,10 @@ export function useDistinctNames(users: readonly { id: string | undefined; name:
   seenByChat.set(chat, seen);
   const named = useMemo(
     () => users.map(user => ({ ...user, looks: looksOf(user.name) })),
+    // Callers pass a new array in each render.
     [JSON.stringify(users)],
   );
+  // The components show these words in place of a name, so no user may pose as them.
   const reserved = useMemo(() => [texts.you, texts.moderator].map(looksOf), [texts]);
   useEffect(() => named.forEach(({ id, looks }) => id && seen.add(id, looks)), [seen, named]);
   function label({ id, name, looks }: (typeof named)[number]) {

@@ -1,10 +1,14 @@
 // Dialogs, menus and popovers. Render one only while it is open: its library loads then.
+//
+// This file has only the props, and components that load ariakit.tsx on first use. So the library stays out
+// of an app's first bundle.
 import { useState, type ReactNode } from "react";
 import { deferred } from "./deferred.tsx";
 import { IconButton } from "./icons.tsx";
 
 export { deferred };
 
+/** The SVG path of three dots. */
 const MORE = "M5 12h.1M12 12h.1M19 12h.1";
 
 export interface Closable {

@@ -1,4 +1,7 @@
 // The parts that an app can replace, the empty states, and the boundary that contains the failure of a part.
+//
+// An app passes its parts to `ChatProvider`. Each component reads them from there, and falls back to its
+// default.
 import { Component, type ComponentType, type ReactNode } from "react";
 import type { MessageActionsProps } from "./actions.tsx";
 import type { AvatarProps } from "./avatar.tsx";

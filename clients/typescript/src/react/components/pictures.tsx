@@ -1,3 +1,6 @@
+// The pictures in a message. A tile first shows the thumbnail, a tiny picture inside the message, and then
+// loads the file. A picture of a foreign host loads only after a click, because that host would learn the
+// reader's IP address.
 import { useState, type CSSProperties } from "react";
 import type { Image, Media } from "../../contract.ts";
 import { useEnvironment } from "./context.tsx";
@@ -15,7 +18,10 @@ export interface Picture {
   label: string;
 }
 
-/** The size of a picture's or a video's box. It is final before the file loads, so that nothing moves. */
+/**
+ * The size of a picture's or a video's box. It is final before the file loads, so that nothing moves. Without
+ * a known size it has the proportions 4:3.
+ */
 export function boxOf({ width, height }: Pick<Image, "width" | "height">): CSSProperties {
   const [fullWidth, fullHeight] = width && height ? [width, height] : [SIDE_PX_MAX, (SIDE_PX_MAX * 3) / 4];
   const scale = Math.min(1, SIDE_PX_MAX / Math.max(fullWidth, fullHeight));
@@ -23,12 +29,14 @@ export function boxOf({ width, height }: Pick<Image, "width" | "height">): CSSPr
   return { width: side(fullWidth), aspectRatio: `${side(fullWidth)} / ${side(fullHeight)}` };
 }
 
+/** The thumbnail as a URL. The sender chooses the text, and it goes into CSS, so it must be pure Base64. */
 export const thumbnailOf = (media: Media | undefined) =>
   /^[\w+/=-]+$/.test(media?.thumbnail ?? "") ? `data:image/jpeg;base64,${media!.thumbnail}` : undefined;
 
 /** Returns a picture's URL, and for a foreign one the button that loads it instead. */
 export function useConsent(address: string | undefined) {
   const { texts } = useEnvironment();
+  // The consent outlives the tile, so that scrolling away and back does not ask again.
   const [allowed, allow] = useKept<string>(`picture ${address}`);
   const { url, foreignHost } = usePictureUrl(address, allowed === address);
   const button = foreignHost !== undefined && (
@@ -60,7 +68,8 @@ function Tile({ image, preview, label, isAlone, onShow }: Picture & { isAlone: b
     ...(isAlone && boxOf(image)),
     backgroundImage: thumbnail ? `url("${thumbnail}")` : undefined,
   };
-  // A picture that has loaded stays, also if its renewed URL fails.
+  // A picture that has loaded stays, also if its renewed URL fails. Signed URLs expire, so `url` changes over
+  // time.
   const shown = url && url !== failedUrl ? url : loadedUrl !== failedUrl ? loadedUrl : undefined;
 
   return (

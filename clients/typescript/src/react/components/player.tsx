@@ -1,4 +1,8 @@
 // Audio and video. A player's element lives outside of React, because its message may leave the screen.
+//
+// The timeline renders only the messages on the screen. When a playing message is removed, `Player` hands its
+// element to the dock, a corner of the timeline, and takes it back when the message returns. A paused one
+// only keeps its position. The URL of an upload is signed and expires, so `renew` replaces it.
 import { createContext, useContext, useEffect, useLayoutEffect, useRef, useState } from "react";
 import type { CSSProperties, ReactNode } from "react";
 import type { TimelineItem } from "../../api.ts";
@@ -37,6 +41,7 @@ function renew(element: HTMLMediaElement, url = element.dataset.url) {
   if (!url) return;
   element.dataset.url = url;
   const { error, paused, readyState, currentTime } = element;
+  // An element that has loaded nothing can take the new URL at once.
   const isUnused = paused && readyState === element.HAVE_NOTHING;
   if (url === element.getAttribute("src") || !(error || isUnused)) return;
   element.src = url;
@@ -51,6 +56,7 @@ function createElement(kind: "audio" | "video", startSeconds: number) {
   element.setAttribute("playsinline", "");
   element.currentTime = startSeconds;
   element.addEventListener("error", () => renew(element));
+  // Only one player plays at a time.
   element.addEventListener("play", () => {
     for (const other of document.querySelectorAll<HTMLMediaElement>(".carillon-player > *")) {
       if (other !== element) other.pause();
@@ -74,6 +80,7 @@ export function Player({ kind, place, itemId, media, poster, style, fallback }: 
   const box = useRef<HTMLDivElement>(null);
   const [element, setElement] = useState<HTMLMediaElement>();
   const [pausedSeconds = 0, setPausedSeconds] = useKept<number>(`player ${place}`);
+  // The effect below must not restart when `media` changes, but its cleanup needs the newest one.
   const latest = useRef(media);
   useEffect(() => void (latest.current = media));
 
@@ -123,6 +130,7 @@ export function PlayerDock({ items, children }: { items: readonly TimelineItem[]
   const [playback, setPlayback] = useState<Playback>();
 
   const [dock] = useState(() => {
+    // A copy of the state, because `put` and `take` may follow each other before React renders.
     let docked: Playback | undefined;
     const set = (next?: Playback) => setPlayback((docked = next));
     return {
@@ -143,6 +151,7 @@ export function PlayerDock({ items, children }: { items: readonly TimelineItem[]
   const url = useMediaUrl(chat, playback?.media?.url);
   useEffect(() => playback && renew(playback.element, url), [playback, url]);
   const isDeleted = items.some(({ id, kind }) => id === playback?.itemId && kind === "deleted");
+  // A deleted message must stop playing. `put` without an argument empties the dock.
   useEffect(() => void (isDeleted && dock.put()), [isDeleted, dock]);
 
   return (

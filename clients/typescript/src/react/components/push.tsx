@@ -15,6 +15,7 @@ export interface PushBannerProps {
 export function PushBanner({ push, onDismiss, className = "" }: PushBannerProps) {
   const { texts } = useEnvironment();
   const { state, error, enable } = usePush(push);
+  // In the other states, notifications are on, not available, or blocked in the browser's settings.
   if (state !== "off" && state !== "enabling") return null;
   return (
     <div className={`carillon carillon-push-banner ${className}`} dir={texts.dir}>

@@ -1,4 +1,8 @@
 // Which messages are unread, and when they count as read.
+//
+// A `seq` is a message's position, and `readSeq` is the last one that the user has read. The row is the
+// conversation's entry in the user's list, with its unread count. The window is the range of loaded messages.
+// A user can also mark a conversation as unread, which does not move `readSeq`.
 import { useCallback, useEffect, useRef, useState, useSyncExternalStore, type RefObject } from "react";
 import type { TimelineItem } from "../../api.ts";
 import { useStatus, useView, type LiveTimeline } from "../views.ts";
@@ -12,9 +16,12 @@ const READ_DELAY_MS = 200;
  * or -1. If the window starts after it, `unloadedSeq` tells where it is.
  */
 export function useFirstUnread({ items, row, readSeq, loading, hasOlder }: LiveTimeline) {
+  // The read position is kept from the start, so that the marker stays while the user reads. `Infinity`: no
+  // marker.
   const [readAtStart, setReadAtStart] = useState<number>();
   if (readAtStart === undefined && row && !loading) {
-    // Sending marks nothing as read, so pages of own messages may lie before the first unread one.
+    // Sending marks nothing as read, so pages of own messages may lie before the first unread one. If the
+    // window has all unread messages and starts with an own one, nothing before it is unread.
     const received = items.filter(({ own, kind }) => !own && kind === "content");
     const ownSeq = items[0]?.own && received.length === row.unread ? items[0].seq : undefined;
     setReadAtStart(row.unread ? Math.max(readSeq, ownSeq ?? 0) : Infinity);
@@ -66,7 +73,10 @@ export function useAttention(element: RefObject<HTMLElement | null>) {
   return { isWatching: isActive && isFocused && isOnScreen, isOnline: useStatus(chat).state === "online" };
 }
 
-/** Moves the read position to the last message that the user sees. */
+/**
+ * Moves the read position to the last message that the user sees. `seenSeq` is that message, or 0 while the
+ * user does not watch.
+ */
 export function useMarkRead(
   { row, readSeq, markRead, items, loading }: LiveTimeline,
   seenSeq = 0,
@@ -78,6 +88,7 @@ export function useMarkRead(
   if (row && (wasMarked === undefined || (wasMarked && !isMarked))) setWasMarked(isMarked);
   // A mention in a post marks a thread that may have no message to see.
   const isEmptyThread = Boolean(row?.root) && !loading && !items.length;
+  // Ending a mark needs a call also if all messages are read already.
   const isDue = row !== undefined && (wasMarked ? seenSeq > 0 || isEmptyThread : seenSeq > readSeq);
   const seen = useRef(seenSeq);
   useEffect(() => void (seen.current = seenSeq));

@@ -1,4 +1,7 @@
 // The dialogs and panels. They share one chunk, which loads when the first of them is rendered.
+//
+// This keeps them out of an app's first bundle. Each export is a stand-in for the component of the same name
+// in ./screens, and has its props.
 import type { ComponentType } from "react";
 import { deferred } from "./deferred.tsx";
 import type * as Screens from "./screens/index.ts";

@@ -1,5 +1,13 @@
 // Where a timeline scrolls to, and when it loads pages. The window is the range of messages that the SDK's
 // timeline has loaded. The screen is the part of the window that the user sees.
+//
+// Three things move the screen: a target, such as the first unread message; following new messages at the
+// end; and the user. A target suspends following, and the user's scrolling ends both. Messages count as seen,
+// and pages load, only while the screen is `settled`. Otherwise a scroll to a target would mark all that it
+// passes as read.
+//
+// A `seq` is a message's position. The row is the conversation's entry in the user's list, with its unread
+// count.
 import { defaultRangeExtractor, useVirtualizer, type Range, type Virtualizer } from "@tanstack/react-virtual";
 import { useCallback, useEffect, useLayoutEffect, useRef, useState } from "react";
 import type { Dispatch, RefObject, SetStateAction } from "react";
@@ -73,6 +81,7 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
   const { startIndex = 0, endIndex = -1 } = virtualizer.range ?? {};
   const nearStart = settled && hasOlder && startIndex < PRELOAD_ITEMS;
   const nearEnd = settled && hasNewer && endIndex >= items.length - PRELOAD_ITEMS;
+  // A new first or last item repeats the effect, in case the end is still near after a page.
   const [firstId, lastId] = [items[0]?.id, items.at(-1)?.id];
   useEffect(() => void (nearStart && loadOlder()), [nearStart, firstId, loadOlder]);
   useEffect(() => void (nearEnd && loadNewer()), [nearEnd, lastId, loadNewer]);
@@ -123,6 +132,7 @@ function useItemVirtualizer(
   keptId: string | undefined,
 ) {
   const keptIndex = items.findIndex(({ id }) => id === keptId);
+  // `hasNewer` of the previous render. It is true while the last page of newer messages is appended.
   const hadNewer = useRef(false);
 
   const virtualizer = useVirtualizer({
@@ -165,6 +175,7 @@ function useScrollToTarget(scroll: Scroll, { firstUnread, unloadedSeq }: Unread)
 
   // The window opens at the end, which may be far from the target. One try is enough.
   const [loadedFor, setLoadedFor] = useState<Target>();
+  // A `message` target needs no load: `scrollTo` or the option `around` has moved the window already.
   const farSeq = target?.place === "left" ? target.seq : target?.place === "unread" ? unloadedSeq : undefined;
   const seqToLoad = target !== loadedFor && !loading ? farSeq : undefined;
 
@@ -184,6 +195,8 @@ function useScrollToTarget(scroll: Scroll, { firstUnread, unloadedSeq }: Unread)
     // New items repeat the scroll, which ends the previous one.
     let replaced = false;
     const onSettled = () => replaced || setTarget(now => (now === target ? undefined : now));
+    // A message may be deleted or not shown, so the next one stands in. If the first unread one could not be
+    // loaded, the top of the window is nearest to it.
     if ("seq" in target) {
       const align = target.place === "left" ? "start" : "center";
       const index = items.findIndex(({ seq = 0 }) => seq >= target.seq);
@@ -218,6 +231,7 @@ function useEndInView(scroller: Scroll["scroller"]) {
       const loss = height - element.clientHeight;
       height = element.clientHeight;
       const distance = element.scrollHeight - element.scrollTop - height;
+      // The user was at the end if the distance is no more than the lost height explains.
       if (loss > 0 && distance <= loss + END_DISTANCE_PX_MAX) element.scrollTop = element.scrollHeight;
     });
     observer.observe(element);
@@ -239,6 +253,7 @@ function useFollowing(scroll: Scroll, begun: RefObject<Target | undefined>) {
   useEffect(() => {
     const listeners = new AbortController();
     function onInput(event: Event) {
+      // Scrolling down moves towards the end, too, so it interrupts nothing.
       if (event instanceof WheelEvent && event.deltaY >= 0) return;
       ownScroll.current = undefined;
       if (begun.current && (event.type === "wheel" || event.type === "touchmove")) setTarget(undefined);
@@ -254,7 +269,8 @@ function useFollowing(scroll: Scroll, begun: RefObject<Target | undefined>) {
     const element = scroller.current!;
     const update = () => {
       const distance = element.scrollHeight - element.scrollTop - element.clientHeight;
-      // New messages may be taller than estimated. Then the end has moved away, and not the user.
+      // New messages may be taller than estimated. Then the end has moved away, and not the user. That holds
+      // while the screen is less than its own height above where the running scroll went.
       const isCatchingUp = element.scrollTop > (ownScroll.current?.topPx ?? Infinity) - element.clientHeight;
       if (distance <= END_DISTANCE_PX_MAX) following.current ||= !latest.current.hasNewer;
       else if (!isCatchingUp) following.current = false;
@@ -289,6 +305,7 @@ function useRememberedPlace(scroll: Scroll, left: ReturnType<typeof useMemory<Le
     const element = scroller.current!;
     function remember() {
       const { scrollTop, scrollHeight, clientHeight } = element;
+      // A hidden timeline has no meaningful position.
       if (!clientHeight) return;
       const top = virtualizer.getVirtualItemForOffset(scrollTop);
       const seq = top && items[top.index]?.seq;
@@ -316,11 +333,15 @@ function useReturnToUnread(scroll: Scroll, { firstUnread, unloadedSeq, restart }
   const hasMarker = firstUnread >= 0 || unloadedSeq !== undefined;
   useLayoutEffect(() => {
     if (!isWatching || !isOnline) return void (wasAway.current = true);
+    // The unread count may arrive after the return, so `wasAway` lasts until there is one.
     if (!wasAway.current || !unread) return;
     wasAway.current = false;
+    // A single unread message is the newest one, so nothing has scrolled by.
     if (unread === 1) return;
     // A page with an old store may learn of the messages before its first scroll has ended.
     const returns = following.current || isOpening;
+    // `restart` moves the marker of the first unread message. A user who has scrolled up stays there, and
+    // keeps an existing marker.
     if (returns || !hasMarker) restart();
     if (returns) setTarget({ place: "unread" });
   }, [isWatching, isOnline, unread, isOpening, hasMarker, restart]);

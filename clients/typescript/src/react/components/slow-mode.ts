@@ -1,4 +1,8 @@
 // The composer's countdown after slow mode has rejected a message.
+//
+// Slow mode is a group's rule that ordinary members wait between two messages. The client does not predict
+// it: the cluster's rejection names the end of the wait. The wait is kept in state, because the rejected item
+// may leave the timeline when its text returns to the field.
 import { useEffect, useState } from "react";
 import type { TimelineItem } from "../../api.ts";
 import { slowModeEndMs } from "../../moderation.ts";
@@ -13,6 +17,7 @@ export const isTooEarly = ({ delivery }: TimelineItem) =>
 /** Returns the seconds until the user may send again, or 0. A change of the rules or roles ends the wait. */
 export function useSlowMode({ items }: LiveTimeline, onError: (error: Error) => void): number {
   const chat = useChat();
+  // `rulesSeq` is the position of the last change of rules or roles. A rejection before it no longer counts.
   const { seq: rulesSeq, sentAtMs: changedAtMs = 0 } =
     items.findLast(({ system }) => system?.updated ?? system?.role_changed) ?? {};
   const delivery = items.findLast(item => isTooEarly(item) && item.sentAtMs > changedAtMs)?.delivery;
@@ -33,6 +38,7 @@ export function useSlowMode({ items }: LiveTimeline, onError: (error: Error) => 
     if (!leftMs) return;
     // The time must advance also if the timer is early, or no further one would start.
     const tick = () => setNowMs(before => Math.max(Date.now(), before + 1));
+    // It fires when the shown second changes.
     const timer = setTimeout(tick, leftMs % SECOND_MS || SECOND_MS);
     return () => clearTimeout(timer);
   }, [leftMs]);

@@ -1,4 +1,8 @@
 // System messages and lists of users in words.
+//
+// A system message reports a change, such as a new member. The cluster stores facts, and each client words
+// them in its own language. The actor is the user who has made the change. There is none if a moderator or
+// the backend has.
 import type { Deletion, SystemMessage } from "../../contract.ts";
 import { useEnvironment } from "./context.tsx";
 import { useUserNames } from "./names.ts";
@@ -69,5 +73,6 @@ function describe(system: SystemMessage, texts: Texts, actor: string, users: str
   if (support_changed?.state === "SUPPORT_STATE_WAITING") return texts.supportWaiting;
   if (support_changed?.state === "SUPPORT_STATE_OPEN") return texts.supportAssigned(users);
   if (support_changed?.state === "SUPPORT_STATE_CLOSED") return texts.supportClosed(actor);
+  // A kind without a text of its own, such as one of a newer release.
   return texts.changed;
 }

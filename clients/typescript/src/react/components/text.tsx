@@ -1,3 +1,7 @@
+// Shows the text of a message as React elements, never as HTML. A span is a range of the text with a style, a
+// link or a part of a list. Marks are the typed signs around a style, such as `**`, which readers do not see.
+// The code for links and for Markdown loads only when a text needs it. Senders choose texts and styles, so
+// the limits here keep a hostile message from blocking the page.
 import { Fragment, useMemo, useState, type ReactNode } from "react";
 import type { Content, Emphasis } from "../../contract.ts";
 import { useEnvironment } from "./context.tsx";
@@ -90,6 +94,8 @@ export function TextView({ text, styles = [], showMore, findLinks }: TextViewPro
   const [expanded, setExpanded] = useState(false);
   const shown = expanded ? text : cut(text, SHOWN_LENGTH_MAX).split("\n", SHOWN_LINES_MAX).join("\n");
   const spans = [...styles, ...findLists(shown, styles), ...(findLinks?.(text, styles, shown.length) ?? [])];
+  // This replaces excess combining marks without moving a position. Below, an empty `div` separates the
+  // blocks.
   const limited = limitClusters(shown).trimEnd();
   return (
     <>
@@ -115,6 +121,9 @@ function renderRange(text: string, from: number, to: number, spans: Span[]): Rea
   const nodes: ReactNode[] = [];
   let position = from;
   for (;;) {
+    // The span that starts first, and of those the longest, becomes an element. The others are cut to its
+    // range inside of it, and continue after it. Bold 0-5 and italic 3-8 give bold(0-3, italic(3-5)),
+    // italic(5-8).
     const [outer, ...others] = spans
       .map(span => ({ ...span, start: Math.max(span.start, position), end: Math.min(span.end, to) }))
       .filter(span => span.start < span.end)
@@ -139,6 +148,7 @@ function wrap(span: Span, children: ReactNode): ReactNode {
     const listStyleType = list.number === undefined ? "disc" : `"${list.number}. "`;
     return <li style={{ listStyleType, marginInlineStart: `${list.indent}ch` }}>{children}</li>;
   }
+  // The remaining part is a typed marker, such as "- ". It renders nothing, because the `li` draws its own.
   if (list) return list.part === "list" && <ul>{children}</ul>;
   const Element = span.emphasis && ELEMENTS[span.emphasis];
   if (Element) return <Element>{children}</Element>;
@@ -173,6 +183,9 @@ function wrap(span: Span, children: ReactNode): ReactNode {
 
 const SPOILER_WIDTH_MAX = 20;
 
+/**
+ * Hides its text until a click. It renders spaces instead, so that selecting or searching reveals nothing.
+ */
 function Spoiler({ length, children }: { length: number; children: ReactNode }) {
   const { texts } = useEnvironment();
   const [shown, setShown] = useState(false);

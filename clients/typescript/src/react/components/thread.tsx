@@ -1,4 +1,7 @@
 // The panel of a thread: its frame, and what it shows above the replies.
+//
+// A thread is a conversation with the replies to one message, its root. The root belongs to another
+// conversation, the parent. A user who follows a thread is its member, and has it in the conversation list.
 import { useEffect, useLayoutEffect, useRef, useState, type ReactNode } from "react";
 import { joinConversation, leaveConversation } from "../../messenger/index.ts";
 import { usePermissions } from "../messenger.ts";
@@ -9,7 +12,10 @@ import { useEscape } from "./hooks.ts";
 import { IconButton, ICONS } from "./icons.tsx";
 import { Item } from "./message.tsx";
 
-/** The elements that close something of their own with Escape. */
+/**
+ * The elements that close something of their own with Escape. The composer's field has these attributes while
+ * it shows suggestions, a reply or an edit.
+ */
 const TAKES_ESCAPE =
   "textarea:is([aria-controls], [aria-describedby]), [aria-expanded=true], [role=menu], [role=dialog], dialog";
 
@@ -41,6 +47,7 @@ export function ThreadBar({ timeline: { id, row }, onClose }: { timeline: LiveTi
   const { chat, texts } = useEnvironment();
   const may = usePermissions(chat, id);
   const [error, setError] = useState<Error>();
+  // `row` is the thread's entry in the user's list. Leaving only hides it.
   const follows = Boolean(row && !row.summary.state?.hidden);
   const toggle = () =>
     (follows ? leaveConversation : joinConversation)(chat, id).then(() => setError(undefined), setError);
@@ -69,6 +76,7 @@ export function ThreadRoot(props: { conversation: string; seq: number; jumpTo(se
   const { conversation, seq, jumpTo } = props;
   const { chat, texts } = useEnvironment();
   const parent = useTimeline(chat, conversation, { around: seq });
+  // New messages of the parent must not push the root out of the loaded range.
   useEffect(() => parent.keep(seq), [parent.keep, seq]);
   const { source, dialog, error } = useCommands(parent, { jumpTo });
   const item = parent.items.find(one => one.seq === seq);

@@ -1,3 +1,6 @@
+// The scrolling list of a conversation's messages. `useScrolling` decides what is on the screen and which
+// pages load, and this file renders it. A `seq` is a message's position, which an unsent item lacks. The row
+// is the conversation's entry in the user's list, with its unread counts.
 import { memo, useEffect, useImperativeHandle, useState, type KeyboardEvent, type Ref } from "react";
 import type { TimelineItem } from "../../api.ts";
 import { parentOf } from "../../ids.ts";
@@ -45,6 +48,7 @@ export interface TimelineViewProps {
  */
 export function TimelineView(props: TimelineViewProps) {
   const { texts } = useEnvironment();
+  // A new conversation resets all state. A new `around` resets only the scrolling, so a player keeps playing.
   const { timeline, around, className = "" } = props;
   return (
     <div key={timeline.id} className={`carillon carillon-timeline ${className}`} dir={texts.dir}>
@@ -82,6 +86,7 @@ function OpenTimeline({ timeline, around, onReply, onEdit, onThread, ref }: Time
     return <EmptyState kind="messages" text={texts.noMessages} />;
   }
 
+  // The SDK retries a transient error, so it is shown as the offline state and not as an error.
   const isRetrying = timeline.error?.isTransient;
   // The composer's place tells an invited user why there are no messages.
   const isInvited = permissions.sendDenied === "invited";
@@ -154,6 +159,8 @@ function Entry({ timeline, scrolling, source, index }: PartProps & { source: Com
   const { firstUnread } = scrolling;
 
   const [item, previous] = [items[index]!, items[index - 1]];
+  // The first loaded item gets a date only at the conversation's start. An older page could take it away
+  // again.
   const startsDay = previous ? daysBetween(previous.sentAtMs, item.sentAtMs) > 0 : !hasOlder;
   const continuesRun =
     previous?.sender === item.sender &&
@@ -201,11 +208,13 @@ function JumpButtons({ timeline: { row, readSeq }, scrolling }: PartProps) {
 function moveFocus(event: KeyboardEvent<HTMLElement>) {
   const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
   const target = event.target as Element;
+  // React also passes on the keys of menus and dialogs, whose elements are outside of the list.
   const hasOwnKeys = !event.currentTarget.contains(target) || target.closest("input, textarea, audio, video");
   if (!step || event.defaultPrevented || hasOwnKeys) return;
   const messages = [...event.currentTarget.querySelectorAll("article")];
   const index = messages.findIndex(message => message.contains(target));
   const { bottom } = event.currentTarget.getBoundingClientRect();
+  // From the list itself, the first key goes to the lowest message on the screen.
   const next =
     index < 0 ? messages.findLast(one => one.getBoundingClientRect().top < bottom) : messages[index + step];
   next?.focus({ preventScroll: true });

@@ -23,6 +23,7 @@ export function PictureViewer({ pictures, start, onClose }: PictureViewerProps) 
   const touchX = useRef<number>(undefined);
   const { length } = pictures;
   const step = (count: number) => setIndex(index => (index + count + length) % length);
+  // In right-to-left text, the next picture is on the left.
   const stepRight = (count: number) => step(stage.current?.matches(":dir(rtl)") ? -count : count);
 
   useEffect(() => {
@@ -42,6 +43,8 @@ export function PictureViewer({ pictures, start, onClose }: PictureViewerProps) 
           (touchX.current = touches.length === 1 ? touches[0]!.clientX : undefined)
         }
         onTouchEnd={({ changedTouches }) => {
+          // A gesture with two fingers has no start, and NaN fails the test. On a zoomed page, a swipe only
+          // pans.
           const distance = (touchX.current ?? NaN) - changedTouches[0]!.clientX;
           if (Math.abs(distance) >= SWIPE_PX_MIN && visualViewport?.scale === 1)
             stepRight(Math.sign(distance));
@@ -62,9 +65,12 @@ export function PictureViewer({ pictures, start, onClose }: PictureViewerProps) 
 
 function FullPicture({ image: { media }, label }: Picture) {
   const { texts } = useEnvironment();
+  // For a picture of a foreign host, `button` asks first, because that host would learn the reader's IP
+  // address.
   const { url, button } = useConsent(media?.url);
   const [failedUrl, setFailedUrl] = useState<string>();
-  // A local file has the page's origin, so an SVG must not open as a page.
+  // An unsent file has a `blob:` URL with the page's origin, where an SVG could run scripts. `safeLink`
+  // rejects that scheme, so such a file gets no link.
   const href = safeLink(url);
 
   return (

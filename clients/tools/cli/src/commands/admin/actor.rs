@@ -1,4 +1,7 @@
 //! The operator's name, which the cluster records with each change.
+//!
+//! The name is only a label for the events and the audit log, and gives no permission. So an
+//! unusable name is repaired or replaced, and never fails a command.
 
 use std::ffi::CStr;
 

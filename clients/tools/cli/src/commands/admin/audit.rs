@@ -1,4 +1,7 @@
 //! `carillon admin audit`: lists the records of the audit log.
+//!
+//! The audit log has the calls of API keys and operators. One record stands for all equal calls
+//! that a node got within a short time, so it has a range of times and several results.
 
 use anyhow::Context as _;
 use carillon_client::{AdminClient, admin_proto as proto};
@@ -44,6 +47,8 @@ pub async fn run(
         page_token: String::new(),
     };
 
+    // A page may have fewer records than requested. `page_size` counts down what remains of the
+    // limit.
     let mut all = proto::ListAuditRecordsResponse::default();
     loop {
         let page = admin.call(request.clone()).await;
@@ -99,6 +104,7 @@ fn row(record: &proto::AuditRecord) -> [String; 7] {
 }
 
 /// The results of a record's calls, such as `OK (12), unknown`.
+/// A call for which the log has no result counts as `unknown`.
 fn results(record: &proto::AuditRecord) -> String {
     let ended: u64 = record.results.iter().map(|result| result.calls).sum();
     let known = record.results.iter();

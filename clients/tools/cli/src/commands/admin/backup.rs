@@ -1,4 +1,9 @@
 //! `carillon admin backup`: backups of a cluster in an object store.
+//!
+//! The nodes do all the work. The commands make a call and show its progress; only `prune` decides
+//! anything here. The cold tier has old messages as segments in an object store. The log archive
+//! has copies of the Raft logs, which extend a backup to later times. Progress counts slots, the
+//! fixed parts into which the data is hashed.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -468,6 +473,8 @@ async fn complete_backups(
         None => {
             let known = admin.get_cluster().await;
             let known = known.context("cannot get the cluster's ID")?;
+            // If a copy of this cluster has taken its directory in the store, its new backups have
+            // another ID.
             match known.fork_cluster_id.as_str() {
                 "" => known.cluster_id,
                 _ => known.fork_cluster_id,
@@ -523,7 +530,8 @@ fn backups_to_prune(
 ) -> Vec<String> {
     let before_ms = now_ms.saturating_sub(keep_within.as_millis() as i64);
 
-    // Only intact backups count toward `keep_last`.
+    // Only intact backups count toward `keep_last`. `candidates` is the number of backups, damaged
+    // or not, before the oldest of those that stay. With too few intact ones, it is 0.
     let intact = Vec::from_iter((0..all.len()).filter(|index| !all[*index].damaged));
     let first_kept = intact.len().checked_sub(keep_last as usize);
     let candidates = first_kept.map_or(0, |first| intact.get(first).copied().unwrap_or(all.len()));
@@ -547,6 +555,8 @@ async fn prune(
     let all = all.context("cannot list the backups")?;
     let keep_within = arguments.keep_within.unwrap_or_default();
     let names = backups_to_prune(&all, arguments.keep_last, keep_within, format::now_ms());
+    // During a contest, a running copy of this cluster uses the same store, and neither may delete.
+    // Only a dry run needs this note, because it does not ask the cluster to delete.
     if !names.is_empty()
         && arguments.dry_run
         && let Some(contest) = super::stores::contest(admin).await?

@@ -1,4 +1,8 @@
 //! `carillon admin canary`: shows, sets or clears the node that chosen clients connect to.
+//!
+//! The canary is the first node with a change, such as a new release. The cluster redirects the
+//! chosen clients to it, and all others away from it. Without a node and without `--clear`, the
+//! command only shows it.
 
 use std::time::Duration;
 
@@ -61,6 +65,7 @@ pub(super) async fn run(
         };
         let changed = admin.call(request).await;
         changed.context("cannot change the canary")?;
+        // This is still the former canary. `managed` means that the Kubernetes operator had set it.
         if canary.is_some_and(|canary| canary.managed) {
             output::note(
                 "the operator will set its canary again; change spec.updateStrategy.canary instead",

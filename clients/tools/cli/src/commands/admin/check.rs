@@ -1,5 +1,9 @@
 //! `carillon admin check`: shows the cluster's problems, and compares its replicas byte by byte.
 //! Changes nothing. The exit code is 1 if a check fails.
+//!
+//! Data is hashed into a fixed number of slots, and each shard owns one range of them. Shard 0 is
+//! the meta group, which has the cluster's own settings and no slots. A problem of the severity
+//! `Info` does not fail the check.
 
 use std::process::ExitCode;
 
@@ -16,6 +20,7 @@ use crate::output::{self, Paint};
 /// A check with its problems; the list is empty if it succeeded.
 #[derive(Debug, PartialEq, Eq)]
 struct Finding {
+    /// The headline if the check has succeeded, and its name in JSON.
     what: &'static str,
     /// The headline if the check has failed.
     failure: &'static str,
@@ -90,6 +95,7 @@ async fn compare(
 ) -> anyhow::Result<Finding> {
     let bar = output::progress_bar(
         output,
+        // All but the meta group.
         shards.len().saturating_sub(1) as u64,
         "{bar:32} {pos}/{len} shards compared  {msg}",
     );

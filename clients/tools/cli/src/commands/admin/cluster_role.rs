@@ -1,4 +1,13 @@
 //! `carillon admin promote` and `carillon admin demote`: a standby takes over from its source.
+//!
+//! A standby is a read-only cluster that replays the log archive of its source from an object
+//! store. In a switchover, the source is demoted: it stops all writes and archives a final
+//! checkpoint, so nothing is lost. A failover does not wait for that. The standby writes a claim
+//! into the archive's store, and a source that reads the claim stops. So only one cluster accepts
+//! writes.
+//!
+//! The cluster stores each request, and does the work. The commands only poll, without a time
+//! limit, so interrupting them changes nothing.
 
 use std::time::Duration;
 
@@ -115,6 +124,7 @@ fn promotion_line(promotion: &proto::Promotion) -> String {
     } else {
         "its later changes are lost"
     };
+    // Without a claim or a demotion, nothing has stopped the source from accepting writes.
     let warning = if promotion.claimed || promotion.lossless {
         ""
     } else {
@@ -136,6 +146,7 @@ pub async fn promote(
     if arguments.cancel {
         let cancelled = admin.call(proto::CancelPromotionRequest {}).await;
         cancelled.context("cannot cancel the promotion")?;
+        // This waits only for the first answer of a node.
         return show(&wait(admin, output, |_| true).await, output);
     }
 
@@ -157,6 +168,8 @@ pub async fn promote(
         )?;
     }
 
+    // The wait ends when the cluster is no standby, or when another caller has cancelled the
+    // request.
     let cluster = wait(admin, output, |cluster| {
         let standby = cluster.standby.as_ref();
         standby.is_none_or(|standby| standby.promotion_mode() == PromotionMode::Unspecified)
@@ -254,6 +267,7 @@ async fn wait(
                 return cluster;
             }
             Ok(cluster) => {
+                // The problems only explain the wait, so a failure to list them is ignored.
                 let problems = admin
                     .call(proto::ListProblemsRequest {})
                     .await

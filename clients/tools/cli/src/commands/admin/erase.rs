@@ -1,4 +1,9 @@
 //! `carillon admin erase-user`: erases users after a confirmation, and says what remains.
+//!
+//! The cluster does the work, and streams its progress. It scans all slots, the fixed parts into
+//! which its data is hashed, and scans again to verify. It also rewrites the segments of the cold
+//! tier, which has old messages in an object store. Compaction removes the deleted bytes from the
+//! nodes' files. An interrupted erasure can be repeated.
 
 use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;

@@ -1,4 +1,7 @@
 //! The help of `carillon admin`, with its commands in groups. clap has headings only for options.
+//!
+//! So this file builds the list of commands as text. A new command must be added to `GROUPS`; the
+//! test below fails otherwise.
 
 use clap::{Command, Subcommand as _};
 
@@ -34,6 +37,7 @@ pub fn template() -> String {
     let style = admin.get_styles().get_header();
     let mut text = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     for (heading, names) in GROUPS {
+        // `{style}` starts the style of a heading, and `{style:#}` ends it.
         text += &format!("\n{style}{heading}:{style:#}\n");
         for name in names.split(' ') {
             if let Some(about) = admin.find_subcommand(name).and_then(Command::get_about) {

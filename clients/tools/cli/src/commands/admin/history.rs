@@ -1,4 +1,7 @@
 //! `carillon admin metrics` and `load`: the last hour, and what makes shards busy now.
+//!
+//! Each node keeps these samples in memory, so the commands need no monitoring system. A shard is
+//! one part of the data, and a command is one write to it.
 
 use anyhow::Context as _;
 use carillon_client::AdminClient;
@@ -48,6 +51,8 @@ pub async fn metrics(
     }
     let mut table = output::table(&["metric", "now", "lowest", "highest"]);
     for series in &history.series {
+        // `node_counts` has the number of nodes behind each point. A point without any is a gap,
+        // not a 0.
         let points = series.values.iter().zip(&history.node_counts);
         let sampled = points.filter(|(_, nodes)| **nodes > 0);
         let values: Vec<f64> = sampled.map(|(value, _)| *value).collect();
@@ -75,7 +80,7 @@ pub async fn load(
     output: Output,
 ) -> anyhow::Result<()> {
     let request = proto::GetLoadRequest {
-        // The tables do not show the minutes.
+        // The response also has the load of each minute since this time. Only JSON shows that.
         since_ms: if output == Output::Json { 0 } else { i64::MAX },
         slots_per_cell: 0,
         shard_id: arguments.shard.unwrap_or(0),
@@ -87,6 +92,7 @@ pub async fn load(
     }
 
     note_unreachable(&load.unreachable_node_ids)?;
+    // The cluster lists the busiest shard first. With a shard ID, it lists only that one.
     let Some(busiest) = load.shards.first() else {
         return Ok(output::line("no commands in the last 20 s")?);
     };

@@ -1,5 +1,11 @@
 //! The commands of `carillon admin` for the nodes of a cluster: `drain`, `decommission`, `cordon`,
 //! `uncordon`, `mark-lost`, `remove-node` and `join-token`. `moves` and `events` show what follows.
+//!
+//! A drain moves leaders and clients off a node before a restart, and its replicas stay. A
+//! decommission also moves the replicas, before a removal. A cordon only keeps new replicas away.
+//! Each command sets the node's state, and the cluster does the work, also after the command has
+//! ended. The kubectl plugin uses these functions too, and names a node by its member, the Pod of
+//! an `ImCluster`.
 
 use std::fmt;
 use std::process::ExitCode;

@@ -1,4 +1,8 @@
 //! `carillon admin merge`: merges two adjacent shards.
+//!
+//! A shard holds a range of slots, the hash values of ids. The left shard stays, and *absorbs* the
+//! slots of the right one. The cluster merges in the background. This command infers the result by
+//! polling: the absorbed shard disappears, or the merge disappears without it.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -96,6 +100,8 @@ pub async fn run(
     })
 }
 
+/// Polls until the merge has ended or `timeout` has passed. It ignores failed queries, because the
+/// merge continues without this command.
 async fn wait(
     admin: &AdminClient,
     shard: u32,

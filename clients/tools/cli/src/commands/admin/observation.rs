@@ -1,4 +1,8 @@
 //! The state of a cluster for `carillon admin status`.
+//!
+//! It collects the responses of several admin calls, so that the status can be formatted without
+//! I/O. The calls are not atomic, so their responses may disagree while the cluster changes. The
+//! *meta group* is shard 0: it holds the list of nodes and the shard map, and no chat data.
 
 use anyhow::Context;
 use carillon_client::AdminClient;
@@ -12,10 +16,11 @@ pub(super) struct ClusterResponses {
     /// All shards except the meta group.
     pub(super) shards: Vec<proto::ShardStatus>,
     pub(super) moves: proto::ListMovesResponse,
+    /// The cluster's own verdict: its health and its problems.
     pub(super) diagnosis: proto::ListProblemsResponse,
     /// Drains in progress, with their node IDs.
     pub(super) drains: Vec<(u64, proto::GetDrainResponse)>,
-    /// Whether a join token is valid.
+    /// Whether a join token is valid, so that new nodes can join. The secret token is not kept.
     pub(super) join_open: bool,
 }
 
@@ -68,7 +73,8 @@ impl ClusterResponses {
         problems.map(|problem| problem.shard_ids.len()).sum()
     }
 
-    /// Explains the health in some words.
+    /// Explains the health in some words: the number of problems that are more than information, or
+    /// else the size of the cluster.
     pub(super) fn why(&self) -> String {
         let problems = self.diagnosis.problems.iter();
         match problems
@@ -85,6 +91,8 @@ impl ClusterResponses {
     }
 }
 
+/// Whether the node hands over its work: clients and leaders for a restart, or also its replicas
+/// for a removal. `GetDrain` reports the progress of both.
 fn is_draining(node: &proto::NodeStatus) -> bool {
     matches!(
         node.state(),

@@ -1,4 +1,8 @@
 //! What the commands that change the placement share: dry runs, warnings, and the remaining work.
+//!
+//! The *placement* says which shards exist, and which nodes hold and lead them. After a change of
+//! settings or rules, the cluster splits, merges and moves shards in the background. A dry run asks
+//! the cluster for these steps without making the change.
 
 use std::io;
 
@@ -34,7 +38,8 @@ pub fn warn(warnings: &[String]) -> io::Result<()> {
     warnings.try_for_each(|text| output::note(&format!("warning: {}", format::printable(text))))
 }
 
-/// The name of the manager, if it owns a setting or a rule.
+/// The table cell with the name of the manager, if it owns a setting or a rule. The manager is a
+/// program that declares values and resets manual changes, such as the Kubernetes operator.
 pub fn manager_cell(
     settings: &proto::ClusterSettings,
     owns: impl Fn(&proto::Manager) -> bool,
@@ -43,7 +48,7 @@ pub fn manager_cell(
     manager.map_or_else(|| "-".to_owned(), |one| format::printable(&one.name))
 }
 
-/// Shows the work after a change.
+/// Shows the work that a change would cause. Fails if the cluster would reject the change.
 pub async fn dry_run(
     admin: &AdminClient,
     change: proto::PlanPlacementRequest,
@@ -66,6 +71,8 @@ fn plan_lines(plan: &proto::PlanPlacementResponse) -> Vec<String> {
     });
     let moves = plan.moves.iter().map(|one| {
         let (shard, reason, size) = (one.shard_id, one.reason(), format::bytes(one.bytes));
+        // Node 0 means none: a move without a source adds a replica, and one without a target
+        // removes a replica.
         match (one.source_node_id, one.target_node_id) {
             (0, to) => format!("copy shard {shard} to node {to}, {size} ({reason})"),
             (from, 0) => format!("remove shard {shard} from node {from} ({reason})"),
@@ -98,6 +105,7 @@ pub fn status_lines(summary: &proto::PlacementSummary) -> Vec<String> {
     totals.into_iter().chain(remarks(summary)).collect()
 }
 
+/// Counts the steps, with their size and estimated duration; `None` if there are no steps.
 fn totals(summary: &proto::PlacementSummary) -> Option<String> {
     let counts = [
         (summary.splits, "split"),
@@ -119,6 +127,7 @@ fn totals(summary: &proto::PlacementSummary) -> Option<String> {
     })
 }
 
+/// Returns the goals that the cluster cannot meet, its notes, and why rebalancing is paused.
 fn remarks(summary: &proto::PlacementSummary) -> Vec<String> {
     let unmet = summary.unmet.iter().map(|goal| match goal.rule.as_str() {
         "" => format!("unmet: {}", goal.reason),

@@ -2,6 +2,14 @@
 //! what could be lost. After a confirmation, it recovers the shard from one replica.
 //! `recover-cluster` does that for the meta group and for all shards. `skip-entry` continues a shard
 //! whose replicas have stopped at a log entry.
+//!
+//! A recovery rebuilds a shard from one replica, the *survivor*. Writes that only other replicas
+//! had are lost permanently. So both commands change nothing without `--unsafe` and a typed name,
+//! and they first check that the missing nodes are really down.
+//!
+//! The *meta group* is shard 0, which holds the states of the nodes and the shard map. A node that
+//! is marked as *lost* is expected never to return. A *blocker* is a reason for which the cluster
+//! rejects a recovery now.
 
 use std::time::Duration;
 
@@ -21,12 +29,13 @@ use crate::failure::advised;
 use crate::format;
 use crate::output::{self, Paint};
 
+/// Time for which `recover-cluster` retries. The user can then run it again.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(120);
 /// Interval at which the command checks which shards have a quorum.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time in which a node that seems lost must answer this command itself.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
-/// The name under which it asks. A read records no event.
+/// The actor name of these probes. They only read, so the cluster records no event under it.
 const PROBE_ACTOR: &str = "recovery";
 /// Maximum number of shards whose plans are requested at once.
 const PLANS_CONCURRENT_MAX: usize = 32;
@@ -100,6 +109,7 @@ async fn check_unreachable(
     let mut nodes = admin.list_nodes().await.context("cannot list the nodes")?;
     nodes.retain(|node| lost.contains(&node.node_id));
     let credentials = cluster.credentials()?;
+    // Each error counts as no answer.
     let probe = async |node: &proto::NodeStatus| {
         let address = [node.client_address.clone()];
         let direct =
@@ -108,8 +118,10 @@ async fn check_unreachable(
             .await
             .ok()?
             .ok()?;
-        let is_it = (&seen.cluster_id, seen.answering_node_id) == (&own.cluster_id, node.node_id);
-        is_it.then(|| format!("node {} at {}", node.node_id, node.client_address))
+        // Another node, or a node of another cluster, may have this address now.
+        let is_same_node =
+            (&seen.cluster_id, seen.answering_node_id) == (&own.cluster_id, node.node_id);
+        is_same_node.then(|| format!("node {} at {}", node.node_id, node.client_address))
     };
 
     let answers = future::join_all(nodes.iter().map(probe)).await;
@@ -239,6 +251,7 @@ pub async fn cluster(
         Vec::from_iter(nodes.map(|node| node.node_id))
     });
     let shards = unavailable(admin).await?;
+    // A shard whose replicas are all on unreachable nodes has no survivor.
     let is_gone = |shard: &&proto::ShardStatus| {
         shard
             .replicas
@@ -357,11 +370,14 @@ async fn recover_all(admin: &AdminClient, down: &[u64]) -> anyhow::Result<()> {
     }
 
     let mut result = Ok(());
+    // The recovery of a shard is blocked until its missing nodes are marked as lost. `true` forces
+    // that state past the safety checks. If all shards have a quorum, no node is marked.
     for node in down.iter().filter(|_| !shards.is_empty()) {
         admin
             .set_node_state(*node, proto::NodeState::Lost, true)
             .await?;
     }
+    // `and` evaluates its argument in any case: all recoveries start, and the first error is kept.
     for shard in shards {
         result = result.and(recover(shard.shard_id).await);
     }
@@ -431,6 +447,7 @@ fn show(
     }
     output::show(&table)?;
 
+    // The ID is 0 if no replica can be the survivor.
     if recovery.survivor_replica_id != 0 {
         output::line(&format!(
             "\n{} replica {} on node {}: {}",

@@ -1,4 +1,7 @@
 //! `carillon admin move`: moves one replica to another node.
+//!
+//! The cluster carries out the move in the background. This command only starts it and polls, so a
+//! timeout does not end the move.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -57,6 +60,7 @@ pub async fn run(
     output: Output,
 ) -> anyhow::Result<ExitCode> {
     let shard = arguments.shard;
+    // clap requires both nodes unless `--cancel` is given, and forbids them with it.
     let Some((from, to)) = arguments.from.zip(arguments.to) else {
         return cancel(admin, shard, output).await;
     };
@@ -106,6 +110,8 @@ async fn wait(
             if let Some(running) = answer.moves.iter().find(|one| one.move_id == move_id) {
                 bar.set_message(move_line(running));
             } else if let Ok(shards) = admin.list_shards(Some(request.shard_id)).await {
+                // The list has only running moves, so this one has ended. It has succeeded if the
+                // shard map now names a replica on the target.
                 let mut placed = shards.iter().flat_map(|shard| &shard.placed_replicas);
                 break if placed.any(|replica| replica.node_id == request.target_node_id) {
                     Outcome::Moved

@@ -1,8 +1,12 @@
 //! `carillon admin rolling-restart`: drains, restarts and uncordons the nodes one by one, without
 //! an interruption for clients.
 //!
-//! The command has no state. After an interruption, the next rolling restart continues with the
-//! drained node.
+//! A *drain* moves the clients and the shard leaders off a node; its replicas stay. *Uncordon*
+//! makes the node active again. The cluster only stops the process, and the node's supervisor must
+//! start it.
+//!
+//! The command has no state. After an interruption, the next run starts with the first node again,
+//! and includes the node that stayed drained.
 
 use std::time::Duration;
 
@@ -96,6 +100,8 @@ pub async fn all(admin: &AdminClient) -> anyhow::Result<Vec<u64>> {
     let leader = admin.get_cluster().await;
     let leader = leader.context("cannot get the cluster's status")?;
     let nodes = admin.list_nodes().await.context("cannot list the nodes")?;
+    // A draining node may be left from an interrupted run. Other states are decisions of an
+    // operator, which the final uncordon would undo.
     let is_restarted =
         |node: &&proto::NodeStatus| matches!(node.state(), NodeState::Active | NodeState::Draining);
     let mut ids: Vec<u64> = nodes
@@ -129,19 +135,24 @@ impl NodeRestart<'_> {
             ));
         }
 
+        // With a target state, `get_drain` changes nothing. It lists the safety checks that this
+        // state would violate.
         self.wait("waiting until the cluster can do without it", async || {
             let drain = self.admin.get_drain(node, NodeState::Draining);
             Ok(drain.await?.violations)
         })
         .await?;
+        // `false` does not force the state, so the cluster checks its safety again.
         let drain = self.admin.set_node_state(node, NodeState::Draining, false);
         drain
             .await
             .with_context(|| format!("cannot drain node {node}"))?;
+        // A node closes its streams at a limited rate, so a busy node needs more time.
         let limit = self.limit + disconnect_time_max(before.sessions);
         let draining = Self { limit, ..*self };
         draining
             .wait("draining", async || {
+                // Without a target state, it returns only the progress.
                 let drain = self.admin.get_drain(node, NodeState::Unspecified).await?;
                 let leaders = counted(drain.leaders_remaining as usize, "leader");
                 let streams = counted(drain.sessions_remaining as usize, "stream");
@@ -150,7 +161,8 @@ impl NodeRestart<'_> {
             })
             .await?;
 
-        // A new boot id shows that the node has restarted.
+        // A boot id names one process of a node. The request stops only that process, so a retry is
+        // harmless. A new boot id then shows that the node has restarted.
         let request = proto::RestartNodeRequest {
             node_id: node,
             boot_id: before.boot_id,
@@ -175,6 +187,7 @@ impl NodeRestart<'_> {
             .set_node_state(node, NodeState::Active, false)
             .await;
         uncordon.with_context(|| format!("cannot return node {node} to service"))?;
+        // The next node may stop only when these replicas can stand in for it in each quorum.
         self.wait("waiting until it has caught up", async || {
             let shards = self.admin.list_shards(None).await?;
             let behind = shards.iter().filter(|shard| is_behind(shard, node));

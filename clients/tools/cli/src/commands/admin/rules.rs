@@ -1,4 +1,8 @@
 //! `carillon admin rules`: lists, sets and removes placement rules.
+//!
+//! A rule names a conversation or a user. That id hashes to a *slot*, and one shard holds the slot.
+//! The rule pins this shard to nodes, or gives the slot a shard of its own. Rules are part of the
+//! cluster settings, and the cluster moves the data in the background.
 
 use anyhow::Context;
 use carillon_client::AdminClient;
@@ -76,6 +80,7 @@ pub async fn run(
         Some(RulesCommand::Set(set)) => {
             let settings = admin.get_cluster_settings().await;
             let rules = settings.context("cannot list the rules")?.rules;
+            // The request is the same in both cases. The old rules only decide the wording.
             let done = if rules.iter().any(|rule| rule.name == set.name) {
                 format!("replaced rule {}", set.name)
             } else {
@@ -88,6 +93,7 @@ pub async fn run(
                 node_ids: set.nodes,
                 isolate: set.isolate,
                 exclusive: set.exclusive,
+                // The cluster computes the slot, and ignores this value.
                 slot: 0,
             });
             (set.options, done)
@@ -131,6 +137,7 @@ async fn list(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
         .context("cannot get the cluster's status")?
         .placement;
     let mut unmet = work.map(|work| work.unmet).unwrap_or_default();
+    // Unmet goals without a rule come from other settings. `carillon admin status` shows them.
     unmet.retain(|goal| !goal.rule.is_empty());
     if output == Output::Json {
         let rules: Vec<Value> = settings.rules.iter().map(to_value).collect();

@@ -1,4 +1,7 @@
 //! `carillon admin settings`: shows or changes the cluster settings.
+//!
+//! One request has only the given options, and the cluster validates their ranges. A *manager*,
+//! such as the Kubernetes operator, may own some settings; changing those needs `--force`.
 
 use anyhow::Context;
 use carillon_client::AdminClient;
@@ -121,6 +124,7 @@ pub async fn run(
         shards_min: arguments.shards_min,
         shards_max: arguments.shards_max,
         preferred_leader_zones: arguments.preferred_leader_zones.clone().map(|mut zones| {
+            // `''` arrives as one empty zone, and must become the empty list.
             zones.retain(|zone| !zone.is_empty());
             proto::Zones { zones }
         }),
@@ -268,6 +272,7 @@ fn show(settings: &proto::ClusterSettings, output: Output) -> anyhow::Result<()>
     }
     let mut table = output::table(&["setting", "value", "manager", "description"]);
     for (name, value, description) in rows(settings) {
+        // The manager lists its settings by their protobuf field names.
         let field = name.replace('-', "_");
         let manager = placement::manager_cell(settings, |one| one.settings.contains(&field));
         table.add_row([name, value.as_str(), manager.as_str(), description]);

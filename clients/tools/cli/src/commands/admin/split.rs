@@ -1,4 +1,7 @@
 //! `carillon admin split`: splits a shard.
+//!
+//! A shard holds a range of slots, the hash values of ids. A split gives the slots from `--slot` on
+//! to a new shard. The cluster does that in the background, and continues after a timeout here.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -56,7 +59,8 @@ pub async fn run(
     warn(&split.warnings)?;
 
     let done = loop {
-        // The shard does not exist until the cluster map contains it.
+        // The shard does not exist until the cluster map contains it, so an error only means "not
+        // yet". The leader 0 means none.
         if let Ok(shards) = admin.list_shards(Some(split.new_shard_id)).await
             && shards.iter().any(|shard| shard.leader_node_id != 0)
         {

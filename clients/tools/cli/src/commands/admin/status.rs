@@ -38,6 +38,7 @@ pub(super) async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<(
     Ok(())
 }
 
+/// Queries the cluster, and returns its status as JSON. The support bundle uses it, too.
 pub(super) async fn value(admin: &AdminClient) -> anyhow::Result<Value> {
     Ok(to_json(&ClusterResponses::ask(admin).await?))
 }
@@ -47,6 +48,8 @@ fn screen(seen: &ClusterResponses, paint: Paint) -> Vec<String> {
     let cluster = &seen.cluster;
     let health = seen.diagnosis.health();
     let name = &health.to_string();
+    // A demoted cluster has stopped its writes for a switchover. Once a standby has replaced it, it
+    // serves no users, so "healthy" would mislead.
     let mut demotion = cluster.demotion.iter();
     let is_replaced = demotion.any(|one| one.phase() == DemotionPhase::Replaced);
     let name = match health {
@@ -80,6 +83,8 @@ fn screen(seen: &ClusterResponses, paint: Paint) -> Vec<String> {
             seen.moves.moves.len()
         ),
     );
+    // The meta group is the Raft group with the list of nodes and the shard map. Node 0 means no
+    // leader. The epoch is the version of that map.
     let meta = match cluster.meta_leader_node_id {
         0 => "no quorum".to_owned(),
         node => format!("leader node {node}, map epoch {}", cluster.map_epoch),
@@ -88,6 +93,7 @@ fn screen(seen: &ClusterResponses, paint: Paint) -> Vec<String> {
     row("version", version_line(cluster, &seen.nodes));
     work_rows(seen, &mut row);
 
+    // A canary is the first node with a change. Only chosen clients connect to it.
     if let Some(canary) = &cluster.canary {
         row("canary", super::canary::line(canary));
         if let Some(warning) = super::canary::warning(canary, &seen.nodes) {
@@ -132,6 +138,8 @@ fn problem_lines(problems: &[proto::Problem], paint: Paint) -> Vec<String> {
 }
 
 /// Returns the cluster version, the releases of the nodes, and what blocks the next version.
+/// The cluster version selects the formats and rules that all nodes use. It rises only when an
+/// upgrade is *finalized*, so it can be lower than the installed releases support.
 fn version_line(cluster: &proto::GetClusterResponse, nodes: &[proto::NodeStatus]) -> String {
     let mut releases = BTreeMap::<String, usize>::new();
     for node in nodes.iter().filter(|node| node.up) {
@@ -229,6 +237,7 @@ fn nodes_line(nodes: &[proto::NodeStatus]) -> String {
     text
 }
 
+/// Describes a move. Node 0 means none: such a move only adds or only removes a replica.
 pub(super) fn move_line(running: &proto::Move) -> String {
     let mut text = format!("shard {}", running.shard_id);
     if running.source_node_id != 0 {

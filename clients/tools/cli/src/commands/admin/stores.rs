@@ -1,4 +1,9 @@
 //! `carillon admin take-stores`: chooses a cluster over a running copy of its disks.
+//!
+//! A cluster that starts from copied disks has the same ID and uses the same object stores as the
+//! original. Each would delete objects that the other still needs. So both stop deleting when they
+//! notice each other: the stores are *contested*. The cluster that takes the stores deletes again
+//! after a delay, and the other one never does.
 
 use anyhow::Context;
 use carillon_client::AdminClient;
@@ -35,6 +40,8 @@ pub async fn take(
     output: Output,
 ) -> anyhow::Result<()> {
     if !confirm {
+        // The user must be sure which of the two clusters answers, because the winner also deletes
+        // the objects that only the other one needs.
         if let Some(contest) = contest(admin).await? {
             return Err(advised(
                 format!("nothing was changed: {contest}"),

@@ -1,6 +1,8 @@
 //! The state of a cluster as JSON, for a support bundle.
 //!
 //! It contains no secrets, so the join token is omitted.
+//!
+//! `kubectl carillon` collects the bundle, and asks for each `Part` separately.
 
 use anyhow::Context;
 use carillon_client::AdminClient;

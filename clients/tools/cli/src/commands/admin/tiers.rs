@@ -1,5 +1,10 @@
 //! `carillon admin tiers`, `offload` and `abandon-segment`: usage of the storage tiers, offloading of
 //! old messages, and abandoning lost ones.
+//!
+//! The *hot* tier is the nodes' disks. The *cold* tier is an object store, to which the nodes
+//! *offload* old messages in files called *segments*. If a segment is missing or damaged, reads of
+//! its messages fail. Abandoning turns these messages into deleted ones, so that their
+//! conversations are readable again. It cannot be undone, so it needs the segment's name twice.
 
 use anyhow::Context;
 use carillon_client::AdminClient;

@@ -1,4 +1,7 @@
 //! `carillon admin top`: live statistics of the nodes, until Ctrl-C.
+//!
+//! Nodes report only counters that grow from the start of their process. The command computes rates
+//! from two successive samples, so the first update has none.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,6 +38,7 @@ pub struct TopArguments {
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct NodeCounters {
     at: Instant,
+    /// Identifies the process. A restart changes it, and resets the counters.
     boot_id: u64,
     sends: u64,
     deliveries: u64,
@@ -60,6 +64,7 @@ impl NodeCounters {
         }
     }
 
+    /// Returns the rates since an earlier sample; `None` after a restart, or if no time has passed.
     fn since(&self, before: &NodeCounters) -> Option<Rates> {
         let seconds = self.at.duration_since(before.at).as_secs_f64();
         if self.boot_id != before.boot_id || seconds <= 0.0 {

@@ -1,4 +1,9 @@
 //! Runs the commands that call the cluster. Both modes show their outcomes.
+//!
+//! These are slash commands of `carillon chat`, such as `/edit`. The two modes are the full screen
+//! and plain lines. A *view* is a list or a timeline that the SDK keeps current. The *outbox* holds
+//! the writes that the cluster has not confirmed. A message gets its position, `seq`, only when the
+//! cluster stores it.
 
 use std::time::Duration;
 
@@ -108,6 +113,7 @@ impl Commands {
             }
             (_, 1..=NAMED_MEMBERS_MAX) => {
                 let members = all_members(&self.api, &conversation_id).await;
+                // The names only decorate the title, so a failure leaves them out.
                 let members = members.unwrap_or_default().into_iter();
                 let names: Vec<String> = members.map(|member| member.user_id).collect();
                 names.join(", ")
@@ -134,7 +140,8 @@ impl Commands {
         Ok(Outcome::Open(id.into()))
     }
 
-    /// Returns the position of the user's newest message. It has one only once it is stored.
+    /// Returns the position of the user's newest message. It first waits for the outbox: an unsent
+    /// message has no position, so `/edit` or `/delete` would hit the message before it.
     async fn last_own_seq(&self) -> anyhow::Result<u64> {
         ensure!(
             wait_for_outbox(&self.chat, STORE_LIMIT).await,
@@ -148,6 +155,7 @@ impl Commands {
             kind: v1::ConversationKind::Group.into(),
             name,
             member_ids,
+            // With this id, a retry of the call creates no second group.
             request_id: ClientMessageId::random().as_str().to_owned(),
             ..Default::default()
         };
@@ -199,6 +207,7 @@ pub async fn wait_for_outbox(chat: &Chat, limit: Duration) -> bool {
 }
 
 /// Returns the position of the newest stored message with content that matches.
+/// It searches only the messages that the timeline has loaded.
 fn last_seq(timeline: &Timeline, matches: impl Fn(&TimelineItem) -> bool) -> Option<u64> {
     let items = timeline.items().into_iter().rev();
     let mut items = items.filter(|item| item.kind == ItemKind::Content && matches(item));

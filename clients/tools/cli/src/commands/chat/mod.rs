@@ -3,6 +3,9 @@
 //! `carillon-sdk` has the conversations and the messages. This module has only keys, commands and
 //! drawing: `screen` uses the full terminal, and `plain` reads and writes lines, for scripts and
 //! tests. Both show the same views, and have the same commands.
+//!
+//! The SDK's *outbox* holds the writes that the cluster has not confirmed. Its store is temporary
+//! here, so the chat waits for the outbox before it ends, and fails if messages remain.
 
 mod commands;
 mod plain;
@@ -114,8 +117,10 @@ pub async fn run(
         }
     };
     let outcome = signals.interrupt(chatting).await;
+    // A further signal ends this wait, too.
     let waited = signals.interrupt(leave(&chat)).await;
     let unsent = chat.close().await;
+    // Lost messages matter more than the error that has ended the chat.
     match unsent.messages + unsent.rejected {
         0 => outcome.and(waited),
         1 => bail!("1 message may not be stored"),
@@ -128,12 +133,13 @@ struct Signals(Vec<Signal>);
 
 impl Signals {
     fn listen() -> std::io::Result<Self> {
-        // A hangup ends the chat, too, unless the process has started with that signal ignored.
         let mut kinds = vec![
             SignalKind::interrupt(),
             SignalKind::terminate(),
             SignalKind::quit(),
         ];
+        // A hangup ends the chat, too, unless the process has started with that signal ignored.
+        // `libc::signal` returns the previous disposition, and tokio then sets its own handler.
         #[expect(
             unsafe_code,
             reason = "std cannot tell whether nohup has started the process"
@@ -188,6 +194,7 @@ fn device_id() -> String {
         .ok()
         .filter(|_| std::io::stdin().is_terminal())
         .map(|path| path.display().to_string().replace('/', "."));
+    // Without a terminal or `/proc`, each run is a new device.
     let place = terminal.unwrap_or_else(|| {
         let random: u64 = rand::random();
         format!(".{random:016x}")

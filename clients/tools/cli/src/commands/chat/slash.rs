@@ -1,8 +1,13 @@
 //! Chat commands: lines that begin with a slash.
+//!
+//! It parses each line that the user enters in `carillon chat`, for the full-screen mode and the
+//! line-based one. An invalid command is never sent as a message, so a typo reaches no other user.
 
+/// What an entered line means.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Line {
     Blank,
+    /// Send this text as a message.
     Say(String),
     List,
     /// Load this many older messages.

@@ -1,4 +1,7 @@
 //! What the views of the SDK show now. Both modes draw it.
+//!
+//! The SDK keeps the list of conversations and the open timeline current. A snapshot copies them as
+//! plain data, so the full-screen mode and the line-based mode can be tested without an SDK.
 
 use std::sync::Arc;
 
@@ -34,10 +37,12 @@ pub struct Snapshot {
 #[derive(Debug, Clone, Default)]
 pub struct OpenConversation {
     pub id: String,
+    /// The loaded messages, oldest first. Unsent ones come last, and have no position (`seq`).
     pub items: Vec<Arc<TimelineItem>>,
     pub state: TimelineState,
     /// The other user of a direct conversation.
     pub peer: Option<String>,
+    /// `None` in a group, and until the presence is known.
     pub is_peer_online: Option<bool>,
 }
 
@@ -93,6 +98,7 @@ impl Snapshot {
         let direct = self.get(ConversationId::direct(&self.user, words).as_str());
         match numbered.or(self.get(words)).or(titled).or(direct) {
             Some(summary) => summary.conversation_id.clone(),
+            // This also resolves `@bob` to the direct conversation with bob.
             None => ConversationId::named(&self.user, words).into(),
         }
     }

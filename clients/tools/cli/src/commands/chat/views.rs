@@ -1,4 +1,8 @@
 //! The live views of the SDK that a chat has open.
+//!
+//! A *view* is a list or a timeline that the SDK keeps current. `carillon chat` waits in `changed`,
+//! and then copies all views with `snapshot`. So most updates only serve as wake-ups, and their
+//! diffs are ignored.
 
 use std::time::Duration;
 
@@ -26,6 +30,8 @@ pub struct Views {
     statuses: StatusUpdates,
     list_updates: Updates<ConversationRow, ListState>,
     broadcast_updates: Updates<v1::TimelineHead, ()>,
+    /// The id and the last position of each broadcast, a conversation from the application to all
+    /// users. Only this list is built from diffs.
     broadcasts: Vec<v1::TimelineHead>,
     /// Why the session has ended, once that is known.
     end_reason: Option<String>,
@@ -95,6 +101,7 @@ impl Views {
                 }
             }
             Some(true) = OptionFuture::from(open) => {}
+            // All views are closed. Returning would make the caller spin.
             else => std::future::pending().await,
         }
     }
@@ -107,7 +114,8 @@ impl Views {
             conversations: rows.iter().map(|row| row.summary.clone()).collect(),
             open: self.open.as_ref().map(ConversationViews::content),
         };
-        // The list has a broadcast only after the user has read it.
+        // The list has a broadcast only after the user has read it. The others are inserted below
+        // the pinned conversations.
         let pinned_count = rows.iter().take_while(|row| row.pinned).count();
         for head in self.broadcasts.iter().rev() {
             if snapshot.get(&head.conversation_id).is_none() {
@@ -126,7 +134,8 @@ impl Views {
             Status::Offline { error } => Connection::Reconnecting {
                 reason: error.message,
             },
-            // This chat was online before, and never suspends.
+            // This chat was online before, and never suspends. An outage is `Offline`. So the SDK
+            // is `Connecting` only when it discards a store that no longer matches the cluster.
             Status::Connecting | Status::Suspended => Connection::Restored,
             Status::Closed { error } => {
                 if self.end_reason.is_none() {
@@ -176,6 +185,7 @@ impl ConversationViews {
     }
 }
 
+/// Returns a row for a broadcast that the user has never read, so all its entries are unread.
 fn unread_broadcast(head: &v1::TimelineHead) -> v1::ConversationSummary {
     v1::ConversationSummary {
         conversation_id: head.conversation_id.clone(),

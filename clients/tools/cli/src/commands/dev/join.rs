@@ -2,6 +2,9 @@
 //! command ends. The next run continues with the same node.
 //!
 //! This command owns the process and the directory of that node. Another command owns the cluster.
+//!
+//! The node has a local *number*, which selects its directory and ports. The cluster assigns its
+//! *ID* during the join, and the two can differ. The plan's `node_id` is the number until then.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -32,6 +35,7 @@ pub async fn run(
     is_exposed: bool,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
+    // Signals are caught before the node starts, so that Ctrl-C always reaches `shut_down`.
     let mut stop = Stop::listen()?;
     let binary = super::processes::find_node_binary()?;
     let layout = layout::made(dir)?;
@@ -52,6 +56,7 @@ pub async fn run(
 
     let peers: Vec<String> = plans.iter().map(NodePlan::peer_address).collect();
     let joining = next(&layout, dir, fresh)?;
+    // Only the plan moves out. The lock stays in `joining` until this function ends.
     let mut plans = [joining.plan];
     plans[0].is_exposed = is_exposed;
     layout::write_joining(&plans[0], &peers, &token)?;
@@ -76,6 +81,7 @@ pub async fn run(
     drop(progress);
 
     let mut name = "joining node".to_owned();
+    // Errors of the start are returned only after the node has stopped.
     let exit_code = match outcome {
         Ok(()) if !stop.was_asked() => {
             let nodes = started_nodes(&admin, &plans, &processes).await?;
@@ -111,7 +117,8 @@ fn hints(node_id: u64) -> String {
     )
 }
 
-/// Returns the first free node directory after those of the cluster's own nodes.
+/// Returns the first node directory after those of the cluster's own nodes that no process has
+/// locked. It may have the data of an earlier run, which `fresh` removes.
 fn next(layout: &Layout, dir: &Path, fresh: bool) -> anyhow::Result<JoiningNode> {
     for number in u64::from(layout.nodes) + 1..=NODES_MAX.unsigned_abs() {
         let plan = layout::node(layout, dir, number);

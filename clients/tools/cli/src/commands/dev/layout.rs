@@ -4,6 +4,9 @@
 //! (the cluster's fixed settings), `node-N/` (configuration, log and data of node N), `media/`
 //! (uploaded files of all nodes), `cold/` (the cold tier of all nodes), and `web-push.pem` (their
 //! key for Web Push).
+//!
+//! `carillon dev` writes each node's configuration again at every start. The user may choose a
+//! directory that has other files, so a removal takes only what is recognisably the cluster's.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Read, Seek, Write};
@@ -17,8 +20,11 @@ use crate::commands::dev::push::Push;
 use crate::failure::advised;
 
 const LOCK_FILE: &str = "dev.lock";
+/// The file that stores the `Layout`.
 const SHAPE_FILE: &str = "cluster.toml";
 const MEDIA_DIR: &str = "media";
+/// A file that the nodes create in the media directory.
+const MEDIA_KEY_FILE: &str = "key";
 const COLD_DIR: &str = "cold";
 /// A file that every complete backup has.
 const MANIFEST_FILE: &str = "manifest.json";
@@ -35,11 +41,12 @@ pub struct Layout {
     pub port_base: u16,
 }
 
+/// The directory and the addresses of one node.
 #[derive(Debug, Clone)]
 pub struct NodePlan {
     pub node_id: u64,
     pub dir: PathBuf,
-    /// Whether the node listens on all addresses, and not only on those below.
+    /// Whether the node listens on all addresses. Its peer port always stays on loopback.
     pub is_exposed: bool,
     client: SocketAddr,
     peer: SocketAddr,
@@ -243,6 +250,7 @@ pub fn lock(dir: &Path) -> anyhow::Result<File> {
         .read(true)
         .write(true)
         .create(true)
+        // The file has the holder's process ID, which a second process must still read.
         .truncate(false)
         .open(&path)
         .with_context(|| format!("cannot open {}", path.display()))?;
@@ -273,7 +281,8 @@ pub fn lock(dir: &Path) -> anyhow::Result<File> {
     Ok(file)
 }
 
-/// Removes the nodes of an earlier run, and nothing else. The directory must be locked.
+/// Removes the nodes, uploads, cold tier and fixed settings of an earlier run. Other files stay.
+/// The directory must be locked.
 pub fn remove_nodes(dir: &Path) -> anyhow::Result<()> {
     let doing = || format!("cannot remove the old cluster in {}", dir.display());
     for entry in fs::read_dir(dir).with_context(doing)? {
@@ -288,8 +297,9 @@ pub fn remove_nodes(dir: &Path) -> anyhow::Result<()> {
                 .with_context(|| format!("cannot remove {}", path.display()))?;
         }
     }
-    // Only nodes create these entries.
-    for (name, sign) in [(MEDIA_DIR, "key"), (COLD_DIR, SEGMENTS_DIR)] {
+    // A directory of this name may be the user's own. An entry that only nodes create shows that it
+    // is the cluster's.
+    for (name, sign) in [(MEDIA_DIR, MEDIA_KEY_FILE), (COLD_DIR, SEGMENTS_DIR)] {
         let files = dir.join(name);
         if files.join(sign).exists() {
             fs::remove_dir_all(&files)
@@ -313,6 +323,8 @@ pub fn restore(from: &Path, at: Option<&str>, dir: &Path) -> anyhow::Result<Rest
     let found = fs::canonicalize(from);
     let found = found.with_context(|| format!("cannot find a backup in {}", from.display()))?;
     let name = |path: &Path| Some(path.file_name()?.to_str()?.to_owned());
+    // `from` is either one backup, STORE/CLUSTER/NAME, or a whole store. Without a name, the nodes
+    // take the newest backup.
     let (store, backup) = if found.join(MANIFEST_FILE).exists() {
         let cluster = found.parent();
         let backup = cluster.and_then(name).zip(name(&found));
@@ -353,7 +365,7 @@ pub fn prepare(
     Ok(plans)
 }
 
-/// Checks that the number of nodes and shards is the same as when the cluster was created.
+/// Stores the layout of a new cluster. For an existing one, it fails if the layout differs.
 fn keep_shape(layout: &Layout, dir: &Path) -> anyhow::Result<()> {
     let path = dir.join(SHAPE_FILE);
     match fs::read_to_string(&path) {
@@ -388,7 +400,8 @@ pub fn plan(layout: &Layout, dir: &Path) -> Vec<NodePlan> {
     ids.map(|id| node(layout, dir, id)).collect()
 }
 
-/// Returns the node of this number, which is at most 99.
+/// Returns the node of this number. Each kind of port has a block of 100 above the base, so the
+/// number must be at most 99.
 pub fn node(layout: &Layout, dir: &Path, number: u64) -> NodePlan {
     let offset = u16::try_from(number).unwrap_or(u16::MAX);
     let at = |more: u16| {

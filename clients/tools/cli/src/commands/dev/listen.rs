@@ -1,4 +1,8 @@
 //! Decides who may connect to a development cluster, which trusts every caller.
+//!
+//! The default is loopback. In a container, a published port cannot reach loopback, so the nodes
+//! must listen on all addresses. That is safe only if the container has its own network, so
+//! `Container` checks that, and stays on loopback if in doubt.
 
 use std::path::Path;
 
@@ -36,6 +40,7 @@ impl Listen {
 
     /// Returns what the user must know about access to the cluster.
     pub fn note(self, port_base: u16) -> Option<String> {
+        // The web chat of node 1: ports for browsers are the base + 400 + the node's number.
         let port = port_base + 401;
         match (self, self.is_exposed()) {
             (Self::Loopback, _) => None,
@@ -59,6 +64,8 @@ impl Listen {
 /// Whether the interfaces are those of a container. With `--network host`, a container sees the
 /// network card of the machine, or the bridge of Docker.
 fn is_container_network(interfaces: &Path) -> bool {
+    // Linux lists `device` for a network card, and `bridge` for a bridge. The virtual interface of
+    // a container has neither.
     let is_of_machine = |path: &Path| path.join("device").exists() || path.join("bridge").exists();
     let Ok(mut entries) = std::fs::read_dir(interfaces) else {
         return false;

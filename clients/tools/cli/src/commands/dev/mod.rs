@@ -109,6 +109,7 @@ pub async fn run(arguments: DevArguments, output: Output) -> anyhow::Result<Exit
         return join::run(&dir, arguments.fresh, is_exposed, output).await;
     }
 
+    // Signals are caught before any node starts, so that Ctrl-C always reaches `shut_down`.
     let mut stop = Stop::listen()?;
     let binary = processes::find_node_binary()?;
     let dir = match &arguments.data {
@@ -148,6 +149,7 @@ pub async fn run(arguments: DevArguments, output: Output) -> anyhow::Result<Exit
     };
     drop(progress);
 
+    // Errors are returned only after the nodes have stopped.
     let exit_code = match outcome {
         Ok(()) if !stop.was_asked() => {
             supervise(&mut processes, &binary, &plans, &mut stop, output).await
@@ -215,6 +217,8 @@ struct StartedNode<'a> {
     leaders: u32,
 }
 
+/// Adds what the cluster knows to each plan. It matches by address, because a joined node's ID is
+/// not in its plan.
 async fn started_nodes<'a>(
     admin: &AdminClient,
     plans: &'a [NodePlan],
@@ -234,6 +238,7 @@ async fn started_nodes<'a>(
     Ok(plans.iter().map(started).collect())
 }
 
+/// Returns the JSON line that tells scripts that the cluster is ready.
 fn ready(nodes: &[StartedNode]) -> serde_json::Value {
     let node = |node: &StartedNode| {
         json!({
@@ -296,7 +301,7 @@ fn hints(arguments: &DevArguments, endpoints: &[String], nodes: &[StartedNode]) 
             "first: add carillon to PATH",
         ));
     }
-    // The commands know the default ports.
+    // By default, the commands call three nodes on the default ports.
     if arguments.port_base != PORT_BASE || arguments.nodes < 3 {
         let export = format!("export CARILLON_ENDPOINTS={}", endpoints.join(","));
         rows.push((export, "first: set the address of this cluster"));
@@ -306,7 +311,8 @@ fn hints(arguments: &DevArguments, endpoints: &[String], nodes: &[StartedNode]) 
         "chat in the terminal",
     ));
     rows.push(("carillon admin status".to_owned(), "cluster health"));
-    // With three nodes, a majority remains. Outside of a container, the ID is another process's.
+    // With three nodes, a majority remains after a kill. The process IDs of a container mean other
+    // processes on the host, where the user would type the command.
     let can_kill = nodes.len() > 2 && !is_in_container;
     if let Some(pid) = nodes.last().filter(|_| can_kill).and_then(|n| n.pid) {
         rows.push((format!("kill -9 {pid}"), "kill a node: the chat continues"));
@@ -367,6 +373,7 @@ async fn supervise(
     ))
 }
 
+/// Prints that a node has exited. `left` is the number of nodes that still run.
 fn report(
     ended: &ExitedNode,
     left: usize,

@@ -3,6 +3,8 @@
 //! This module owns the child processes. An exited node is reported once, and restarted only if it
 //! requested that. Signals go only to own processes that have not been waited for, so they never
 //! reach a reused process ID.
+//!
+//! `carillon dev` uses it as the supervisor of its local nodes.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -60,7 +62,7 @@ struct RunningNode {
     pid: u32,
     child: Child,
     log: PathBuf,
-    /// Size of the log when the process started.
+    /// Size of the log when the process started. Errors before it belong to earlier runs.
     log_start: u64,
 }
 
@@ -135,6 +137,7 @@ impl Processes {
         let Some((node_id, status)) = waits.next().await else {
             return std::future::pending().await;
         };
+        // No `await` follows, so a cancelled call cannot lose an exit.
         drop(waits);
         let ended = self.children.remove(&node_id);
         let pid = ended.as_ref().map_or(0, |ended| ended.pid);
@@ -201,6 +204,8 @@ fn spawn(binary: &Path, plan: &NodePlan) -> anyhow::Result<RunningNode> {
         .stderr(errors)
         // Ctrl-C in the terminal must only reach this process, which then stops the nodes.
         .process_group(0);
+    // An empty ID tells the node that no cluster exists yet, so it may found one without
+    // `carillon-node init`. If any node has data, an empty node must not found a second cluster.
     if !plan.has_cluster() {
         command.env("CARILLON_EXISTING_CLUSTER", "");
     }
@@ -247,7 +252,7 @@ fn last_error(log: &Path, start: u64) -> Option<String> {
     Some(printable(&parts.join(": ")))
 }
 
-/// Makes the kernel stop the node when this process dies.
+/// Makes the kernel stop the node when this process dies, also by SIGKILL. Only Linux can do that.
 fn stop_with_parent(command: &mut std::process::Command) {
     #[cfg(target_os = "linux")]
     #[expect(

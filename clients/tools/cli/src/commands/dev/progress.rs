@@ -1,5 +1,8 @@
 //! Progress output on stderr: spinners in a terminal, plain lines elsewhere. Stdout is only for
 //! results.
+//!
+//! `carillon dev` shows one row for each node that it starts. Without a terminal, only the final
+//! state of a row is printed, so that logs stay short.
 
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
@@ -34,6 +37,7 @@ impl Progress {
             bar: self.bars.as_ref().map(|bars| {
                 let style = ProgressStyle::with_template("{spinner:.cyan} {prefix} {msg}")
                     .expect("valid template")
+                    // indicatif shows the last string when the row is done.
                     .tick_strings(&["⠋", "⠙", "⠹", "⠸", "⠼", "⠴", "⠦", "⠧", "⠇", "✓"]);
                 let bar = bars.add(ProgressBar::new_spinner().with_style(style));
                 bar.set_prefix(name.to_owned());

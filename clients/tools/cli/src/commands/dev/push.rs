@@ -1,4 +1,8 @@
 //! The section `[push]` of a development cluster, and its key for Web Push.
+//!
+//! `carillon dev` puts this section into each node's configuration. Web Push needs a P-256 key
+//! (VAPID) that identifies the sender. A browser's subscription is bound to that key, so all nodes
+//! share one file.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -11,12 +15,13 @@ use serde::Serialize;
 
 /// Even `--fresh` keeps this file, because the subscriptions of browsers depend on it.
 const KEY_FILE: &str = "web-push.pem";
-/// Number of bytes in a line of PEM.
+/// Number of bytes in a line of PEM: 64 characters of Base64.
 const LINE_BYTES: usize = 48;
 
 /// Enables Web Push, also through a provider on this machine.
 #[derive(Debug, Serialize)]
 pub struct Push {
+    /// Nodes send to private addresses only if they are listed here.
     allowed_private_hosts: [&'static str; 2],
     web: Web,
 }
@@ -24,6 +29,7 @@ pub struct Push {
 #[derive(Debug, Serialize)]
 struct Web {
     key_file: PathBuf,
+    /// The contact address that VAPID requires.
     subject: &'static str,
 }
 

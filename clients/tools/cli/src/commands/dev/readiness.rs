@@ -1,4 +1,7 @@
 //! Waits until a starting cluster is ready: all nodes are ready, and all shards have leaders.
+//!
+//! `carillon dev` calls it before it prints the addresses. The time limits count from the last
+//! visible progress, so a slow start succeeds, and only a stuck one fails.
 
 use std::time::Duration;
 
@@ -19,6 +22,7 @@ const READY_LIMIT: Duration = Duration::from_secs(60);
 const RESTORE_LIMIT: Duration = Duration::from_secs(15 * 60);
 /// Interval between two queries.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Timeout of one request to `/readyz`.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 /// Maximum number of bytes to read of a response.
 const ANSWER_BYTES_MAX: u64 = 16 * 1024;
@@ -48,6 +52,7 @@ pub async fn joining(plan: &NodePlan, progress: &Progress) -> anyhow::Result<()>
     node(plan, "joining node".to_owned(), progress, READY_LIMIT).await
 }
 
+/// Polls a node until it is ready. Each new reason that it gives counts as progress.
 async fn node(
     plan: &NodePlan,
     name: String,
@@ -64,6 +69,7 @@ async fn node(
                 return Ok(());
             }
             Ok(Ok(Readiness::NotReady(why))) => why,
+            // The node does not listen yet.
             Ok(Err(_)) => "starting".to_owned(),
             Err(_) => "no response".to_owned(),
         };
@@ -89,6 +95,7 @@ enum Readiness {
     NotReady(String),
 }
 
+/// Asks with a minimal HTTP request. `Connection: close` makes the response end with the stream.
 async fn readyz(address: &str) -> anyhow::Result<Readiness> {
     let mut stream = TcpStream::connect(address).await?;
     let request = format!("GET /readyz HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
@@ -115,6 +122,7 @@ fn parse(answer: &str) -> anyhow::Result<Readiness> {
     }))
 }
 
+/// Polls until all shards have a leader. Each change of that number counts as progress.
 async fn shards(admin: &AdminClient, progress: &Progress, limit: Duration) -> anyhow::Result<()> {
     let mut deadline = Instant::now() + limit;
     let row = progress.row("shards", "electing leaders");

@@ -1,4 +1,7 @@
 //! `carillon user delete-messages`: deletes all that a user has written, in as many calls as needed.
+//!
+//! Each call deletes a part, and returns a page token for the next call. The command stores
+//! nothing. After an error or Ctrl-C, it prints the options that continue at the last token.
 
 use std::pin::pin;
 
@@ -35,6 +38,7 @@ pub struct SenderArguments {
     confirm: Option<String>,
 }
 
+/// Parses `--since`. The request needs a positive time, because 0 means that the field is not set.
 fn since_ms(typed: &str) -> Result<i64, String> {
     match typed {
         "all" => Ok(ALL_TIMES_MS),
@@ -68,6 +72,7 @@ pub async fn run(
 
     let mut total = v1::DeleteMessagesResponse::default();
     let progress = output::progress_bar(output, 0, "{spinner} {elapsed} {msg}");
+    // One listener serves all rounds, so that a Ctrl-C between two calls is not lost.
     let mut interrupt = pin!(tokio::signal::ctrl_c());
     loop {
         progress.set_message(totals(&total));
@@ -92,6 +97,8 @@ pub async fn run(
     }
 }
 
+/// Describes the result so far. It is incomplete if files with old messages are missing from the
+/// object store (the cold tier).
 fn totals(total: &v1::DeleteMessagesResponse) -> String {
     let left_out = if total.incomplete {
         "; lost cold-tier segments may have more, so repeat the command after their repair"

@@ -1,5 +1,9 @@
 //! Imports the threads of a conversation, after its own timeline: the id of a thread has the seq
 //! that its root got in the cluster.
+//!
+//! A *thread* is a separate conversation with the replies to one message, its *root*. The root's
+//! conversation is the *parent*, and `seq` is a position in it. A *flat* conversation has its
+//! replies in the parent instead.
 
 use anyhow::Context as _;
 use carillon_client::{Api, ClientError, Range};
@@ -43,6 +47,8 @@ pub(super) async fn is_flat(
         next = range.next(&page);
         for entry in page.messages {
             let message_id = &entry.client_message_id;
+            // The file has this message, but not in the parent, so it is a reply. The sender rules
+            // out a foreign message with the same id.
             if parent.index_of(message_id)?.is_none()
                 && let Some(index) = all.index_of(message_id)?
                 && all.message(index)?.sender == entry.sender_id
@@ -81,6 +87,7 @@ impl ConversationImport<'_> {
 
     async fn import_thread(&self, number: u64) -> anyhow::Result<u64> {
         let (root, replies) = self.import.export.thread(self.exported, number)?;
+        // The cluster lacks the root, for example because it has rejected it.
         let Some(seq) = self.progress.seq_of(root) else {
             self.omit_replies(replies, 0)?;
             return Ok(0);
@@ -112,6 +119,7 @@ impl ConversationImport<'_> {
         annotated.context("cannot set its reactions and pins")
     }
 
+    /// Reports the replies from the index `first` on as left out, because their root is missing.
     fn omit_replies(&self, replies: Timeline<'_>, first: u64) -> anyhow::Result<()> {
         for index in first..replies.messages {
             let location = replies.message(index)?.location();

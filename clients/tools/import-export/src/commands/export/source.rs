@@ -1,4 +1,9 @@
 //! Reads the timeline of a conversation or a thread, with its pins and withheld messages.
+//!
+//! `carillon export` uses one `Source` for each timeline. A *withheld* message is a direct message
+//! that only its sender sees, for example because the recipient blocks the sender. The sender's
+//! view does not show that, so the export also reads as the recipient. A *root* is a message with a
+//! thread of replies. `ExportWriter::Lines` is the format that can be imported.
 
 use std::collections::{HashMap, HashSet};
 
@@ -17,7 +22,9 @@ const DELETED_ROOT: &str = "[deleted message]";
 /// The timeline of a conversation or a thread, while it is exported.
 pub(super) struct Source {
     id: String,
+    /// The last position when the export of this timeline began. Later messages are left out.
     last_seq: u64,
+    /// The next page; `None` at the end.
     next: Option<Range>,
     /// The user and the time of each pin, by seq, once a message has one.
     pins: Option<HashMap<u64, (String, i64)>>,
@@ -32,7 +39,8 @@ impl Source {
         };
         let mut page = user.list_messages(self.id.as_str(), range.clone()).await?;
         self.next = range.next(&page);
-        // A listed member may have left before a later message.
+        // The members were listed earlier. One of them may have left before a later message, and an
+        // import would show it to them.
         page.messages.retain(|one| one.seq <= self.last_seq);
         Ok(Some(page.messages))
     }
@@ -55,6 +63,7 @@ impl Export<'_> {
         })
     }
 
+    /// Writes one entry of the timeline, with its pin and whether it is withheld.
     pub(super) async fn entry(
         &mut self,
         source: &mut Source,
@@ -71,7 +80,9 @@ impl Export<'_> {
         let received = source.received.as_ref();
         let is_withheld = entry.sender_id == self.user_id
             && received.is_some_and(|seqs| !seqs.contains(&entry.seq));
-        // A deleted root keeps its sender and its time, which decide who reads its thread.
+        // An import needs a root for the replies, so a deleted root becomes a placeholder. It keeps
+        // its sender and its time, which decide who reads its thread. Without a sender, it is left
+        // out.
         if matches!(entry.body, Some(Body::Deletion(_)))
             && matches!(self.out, ExportWriter::Lines(_))
             && has_replies(&entry)
@@ -113,6 +124,8 @@ impl Export<'_> {
                 read => if_permitted(read, self.omissions)?,
             };
         }
+        // The recipient's view is unknown. The empty set withholds all of the user's messages,
+        // which is the safe side. `--ignore-bans` withholds none.
         if seen.is_none() && !self.ignores_bans {
             self.omissions.add(Omission::RecipientView, id);
             seen = Some(HashSet::new());

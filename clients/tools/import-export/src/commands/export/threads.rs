@@ -1,7 +1,11 @@
 //! Finds the threads of an export, and writes their replies.
 //!
-//! Most threads are found by the summaries of their roots. The user's list and a search add those of
-//! trimmed roots, and those of other users' posts.
+//! A *thread* is a conversation with the replies to one message, its *root*, in a *parent*
+//! conversation. Its id is `thread:<seq of the root>,<parent>`.
+//!
+//! `carillon export` finds most threads by the reply counts of their roots, while it reads the
+//! parent. That misses roots that retention has removed, and other users' posts, which it does not
+//! read. The user's conversation list and a search add those threads.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,8 +47,9 @@ pub(super) fn select(ids: &[String]) -> BTreeMap<String, Selection> {
 }
 
 impl Export<'_> {
-    /// Returns the threads in which the user has written. The user's list may lack them: the user has
-    /// left them, their rows have expired, or they were imported. Counts an incomplete search.
+    /// Returns the threads in which the user has written. The user's list may lack them: the user
+    /// has left them, their list entries have expired, or they were imported. Reports an incomplete
+    /// search.
     pub(super) async fn own_threads(&self) -> anyhow::Result<BTreeSet<String>> {
         let mut ids = BTreeSet::new();
         if !has_threads(&self.user).await? {
@@ -59,6 +64,8 @@ impl Export<'_> {
         let mut problem = None;
         loop {
             let page = match self.backend.call(request.clone()).await {
+                // The cluster has no search, or the credentials may not use it. The export
+                // continues, and reports that threads may be missing.
                 Err(error) if !error.is_transient() => {
                     problem = Some(error.to_string());
                     break;

@@ -1,3 +1,9 @@
+// The dialog with the user's contacts, contact requests and blocked users, and the same commands for one
+// user.
+//
+// `addContact` sends a request, or accepts one. `deleteContact` deletes a contact, or declines or withdraws a
+// request. A control is left out if the app reserves one of its `needs` for its backend. A new request begins
+// a direct conversation, so it also needs that kind.
 import { useState } from "react";
 import { addContact, blockUser, deleteContact, unblockUser } from "../../../messenger/index.ts";
 import { useAllows, useContact, useContacts } from "../../index.ts";
@@ -80,6 +86,7 @@ export function ContactsDialog({ onSelect, onClose }: SelectProps & Closable) {
   );
 
   const waiting = received.items.length;
+  // The picker leaves out the users for whom the action would be pointless.
   const listed = adding === "block" ? blocked.items : [...contacts.items, ...sent.items, ...blocked.items];
 
   return (

@@ -1,3 +1,6 @@
+// The dialog about one conversation, with the tabs overview, members and settings. `may` has the user's
+// permissions there, and `allows` says whether the app leaves a call to users instead of its backend. The row
+// is the conversation's entry in the user's list. A direct conversation has an `otherId` and no `group`.
 import { useRef, useState } from "react";
 import type { ConversationRow, StateUpdate } from "../../../api.ts";
 import type { Conversation, ConversationUpdate, JoinRule } from "../../../contract.ts";
@@ -35,6 +38,7 @@ import { ReportDialog } from "./report.tsx";
 import { Identity, useTitle } from "./rows.tsx";
 import { ScheduledDialog } from "./schedule.tsx";
 
+/** The offered waits between two messages of a member. 0 turns slow mode off. */
 const SLOW_MODE_SECONDS = [0, 10, 30, 60, 300, 3_600, 21_600];
 /** At three bytes a character, an announcement still fits in the contract's 4,096 bytes. */
 const ANNOUNCEMENT_LENGTH_MAX = 1_365;
@@ -51,7 +55,9 @@ export function DetailsDialog({ id, pageUrl, onSelect, onLeft, onClose }: Detail
   const { title: known, picture } = row ?? named;
   // The cluster does not tell a former member the group's name.
   const isOutside = may.sendDenied === "not_member";
+  // A title that equals the id means that no name is known.
   const title = isOutside && known === id ? texts.formerGroup : known;
+  // In a user's notes to themselves, the other user is this one.
   const canReport = useStatus(chat).features.includes("moderation") && otherId !== chat.user;
   const [dialog, setDialog] = useState<"pins" | "scheduled" | "reporting">();
   const { ask, feedback } = useAction();
@@ -211,6 +217,8 @@ function GroupSettings({ id, group }: { id: string; group: Conversation }) {
     />
   );
 
+  // The choices for slow mode include the present value, which another client may have set.
+  // `reply_permission` is unset if the group can have no threads.
   return (
     <>
       <PictureField name={name || id} picture={avatar_url} save={avatar_url => update({ avatar_url })} />

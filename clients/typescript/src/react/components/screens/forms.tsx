@@ -1,4 +1,7 @@
 // The controls of dialogs. Each one that calls the cluster shows its own error.
+//
+// A closed app reserves some calls for its backend. `useAllows` tells whether users may make them, so that no
+// control is shown that would always fail.
 import { useId, useState, type ComponentProps, type ReactNode } from "react";
 import { uploadPicture, type Reservable } from "../../../messenger/index.ts";
 import { useAllows, useStatus } from "../../index.ts";
@@ -196,6 +199,7 @@ interface SettingProps<Value> {
 function useSetting<Value>({ value, save }: SettingProps<Value>) {
   const { run, error, feedback } = useAction();
   const [wish, setWish] = useState<{ from: Value; to: Value }>();
+  // Any change of the stored value ends the wish, also one by another user.
   if (wish && (error || wish.from !== value)) setWish(undefined);
   function choose(to: Value) {
     run(() => save(to));
@@ -255,6 +259,7 @@ export function PictureField(props: { name: string; picture?: string; save(url: 
           onChange={({ target }) => {
             const file = target.files?.[0];
             if (file) run(async () => props.save(await uploadPicture(chat, file)));
+            // Without this, choosing the same file again would cause no event.
             target.value = "";
           }}
         />

@@ -1,4 +1,8 @@
 // The ways into a group: invitations, links and join requests.
+//
+// A member invites a user, who accepts or declines. A user asks to join, and a member decides. A link has the
+// group's secret invite code. `needs` names the calls behind a button, which is left out if the app reserves
+// one for its backend. To decline or withdraw an invitation is the call `RemoveMembers`.
 import { useEffect, useState } from "react";
 import * as messenger from "../../../messenger/index.ts";
 import {
@@ -91,6 +95,7 @@ export function SentInvitations({ id }: ConversationProps) {
   const invitations = useSentInvitations(chat, id);
   const may = usePermissions(chat, id);
   const { run, feedback } = useAction();
+  // `changeSettings` stands for an admin, who may withdraw all invitations. Others may withdraw their own.
   if (!invitations.items.length) return null;
   return (
     <Section title={texts.invitedPeople}>
@@ -140,6 +145,7 @@ export function InviteLink({ id, pageUrl = location.origin + location.pathname }
   const { chat, texts } = useEnvironment();
   const allows = useAllows(chat);
   const { invite_code: code, kind } = useConversation(chat, id).value ?? {};
+  // A room has no invite code. The cluster tells the code only to members who may add others.
   const mayChange = usePermissions(chat, id).changeSettings && kind !== "CONVERSATION_KIND_ROOM";
   const { run, ask, feedback } = useAction();
   const [copied, setCopied] = useState<string>();
@@ -195,6 +201,7 @@ export function JoinDialog({ id, inviteCode, onSelect, onClose }: JoinDialogProp
   const { chat, texts } = useEnvironment();
   const allows = useAllows(chat);
   const [outcome, setOutcome] = useState<"joined" | "requested" | "invalid">();
+  // A user who is a member already goes straight to the group.
   const isMember = Boolean(usePermissions(chat, id).role) || outcome === "joined";
 
   useEffect(() => {
@@ -208,6 +215,7 @@ export function JoinDialog({ id, inviteCode, onSelect, onClose }: JoinDialogProp
     try {
       setOutcome((await messenger.joinConversation(chat, id, { inviteCode })) ? "joined" : "requested");
     } catch (error) {
+      // The link no longer leads to a group that this user may join. `Form` shows all other errors.
       if ((error as Failure).reason !== "CONVERSATION_NOT_FOUND") throw error;
       setOutcome("invalid");
     }

@@ -1,3 +1,6 @@
+// The list of a group's members, each with a menu of what this user may do to them. `may` has the user's
+// permissions in the group, and `allows` says whether the app leaves an action to users instead of its
+// backend.
 import { useState } from "react";
 import type { MemberRole } from "../../../contract.ts";
 import {
@@ -17,6 +20,7 @@ import type { ConversationProps, SelectProps } from "./props.ts";
 import { List, nameOf, Person } from "./rows.tsx";
 
 const DAY_SECONDS = 86_400;
+/** The offered times for which a removed member cannot join again. The cluster's minimum is a day. */
 const BAN_SECONDS = [1, 7, 30, 365].map(days => days * DAY_SECONDS);
 const MUTE_SECONDS = [3_600, DAY_SECONDS, 7 * DAY_SECONDS, 30 * DAY_SECONDS];
 /** A longer list has a search field. */
@@ -26,6 +30,7 @@ const isMuted = (member: MemberWithProfile) => (member.muted_until_ms ?? 0) > Da
 
 export function MemberList({ id, onSelect }: ConversationProps & Partial<SelectProps>) {
   const { chat, texts, formats } = useEnvironment();
+  // Unset until the user types. From then on the search field stays, however few members match.
   const [query, setQuery] = useState<string>();
   const [isAdding, setAdding] = useState(false);
   const members = useMembers(chat, id, { query });

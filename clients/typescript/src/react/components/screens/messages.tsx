@@ -1,4 +1,6 @@
 // The dialogs about sent messages.
+//
+// They list the pinned messages, forward messages, and show who has read a message or reacted to it.
 import { useRef, useState } from "react";
 import type { TimelineItem } from "../../../api.ts";
 import { forwardMessages, unpinMessage } from "../../../messenger/index.ts";
@@ -82,6 +84,7 @@ export function ForwardDialog({ items, onClose }: ForwardDialogProps) {
     ? { ...found, items: matches }
     : { ...found, ...list, items: list.rows.filter(row => !row.root) };
 
+  // The dialog shows `count` of the source's items, and loads a further page only when these run out.
   const pages = {
     ...source,
     items: source.items.slice(0, count) as typeof matches,
@@ -114,7 +117,7 @@ export function ForwardDialog({ items, onClose }: ForwardDialogProps) {
   );
 }
 
-/** A conversation, unless the user cannot write to it. */
+/** A conversation, unless the user cannot write to it. A selected one stays, so that it can be deselected. */
 function Target({ id, ...row }: { id: string } & Parameters<typeof Row>[0]) {
   return (usePermissions(useEnvironment().chat, id).send || row.checked) && <Row {...row} />;
 }

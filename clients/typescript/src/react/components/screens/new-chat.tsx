@@ -1,3 +1,5 @@
+// The dialog that starts a conversation: with a person, in a new group, or in a public one. `allows` is false
+// for the calls and kinds that the app reserves for its backend, and their tabs are left out.
 import { useState } from "react";
 import { randomId } from "../../../ids.ts";
 import { createConversation, joinConversation } from "../../../messenger/index.ts";
@@ -16,6 +18,7 @@ export function NewChatDialog({ onSelect, onClose }: SelectProps & Closable) {
   const { chat, texts } = useEnvironment();
   const allows = useAllows(chat);
   const mayCreate = GROUP_KINDS.some(kind => allows("CreateConversation", kind));
+  // A direct conversation needs no call: its first message creates it. `@id` expands to its full id.
   const picker = <PeoplePicker onChange={([id]) => open(chat.timeline(`@${id}`).id)} />;
   function open(id: string) {
     onClose();
@@ -42,6 +45,7 @@ function NewGroup({ onSelect }: SelectProps) {
   // A second try has the same id, so it cannot create a second group.
   const [requestId] = useState(randomId);
   async function create(fields: FormData) {
+    // The switch exists only if both kinds are allowed. Otherwise `kinds[0]` is the allowed one.
     const kind = fields.has("channel") ? "CONVERSATION_KIND_CHANNEL" : kinds[0];
     onSelect(
       (await createConversation(chat, { requestId, name: textOf(fields, "name"), memberIds, kind })).id,

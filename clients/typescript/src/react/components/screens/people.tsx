@@ -1,3 +1,6 @@
+// Lets the user pick people, for a new conversation, a group or the contacts. The cluster has no list of all
+// users. So the candidates are the contacts, the partners of direct conversations, searchable users, and a
+// typed id.
 import { useState } from "react";
 import {
   useAllows,
@@ -24,6 +27,7 @@ function useCandidates(query: string) {
   const { chat } = useEnvironment();
   const allows = useAllows(chat);
   const contacts = useContacts(chat, "contacts");
+  // Rows with a `root` are threads, which would repeat the user of their conversation.
   const rows = useConversations(chat).rows.filter(row => !row.root);
   const conversations = useConversationSearch(chat, query);
   const profiles = useProfileSearch(chat, allows("SearchProfiles") ? query : "");
@@ -39,8 +43,10 @@ function useCandidates(query: string) {
     ...[...contacts.items, ...usersOf(rows.map(row => row.summary.other_user))].filter(matches),
     ...usersOf([...conversations.items.map(match => match.other), ...profiles.items]),
   ];
+  // Most words are valid ids. So the typed one is offered only if it has a name, or nothing else matches.
   if (typedId && (typed?.name || !users.length)) users.push({ user_id: typedId, profile: typed });
   const items = [...new Map(users.map(user => [user.user_id, user])).values()];
+  // `loadMore`, `hasMore` and the error are those of the main source.
   return { ...(query ? profiles : contacts), loading, items };
 }
 

@@ -1,3 +1,5 @@
+// The props of the dialogs and panels. They are apart from their components, whose code loads on first use. A
+// `seq` is a message's position in its conversation.
 import type { ReactNode } from "react";
 import type { TimelineItem } from "../../../api.ts";
 import type { ReportSubject } from "../../../moderation.ts";

@@ -1,3 +1,5 @@
+// Asks a customer for 1 to 5 stars after a support conversation was closed. The id of such a conversation is
+// `support:<team>,<customer>`, so its end tells whether this user is the customer and not an agent.
 import { useState } from "react";
 import type { SupportStatus } from "../../../contract.ts";
 import { useAllows, useConversation } from "../../index.ts";
@@ -19,6 +21,7 @@ export function SupportRating({ id }: { id: string }) {
 function Stars({ id, rating = 0, comment }: SupportStatus & { id: string }) {
   const { chat, texts } = useEnvironment();
   const { run, feedback } = useAction();
+  // `rating` is the stored value. `given` is set after a click here, and reveals the field for a comment.
   const [given, setGiven] = useState<number>();
 
   async function rate(rating: number, comment: string | undefined) {

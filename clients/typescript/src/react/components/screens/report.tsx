@@ -1,3 +1,5 @@
+// The dialog in which a user reports messages, a user or a conversation to the app's moderators. `Form` shows
+// the error of a failed call, and keeps the input for another try.
 import { useState } from "react";
 import { createReport, type NewReport } from "../../../moderation.ts";
 import { Dialog } from "../ariakit.tsx";

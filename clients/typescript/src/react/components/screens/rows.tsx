@@ -1,4 +1,6 @@
 // Lists of people, conversations and messages.
+//
+// The dialogs share these pieces, so that all lists load, fail and look alike.
 import type { ReactNode } from "react";
 import type { Profile } from "../../../contract.ts";
 import { parentOf } from "../../../ids.ts";
@@ -58,6 +60,7 @@ interface RowProps {
 }
 
 export function Row({ title, userId, picture, icon, tag, detail, onClick, checked, children }: RowProps) {
+  // Adds the user's id if the name looks like that of another user.
   const name = useDistinctName(userId, title);
   const content = (
     <>
@@ -121,6 +124,7 @@ export function Person({ user, ...row }: { user: User } & Omit<RowProps, "title"
 export function useTitle(conversationId: string) {
   const { chat, texts } = useEnvironment();
   const id = parentOf(conversationId);
+  // A direct conversation is named after the other user, and `posts:<author>` after the author.
   const otherId = otherUser(id, chat.user) ?? /^posts:(.*)/.exec(id)?.[1];
   const profile = useProfile(chat, otherId);
   const group = useConversation(chat, otherId ? undefined : id);
@@ -132,5 +136,6 @@ export function useTitle(conversationId: string) {
   };
 }
 
+/** Adds the id to a selection, or removes it if it is there. */
 export const toggled = (all: readonly string[], id: string) =>
   all.includes(id) ? all.filter(one => one !== id) : [...all, id];

@@ -1,3 +1,5 @@
+// The dialogs that schedule a message and list the scheduled ones. The cluster stores and sends them, so the
+// device may be offline by then. A message that could not be sent stays in the list, with the reason.
 import { useState } from "react";
 import type { ScheduledMessage } from "../../../contract.ts";
 import { cancelScheduledMessage } from "../../../messenger/index.ts";
@@ -16,7 +18,10 @@ const HOUR_MS = 60 * MINUTE_MS;
 const AHEAD_MS_MAX = 365 * 24 * HOUR_MS;
 const MORNING_HOUR = 9;
 
-/** The value of a `datetime-local` field: the minute in this device's time zone. */
+/**
+ * The value of a `datetime-local` field: the minute in this device's time zone. `toISOString` prints UTC, so
+ * the time is shifted first. 16 characters are "2030-01-31T09:00".
+ */
 const local = (ms: number) =>
   new Date(ms - new Date(ms).getTimezoneOffset() * MINUTE_MS).toISOString().slice(0, 16);
 
@@ -24,6 +29,7 @@ export function ScheduleDialog({ onSchedule, onClose }: ScheduleDialogProps) {
   const { texts } = useEnvironment();
   const now = Date.now();
   const inAnHour = local(now + HOUR_MS);
+  // Hours beyond 23 continue on the next day.
   const morning = local(new Date(now).setHours(24 + MORNING_HOUR, 0, 0, 0));
   const [time, setTime] = useState(inAnHour);
 

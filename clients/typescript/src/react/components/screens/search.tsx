@@ -1,3 +1,6 @@
+// The results of a search: conversations whose names match, and messages, called hits. An empty query turns a
+// search off. The search of messages is an optional feature of the cluster, and an app may reserve it for its
+// backend.
 import type { SearchHit } from "../../../contract.ts";
 import { useAllows, useConversationSearch, useSearch, useStatus } from "../../index.ts";
 import { useEnvironment } from "../context.tsx";
@@ -10,9 +13,10 @@ export function SearchResults({ query, conversationId, onSelect }: SearchResults
   const { chat, texts } = useEnvironment();
   const allows = useAllows(chat);
   const { features } = useStatus(chat);
-  // Before the first connection no feature is known.
+  // Before the first connection no feature is known. The search is tried then, so that its error is shown.
   const searchesMessages = allows("Search") && (features.includes("search") || !features.length);
   const hits = useSearch(chat, searchesMessages ? query : "", { conversationId });
+  // Names are not searched within one conversation, or for a query that the cluster would reject as too long.
   const matches = useConversationSearch(chat, conversationId || query.length > QUERY_LENGTH_MAX ? "" : query);
   const hasMatches = matches.items.length > 0;
 
@@ -77,6 +81,7 @@ function Hit({ hit, onSelect }: { hit: SearchHit } & SelectProps) {
 /** Marks the matches in the snippet. Their ranges count bytes of UTF-8. */
 function highlight({ snippet, ranges = [] }: SearchHit) {
   const bytes = new TextEncoder().encode(snippet);
+  // The ranges are sorted and do not overlap. So the parts between borders alternate: plain, match, plain.
   const borders = [0, ...ranges.flatMap(({ start = 0, end = 0 }) => [start, end])];
   return borders.map((start, index) => {
     const Part = index % 2 ? "mark" : "span";

@@ -1,3 +1,5 @@
+// The dialog with the user's own profile, privacy settings and devices. `allows` is false for the calls that
+// the app reserves for its backend, and their controls are left out.
 import type { Device, UserSettings, Who } from "../../../contract.ts";
 import { deleteDevice, updateProfile, updateSettings } from "../../../messenger/index.ts";
 import { useAllows, useDevices, useProfile, useSettings } from "../../index.ts";
@@ -19,6 +21,7 @@ import { PATHS } from "./paths.ts";
 import type { SettingsDialogProps } from "./props.ts";
 import { List, Row } from "./rows.tsx";
 
+/** The names of the platforms that get the icon of a phone. */
 const PHONES: Record<string, string> = { ios: "iOS", android: "Android" };
 
 export function SettingsDialog({ children, onClose }: SettingsDialogProps) {
@@ -70,9 +73,11 @@ function Privacy() {
   const { chat, texts } = useEnvironment();
   const loaded = useSettings(chat);
   const settings = loaded.value;
+  // An empty `List` shows the loading state or the error, with its button to retry.
   if (!settings)
     return <List pages={{ ...loaded, items: [], hasMore: false, loadMore() {} }}>{() => null}</List>;
   const update = (update: UserSettings) => updateSettings(chat, update);
+  // `otherwise` is the cluster's default for a setting that the user has never changed.
   const toggle = (label: string, name: "read_receipts" | "presence" | "searchable", otherwise: boolean) => (
     <Switch label={label} value={settings[name] ?? otherwise} save={on => update({ [name]: on })} />
   );
@@ -113,6 +118,7 @@ export function DeviceList() {
         {device => {
           const { device_id: id = "", platform = "" } = device;
           const isPhone = Object.hasOwn(PHONES, platform);
+          // This device has no such button: it must sign out instead, which also erases its local data.
           const remove = {
             label: texts.removeDevice,
             text: texts.askRemoveDevice,

@@ -1,4 +1,7 @@
 // Which text a user gets for which error. Reasons that mean the same to a user share a text.
+//
+// A reason is the stable name of an error of the cluster or the SDK. Each language has one text for each
+// kind, and passes them to `describeErrors`. The error's own message is for developers, and is never shown.
 import type { errors } from "./en/errors.ts";
 
 export type ErrorTexts = typeof errors;
@@ -12,6 +15,7 @@ export interface Failure {
   readonly name?: string;
 }
 
+/** The reasons of each kind, separated by spaces. `kindOf` finds the three other kinds by rules. */
 const REASONS: Record<Exclude<Kind, "unexpected" | "offline" | "fileTooLarge">, string> = {
   invalidId: "INVALID_ID",
   invalidInput: "INVALID_CONTENT INVALID_REACTION INVALID_REQUEST INVALID_ATTRIBUTE",
@@ -65,7 +69,9 @@ const KINDS = new Map(
 
 function kindOf({ reason, code, metadata, name }: Failure): Kind {
   if (reason === "TOO_LARGE" && metadata?.limit === "upload_bytes_max") return "fileTooLarge";
+  // The browser's own error for a full disk.
   if (name === "QuotaExceededError") return "storage";
+  // Each answer of a node has a reason, so none has answered.
   if (!reason && (code === "unavailable" || code === "deadline_exceeded")) return "offline";
   return KINDS.get(reason ?? "") ?? "unexpected";
 }
@@ -75,6 +81,8 @@ export function describeErrors(texts: ErrorTexts, locale?: string) {
   return (error: Failure): string => {
     const text = texts[kindOf(error)];
     const until = new Date(Number(error.metadata?.until_ms));
+    // A mute, a ban or slow mode may name its end. Without one the time is NaN, which the negation also
+    // catches.
     if (!(until.getTime() > Date.now())) return text;
     const isToday = until.toDateString() === new Date().toDateString();
     const style = { dateStyle: isToday ? undefined : "medium", timeStyle: "short" } as const;

@@ -26,6 +26,9 @@ private val TOKEN_TIME_MAX = 30.seconds
 /**
  * One user's chat on one device. Any thread may use it and its views. Calls that fail throw a
  * [ChatException].
+ *
+ * This wraps the native library, which has the store, the connection and the outbox: the writes
+ * that the cluster has not confirmed. A view is a list that the library keeps current.
  */
 class Chat private constructor(private val handle: ChatHandle, token: (suspend () -> String)?) {
     // Nothing cancels this scope: each coroutine ends when the library closes its view.
@@ -51,6 +54,7 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
     private val tokens: Job? = token?.let { scope.serveTokens(handle.tokenRequests(), it) }
 
     init {
+        // A local variable, so that the coroutine does not capture the chat and keep it alive.
         val follower = statusFollower
         follower.refresh()
         scope.launch { follower.follow() }
@@ -161,6 +165,7 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
         withContext(NonCancellable) {
             val isDeleted = checked { handle.signOut() }
             tokens?.cancel()
+            // The follower runs in the background. This makes `status` current before the return.
             statusFollower.refresh()
             isDeleted
         }
@@ -249,6 +254,8 @@ private fun CoroutineScope.serveTokens(requests: TokenRequests, token: suspend (
                 try {
                     request.succeed(withTimeout(TOKEN_TIME_MAX) { token() })
                 } catch (error: Exception) {
+                    // Ends the loop if this coroutine is cancelled. A timeout only fails the
+                    // request.
                     ensureActive()
                     request.fail(error.toString())
                 }

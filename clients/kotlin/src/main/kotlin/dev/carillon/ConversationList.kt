@@ -17,6 +17,8 @@ class ConversationList internal constructor(scope: CoroutineScope, open: suspend
     private val mutableRows = MutableStateFlow(emptyList<ConversationRow>())
     private val mutableState = MutableStateFlow(ListState(unreadTotal = 0, hasMore = false))
     private val mutableSnapshot = MutableStateFlow(ListSnapshot(emptyList(), mutableState.value))
+    // `View` opens the native handle in the background, and passes each batch of diffs to `show`.
+    // Within `view.call`, the receiver is that handle, so the methods below do not call themselves.
     private val view =
         View(
             scope,

@@ -23,6 +23,8 @@ class Feed internal constructor(scope: CoroutineScope, open: suspend () -> FeedH
     private val mutableItems = MutableStateFlow(emptyList<TimelineItem>())
     private val mutableState = MutableStateFlow(LOADING)
     private val mutableSnapshot = MutableStateFlow(FeedSnapshot(emptyList(), LOADING))
+    // `View` opens the native handle in the background, and passes each batch of diffs to `show`.
+    // Within `view.call`, the receiver is that handle, so the methods below do not call themselves.
     private val view =
         View(
             scope,
@@ -91,6 +93,7 @@ class Feed internal constructor(scope: CoroutineScope, open: suspend () -> FeedH
         mutableState.value = mutableSnapshot.value.state
     }
 
+    /** Shows why the view could not open, because an app may only collect [state]. */
     private fun showError(error: ChatException) {
         val info = ErrorInfo(error.reason, error.message.orEmpty(), error.isTransient)
         show(FeedUpdate(emptyList(), LOADING.copy(isLoading = false, error = info)))

@@ -9,6 +9,8 @@ import kotlinx.coroutines.flow.asStateFlow
 class PresenceList internal constructor(scope: CoroutineScope, open: suspend () -> PresenceHandle) :
     AutoCloseable {
     private val mutableUsers = MutableStateFlow(emptyList<Presence>())
+    // `View` opens the native handle in the background. Each change brings the whole list, so there
+    // are no diffs to apply.
     private val view =
         View(
             scope,

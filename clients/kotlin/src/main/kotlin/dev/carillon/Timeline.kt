@@ -29,12 +29,17 @@ private val OPENING =
  * Calls that write return when the outbox has the entry, and [items] shows it. They throw a
  * [ChatException] with `OUTBOX_FULL` at the limit. Calls that move the window return when it has
  * moved. Without a connection they return at once, and the window moves later.
+ *
+ * The window is the part of the conversation that [items] holds. The outbox has the writes that the
+ * cluster has not confirmed, on disk. A `seq` is the position of a sent message.
  */
 class Timeline internal constructor(scope: CoroutineScope, open: suspend () -> TimelineHandle) :
     AutoCloseable {
     private val mutableItems = MutableStateFlow(emptyList<TimelineItem>())
     private val mutableState = MutableStateFlow(OPENING)
     private val mutableSnapshot = MutableStateFlow(TimelineSnapshot(emptyList(), OPENING))
+    // `View` opens the native handle in the background, and passes each batch of diffs to `show`.
+    // Within `view.call`, the receiver is that handle, so the methods below do not call themselves.
     private val view =
         View(
             scope,
@@ -192,6 +197,7 @@ class Timeline internal constructor(scope: CoroutineScope, open: suspend () -> T
         mutableState.value = mutableSnapshot.value.state
     }
 
+    /** Shows why the view could not open, because an app may only collect [state]. */
     private fun showError(error: ChatException) {
         val info = ErrorInfo(error.reason, error.message.orEmpty(), error.isTransient)
         show(TimelineUpdate(emptyList(), OPENING.copy(isLoading = false, error = info)))

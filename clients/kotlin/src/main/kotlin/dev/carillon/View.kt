@@ -7,7 +7,11 @@ import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.flow
 import kotlinx.coroutines.launch
 
-/** The library's reader of the changes of one view. */
+/**
+ * The native library's reader of the changes of one view, a list that the library keeps current.
+ * [take] returns the changes so far without waiting. [changed] waits for more, and returns false
+ * once the view is closed.
+ */
 internal class Reader<U>(val take: () -> U?, val changed: suspend () -> Boolean) {
     /** Emits each batch until the view closes. */
     fun batches(): Flow<U> = flow {
@@ -19,7 +23,10 @@ internal class Reader<U>(val take: () -> U?, val changed: suspend () -> Boolean)
 
 /** Passes the batches of [reader] to [show], in order and one at a time. */
 internal class Follower<U>(private val reader: Reader<U>, private val show: (U) -> Unit) {
-    /** Shows the changes so far. */
+    /**
+     * Shows the changes so far. Both [follow] and the calls of a view run this, so the lock keeps
+     * the batches in order.
+     */
     @Synchronized
     fun refresh() {
         reader.take()?.let(show)
@@ -72,6 +79,7 @@ internal class View<H, U>(
     fun close() {
         // Without a dispatch, an open view is closed when this function returns.
         scope.launch(start = CoroutineStart.UNDISPATCHED) {
+            // A view that could not open has nothing to close.
             runCatching { opened.await() }.onSuccess { close(it.handle) }
         }
     }

@@ -1,4 +1,7 @@
 //! Reads the lines of stdin in a separate thread.
+//!
+//! A read of stdin blocks, and cannot be cancelled. The channel lets the chat wait for lines and
+//! for other events at once. It is bounded, so a fast script waits for the chat.
 
 use std::io::{self, BufRead};
 use std::thread;
@@ -25,12 +28,14 @@ pub fn read() -> anyhow::Result<mpsc::Receiver<Result<String, String>>> {
 
 fn next_line() -> Option<Result<String, String>> {
     let mut line = Vec::new();
+    // One more byte than the limit reveals a line that is too long, without reading all of it.
     let mut input = io::Read::take(io::stdin().lock(), LINE_BYTES_MAX as u64 + 1);
     Some(match input.read_until(b'\n', &mut line) {
         Ok(0) => return None,
         Ok(_) if line.len() > LINE_BYTES_MAX => {
             if !line.ends_with(b"\n") {
-                // The rest must not become a message. The next read reports an error.
+                // The rest must not become a message. If skipping fails, the next read reports the
+                // I/O error.
                 let _ = input.into_inner().skip_until(b'\n');
             }
             Err(format!("the line is longer than {LINE_BYTES_MAX} bytes"))

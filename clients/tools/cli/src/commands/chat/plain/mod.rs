@@ -1,4 +1,9 @@
 //! The line-based chat, for scripts and tests. It prints what changes in the views.
+//!
+//! A *view* is a list or a timeline that the SDK keeps current; a timeline holds a *window* of
+//! consecutive messages. After each change, `Transcript` compares a snapshot of the views with what
+//! it has printed. Sent messages wait in the SDK's *outbox* until the cluster stores them. The chat
+//! stops reading at `UNSENT_MAX` of them, so that a script cannot outrun the cluster.
 
 mod lines;
 mod transcript;
@@ -78,7 +83,8 @@ impl PlainChat<'_> {
         // The lines that were taken since the last print.
         let mut unprinted = 0;
         loop {
-            // A burst of lines is printed together.
+            // A burst of lines is printed together. Printing waits only while a line was just
+            // taken, another one is ready, and the limit of unsent messages is not reached.
             let is_full = self.transcript.unsent_count() + unprinted >= UNSENT_MAX;
             if unprinted == 0 || lines.is_empty() || is_full {
                 if self.transcript.unsent_count() + unprinted > 1 {
@@ -109,7 +115,9 @@ impl PlainChat<'_> {
                 if std::mem::take(&mut unprinted) > 0 {
                     self.print_changes().await?;
                 }
-                // The command may close the timeline, which reports what the cluster rejects.
+                // The command may close the timeline, and only an open timeline reports rejected
+                // messages. So their results are printed first. After the limit, the command runs
+                // anyway.
                 wait_for_outbox(&self.views.chat, STORE_LIMIT).await;
                 self.print_changes().await?;
             }
@@ -119,6 +127,7 @@ impl PlainChat<'_> {
             }
             match self.run_line(line).await {
                 Ok(()) => {}
+                // Without stdout the chat cannot continue. Other errors affect only their line.
                 Err(error) if is_closed_pipe(&error) => return Err(error),
                 Err(error) => show(&self.paint.bad(&format::printable(&format!("{error:#}"))))?,
             }
@@ -163,6 +172,8 @@ impl PlainChat<'_> {
             }
             Line::List => self.list(),
             Line::Switch(words) => {
+                // A number refers to the printed list, because the live list may have another order
+                // now.
                 let number = words.parse::<usize>().ok();
                 let listed = number.and_then(|number| self.listed.get(number.checked_sub(1)?));
                 let id = self.transcript.snapshot.find(listed.unwrap_or(&words));
@@ -227,6 +238,8 @@ impl PlainChat<'_> {
         let opened = self.load(id).await;
         let opened = opened.with_context(|| format!("cannot open {id}"))?;
         let content = self.views.open.insert(opened).content();
+        // A direct conversation has no details. For a group they only decorate the heading, so a
+        // failure leaves them out.
         let details = match content.peer {
             Some(_) => Details::default(),
             None => self.views.commands().details().await.unwrap_or_default(),
@@ -273,6 +286,8 @@ impl PlainChat<'_> {
 
         let older = &older[older.len().saturating_sub(count)..];
         show(&self.transcript.earlier(timeline.id(), older))?;
+        // The window has a maximum size, so loading older messages may have dropped the newest
+        // ones.
         if timeline.state().has_newer {
             timeline.jump_to_newest().await?;
         }

@@ -1,4 +1,9 @@
 //! Turns snapshots into lines: remembers what is printed, and returns what is new. Pure.
+//!
+//! The line-based chat calls `update` after each change of the SDK's state, of which a snapshot is
+//! a copy. A printed line cannot change, so an edit or a slow send becomes a further line. A
+//! message gets its position, `seq`, when the cluster stores it. Unsent messages have none, and
+//! come last in a timeline.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -22,12 +27,14 @@ const ELSEWHERE_INTERVAL: Duration = Duration::from_secs(5);
 /// A message that is printed, but not stored yet.
 struct Unsent {
     since: Instant,
+    /// Whether the chat has warned that it is slow. Only then is its storage announced, too.
     is_reported: bool,
 }
 
 /// What the chat has printed.
 pub struct Transcript {
     pub view: View,
+    /// The previous snapshot, with which `update` compares the next one.
     pub snapshot: Snapshot,
     /// The printed text of messages, by conversation and position.
     printed: HashMap<String, BTreeMap<u64, String>>,
@@ -103,10 +110,12 @@ impl Transcript {
             lines.extend(self.notices(open));
         }
         lines.extend(self.elsewhere(&snapshot, now));
+        // This comes last, because the steps above compare with the previous snapshot.
         self.snapshot = snapshot;
         lines
     }
 
+    /// Records the printed texts, so that a later difference is reported as a change.
     fn remember(&mut self, id: &str, items: &[Arc<TimelineItem>]) {
         let printed = self.printed.entry(id.to_owned()).or_default();
         let texts = items
@@ -115,6 +124,8 @@ impl Transcript {
         printed.extend(texts);
     }
 
+    /// Returns a line if the state of the connection has changed. A new reason for the same outage
+    /// is no change.
     fn connection(&mut self, connection: &Connection) -> Option<String> {
         let paint = self.view.paint;
         Some(match (&self.snapshot.connection, connection) {
@@ -144,12 +155,16 @@ impl Transcript {
         let printed = self.printed.entry(open.id.clone()).or_default();
         let mut lines = Vec::new();
         let oldest_seq = open.items.first().and_then(|item| item.seq);
+        // The timeline holds a limited number of messages. If its oldest one is beyond the last
+        // printed one, a burst has pushed the others out.
         if open.state.has_older && oldest_seq > Some(self.last_seq + 1) {
             lines.push(paint.dim("… some messages are not shown; see them with: carillon history"));
         }
 
-        // A printed line cannot grow, so a partial message waits until it is finished.
+        // A printed line cannot grow, so a partial message, which a bot is still writing, waits
+        // until it is finished.
         for item in open.items.iter().filter(|item| item.partial.is_none()) {
+            // The caller discards a rejected message after this update, so it is printed once.
             if let Delivery::Rejected { error } = &item.delivery {
                 self.unsent.remove(&item.id);
                 lines.push(paint.bad(&format::printable(&format!("not sent: {error}"))));
@@ -190,6 +205,7 @@ impl Transcript {
         lines
     }
 
+    /// Returns one warning for the messages that have become slow since the last call.
     fn slow_messages(&mut self, now: Instant) -> Option<String> {
         let mut count = 0;
         for unsent in self.unsent.values_mut() {

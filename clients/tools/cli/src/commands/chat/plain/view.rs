@@ -1,4 +1,7 @@
 //! Formats the output of the line-based chat.
+//!
+//! It returns strings, and does no I/O. Text from users passes through `format::printable`, so that
+//! it cannot control the terminal.
 
 use carillon_client::proto as v1;
 
@@ -26,6 +29,8 @@ impl View {
         }
     }
 
+    /// Returns the first line of a conversation that was just opened. The next message shows its
+    /// day again. `title` must be printable.
     pub fn heading(&mut self, title: &str, id: &str) -> String {
         self.last_day = None;
         let id = if title == id {
@@ -59,6 +64,7 @@ impl View {
 
     /// Returns older messages with their days.
     pub fn earlier<'a>(&self, messages: impl Iterator<Item = &'a v1::Message>) -> String {
+        // A separate view keeps `last_day` at the newest message.
         let mut view = Self::new(&self.user, self.paint);
         let lines: Vec<String> = messages.map(|message| view.message(message)).collect();
         lines.join("\n")

@@ -1,4 +1,8 @@
 //! The layout of the screen. Areas that do not fit are omitted; the messages are the last to go.
+//!
+//! The list of conversations is on the left. The rest has, from the top: the title, the messages, a
+//! note, and the input box. Drawing, scrolling and mouse clicks all use this one computation. Sizes
+//! are in terminal cells.
 
 use ratatui::layout::{Constraint, Layout, Margin, Position, Rect, Size};
 use ratatui::text::Span;
@@ -31,6 +35,7 @@ pub struct Areas {
 }
 
 impl Areas {
+    /// Divides the screen. `input_rows` is the number of rows that the typed text needs.
     pub fn new(size: Size, input_rows: u16, note: Option<&str>) -> Self {
         let screen = Rect::from((Position::ORIGIN, size));
         let list_width = if size.width >= WIDTH_FOR_LIST {
@@ -52,6 +57,8 @@ impl Areas {
         let note_rows = u16::try_from(note_rows)
             .unwrap_or(u16::MAX)
             .min(note_rows_max);
+        // The title has a row of text and a line below it. The border of the input box has two
+        // rows.
         let [title, messages, note, input] = Layout::vertical([
             Constraint::Length(2 * u16::from(size.height >= HEIGHT_FOR_TITLE)),
             Constraint::Fill(1),
@@ -89,6 +96,7 @@ impl Areas {
     /// right.
     pub fn conversation_rows(&self) -> Rect {
         Rect {
+            // The heading and an empty row come first.
             y: self.conversations.y + 2,
             width: self.conversations.width.saturating_sub(1),
             height: self.conversations.height.saturating_sub(2),

@@ -2,6 +2,10 @@
 //!
 //! `model` decides and `draw` draws. This loop connects them to the terminal and to the views of
 //! the SDK. It draws only after an event.
+//!
+//! The model turns each event into *effects*, such as a send, and does no I/O itself. The loop
+//! carries them out in order. An effect that needs the cluster runs in `calls`, and its result
+//! returns as an event, so an outage never blocks the keyboard.
 
 mod areas;
 mod draw;
@@ -31,6 +35,7 @@ const CALLS_MAX: usize = 16;
 
 /// Runs the chat until the user leaves. Without `start`, it opens the first conversation.
 pub async fn run(views: &mut Views, start: Option<String>) -> anyhow::Result<()> {
+    // The screen has no control that loads more of the list, so it starts with a further page.
     views.list.load_more().await?;
     let snapshot = views.snapshot().await;
     let first = snapshot.conversations.first();
@@ -67,7 +72,7 @@ impl Screen<'_> {
                 }
             }
 
-            // Keys that already wait share one frame.
+            // Keys that already wait share one frame. The count forces a frame during a long burst.
             if count % EVENTS_PER_FRAME_MAX != 0
                 && let Some(Some(event)) = self.terminal.next().now_or_never()
             {
@@ -100,7 +105,8 @@ impl Screen<'_> {
             Effect::Open(id) => {
                 let opened = ConversationViews::open(&self.views.chat, &id).await;
                 self.views.open = Some(opened.context("cannot open this conversation")?);
-                // The next key belongs to the new conversation.
+                // The model must switch now: a key that already waits belongs to the new
+                // conversation.
                 let snapshot = self.views.snapshot().await;
                 self.update(Event::Changed(Box::new(snapshot)));
             }
@@ -135,11 +141,13 @@ impl Screen<'_> {
                 );
                 self.start(commands.run(call));
             }
+            // `run` handles it before this function.
             Effect::Leave => {}
         }
         Ok(())
     }
 
+    /// Runs a call in the background. Its result becomes an event.
     fn start(&self, call: impl Future<Output = anyhow::Result<Outcome>> + Send + 'static) {
         let event = call.map(|result| result.map_or_else(Event::Failed, Event::Outcome));
         self.calls.push(event.boxed());

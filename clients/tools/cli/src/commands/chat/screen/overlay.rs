@@ -1,4 +1,8 @@
 //! Overlays over the messages: help, long results, and the list of conversations.
+//!
+//! An overlay is a box in the middle of the full-screen chat. This file builds its content, and has
+//! the sizes that scrolling and drawing must agree on. Text from users passes through `safe`, so
+//! that it cannot control the terminal.
 
 use carillon_sdk::proto as v1;
 use ratatui::layout::Size;
@@ -103,6 +107,7 @@ fn result_line(hit: &v1::SearchHit) -> Line<'static> {
     let at_ms = message.sent_at_ms;
     let time = format!("{} {}  ", format::day(at_ms), format::clock(at_ms));
     let sender = safe(&message.sender_id);
+    // Without an own user, each sender gets a colour.
     let style = name_style(&sender, "");
     let mut spans = vec![
         Span::raw(time).dim(),
@@ -112,6 +117,8 @@ fn result_line(hit: &v1::SearchHit) -> Line<'static> {
     let mut at = 0;
     for range in &hit.ranges {
         let (start, end) = (range.start as usize, range.end as usize);
+        // Ranges are byte offsets in ascending order. An invalid one ends the highlighting, and the
+        // rest is shown plain.
         let parts = hit.snippet.get(at..start).zip(hit.snippet.get(start..end));
         let Some((before, words)) = parts else {
             break;
@@ -124,6 +131,7 @@ fn result_line(hit: &v1::SearchHit) -> Line<'static> {
     Line::from(spans)
 }
 
+/// Number of cells in a row of text, within the border and the padding.
 pub fn inner_width(size: Size) -> u16 {
     size.width.min(WIDTH_MAX).saturating_sub(FRAME_WIDTH).max(1)
 }

@@ -1,4 +1,7 @@
 //! Formats a message as rows: time, name, and text with a hanging indent.
+//!
+//! The full-screen chat uses these rows both to draw and to count how far it scrolls. Widths are in
+//! terminal cells. Text from users passes through `safe`, so that it cannot control the terminal.
 
 use carillon_sdk::{Delivery, ItemKind, TimelineItem};
 use ratatui::style::{Color, Modifier, Style, Stylize};
@@ -41,6 +44,7 @@ impl MessageRows {
         self.above.len() + self.message.len()
     }
 
+    /// Number of rows before the message itself.
     pub fn above_count(&self) -> isize {
         isize::try_from(self.above.len()).unwrap_or(0)
     }
@@ -51,6 +55,7 @@ impl MessageRows {
 }
 
 /// Returns the colour of a name. The same name always gets the same colour.
+/// The name of `user`, who runs this chat, is only bold.
 pub fn name_style(name: &str, user: &str) -> Style {
     const COLOURS: [Color; 6] = [
         Color::Cyan,
@@ -95,7 +100,7 @@ fn body(message: &TimelineItem, context: &Context<'_>) -> Vec<Line<'static>> {
         first.push(Span::raw(format!("{clock}  ")).dim());
     }
     if message.kind != ItemKind::System {
-        // Leave at least half of the row for the text.
+        // A name gets at most a third of the row.
         let cells = context.name_cells.min(context.width / 3);
         let name = shorten(&safe(&message.sender.id), cells);
         let pad = " ".repeat(cells - text::width(&name) + 2);
@@ -150,6 +155,7 @@ pub fn reply_to_seq(item: &TimelineItem) -> Option<u64> {
 fn words(item: &TimelineItem) -> String {
     match item.message.content() {
         Some(content) => safe(&format::words(content)),
+        // `format::content` marks a system message with `* `. Here its style marks it.
         None => safe(format::content(&item.message).trim_start_matches("* ")),
     }
 }
@@ -167,6 +173,7 @@ fn answered(message: Option<&TimelineItem>, cells: usize) -> String {
 fn content(message: &TimelineItem, context: &Context<'_>) -> Vec<Span<'static>> {
     let dim = Style::new().dim();
     let style = match message.kind {
+        // A message without a position is not stored yet.
         ItemKind::Content if message.seq.is_none() => dim,
         ItemKind::Content => Style::new(),
         ItemKind::System => dim,

@@ -23,12 +23,14 @@ use crate::commands::chat::screen::model::Model;
 
 /// Maximum number of queued events. The terminal buffers the others.
 const EVENTS_MAX: usize = 64;
-/// Reports mouse buttons and the wheel, but not every movement.
+/// Reports mouse buttons and the wheel (mode 1000) in the SGR encoding (1006). The command of
+/// crossterm would also report every movement.
 const MOUSE_ON: &[u8] = b"\x1b[?1000h\x1b[?1006h";
 const MOUSE_OFF: &[u8] = b"\x1b[?1006l\x1b[?1000l";
 /// Exit code of a Rust program that panics.
 const PANIC_EXIT_CODE: i32 = 101;
 
+/// Whether the modes need restoring. It is global, because the panic hook cannot reach `Terminal`.
 static IS_OPEN: AtomicBool = AtomicBool::new(false);
 static PANIC_HOOK: Once = Once::new();
 
@@ -43,6 +45,7 @@ impl Terminal {
         PANIC_HOOK.call_once(restore_on_panic);
         let could_not = "cannot set up the terminal";
         enable_raw_mode().context(could_not)?;
+        // This precedes `enter`, so that a failure there leaves raw mode again.
         IS_OPEN.store(true, Ordering::SeqCst);
         let opened = Self::enter().context(could_not);
         if opened.is_err() {
@@ -103,7 +106,8 @@ fn restore() {
     }
 }
 
-/// Ends the chat after a panic in any thread. Otherwise the panic message would not be visible.
+/// Ends the chat after a panic in any thread. It restores the terminal first, because a message on
+/// the alternate screen would vanish. It exits, because other threads would keep drawing.
 fn restore_on_panic() {
     let print_panic = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

@@ -1,6 +1,8 @@
 //! Makes text safe for a terminal, measures it, and wraps it into rows.
 //!
 //! All widths are those of ratatui, so rows never exceed the screen.
+//!
+//! A *cell* is one column of the terminal. A wide character, as in Chinese or an emoji, takes two.
 
 use ratatui::buffer::CellWidth;
 use ratatui::style::Style;
@@ -24,8 +26,12 @@ pub fn safe(text: &str) -> String {
     let mut characters = printable.chars().peekable();
     while let Some(character) = characters.next() {
         match character {
+            // Separators of lines and paragraphs.
             '\u{2028}' | '\u{2029}' => safe.push(' '),
+            // The soft hyphen, three invisible spaces and joiners, and the skin tones.
             '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}' | '\u{1f3fb}'..='\u{1f3ff}' => {}
+            // A zero-width joiner before a symbol joins emoji. Symbols start at U+2190, and the
+            // scripts that need joiners, such as Devanagari, are below it.
             '\u{200d}' if characters.peek().is_some_and(|next| *next >= '\u{2190}') => {}
             _ if character != '\n' && width_of(character) == 0 => {
                 marks += 1;
@@ -73,6 +79,7 @@ pub fn shorten(text: &str, cells: usize) -> String {
     let mut used = 0;
     for (symbol, symbol_cells) in graphemes(&line) {
         used += symbol_cells;
+        // The last cell is for the ellipsis.
         if used >= cells {
             break;
         }
@@ -96,6 +103,8 @@ impl Glyph<'_> {
         self.symbol == " "
     }
 
+    /// Whether a row may break before this glyph without a space. Chinese and Japanese have no
+    /// spaces, and break between their wide characters.
     fn may_begin_row(&self) -> bool {
         self.cells > 1 && !CLOSING_PUNCTUATION.contains(self.symbol)
     }
@@ -124,6 +133,8 @@ pub fn wrap(spans: &[Span<'_>], cells: usize) -> Vec<Line<'static>> {
     rows
 }
 
+/// Wraps a line without newlines. The current row is `line[start..next]`, and has `used` cells.
+/// Each row takes at least one glyph, so the loop ends even if no glyph fits.
 fn wrap_line(line: &[Glyph<'_>], cells: usize, rows: &mut Vec<Line<'static>>) {
     let (mut start, mut used, mut next) = (0, 0, 0);
     // The last position at which the row can end without cutting a word.
@@ -146,6 +157,7 @@ fn wrap_line(line: &[Glyph<'_>], cells: usize, rows: &mut Vec<Line<'static>>) {
         }
         used += glyph.cells;
         next += 1;
+        // A row may end after a space, or between a wide character and a word.
         if glyph.is_blank() || (glyph.may_begin_row() && starts_word(line.get(next))) {
             row_end = Some(next);
         }
@@ -157,6 +169,7 @@ fn starts_word(glyph: Option<&Glyph<'_>>) -> bool {
     glyph.is_some_and(|glyph| glyph.symbol.chars().all(char::is_alphanumeric))
 }
 
+/// Joins the glyphs into one span for each run of the same style.
 fn row(glyphs: &[Glyph<'_>]) -> Line<'static> {
     let mut spans: Vec<Span<'static>> = Vec::new();
     for glyph in glyphs {

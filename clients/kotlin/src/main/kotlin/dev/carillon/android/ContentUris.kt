@@ -49,6 +49,7 @@ private suspend fun withCopy(
         } catch (error: SecurityException) {
             throw ChatException("cannot read $uri: ${error.message}", "FILE_FAILED")
         } finally {
+            // The library has made its own copy by the time that `send` returns.
             copy?.delete()
         }
     }

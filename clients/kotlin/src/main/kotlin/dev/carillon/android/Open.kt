@@ -45,7 +45,8 @@ fun Chat.Companion.open(
     limits: Limits = Limits(),
     token: (suspend () -> String)? = null,
 ): Chat {
-    // The library reads the system's CAs from this variable's directory.
+    // The native library reads the system's CAs from this variable's directory. `false` keeps a
+    // value that the app has set.
     CA_DIRECTORIES.firstOrNull { File(it).isDirectory }
         ?.let { Os.setenv("SSL_CERT_DIR", it, false) }
     val directory = directoryOf(context, user)
@@ -70,17 +71,23 @@ private fun isVisible(): Boolean {
     return process.importance == RunningAppProcessInfo.IMPORTANCE_FOREGROUND
 }
 
+/**
+ * Suspends and resumes the chat with the app, until the chat closes. An active device gets no
+ * notifications, so the chat becomes inactive at once, and disconnects only later.
+ */
 private fun Chat.followLifecycle(application: Application) {
     val activities = StartedActivities()
     application.registerActivityLifecycleCallbacks(activities)
     val following = scope.launch {
+        // A new value cancels the block, so a return to the app ends the wait before `suspend`.
         activities.isInForeground.collectLatest { isInForeground ->
             try {
                 if (isInForeground == true) {
                     setActive(true)
                     resume()
                 } else {
-                    // An activity may have started before the chat opened.
+                    // An activity may have started before the chat opened. No callback reports that
+                    // one, so this polls until the app is hidden.
                     while (isInForeground == null && isVisible()) delay(BACKGROUND_TIME_MAX)
                     setActive(false)
                     delay(BACKGROUND_TIME_MAX)

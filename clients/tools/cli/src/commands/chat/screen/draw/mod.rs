@@ -1,4 +1,7 @@
 //! Draws the model. Pure except for the frame that it draws on.
+//!
+//! The *model* is the whole state of the full-screen chat. Each frame is drawn from it alone. Text
+//! from users passes through `safe`, which removes what could control the terminal.
 
 mod overlay;
 
@@ -58,6 +61,8 @@ fn draw_conversations(model: &Model, areas: &Areas, frame: &mut Frame<'_>) {
         .map(|conversation| {
             let is_present = model.open_id() == Some(&conversation.conversation_id);
             let mark = if is_present { "▌" } else { " " };
+            // The mark and a space on the right take two cells. A list that is shown is always
+            // wider than that.
             let mut line = conversation_line(model, conversation, usize::from(rows.width) - 2);
             line.spans.insert(0, Span::raw(mark).fg(Color::Cyan));
             if is_present { line.bold() } else { line }
@@ -107,6 +112,7 @@ fn draw_title(model: &Model, area: Rect, frame: &mut Frame<'_>) {
     match open.is_peer_online {
         Some(true) => spans.push(Span::raw("  ● online").fg(Color::Green)),
         Some(false) => spans.push(Span::raw("  ○ offline").dim()),
+        // Groups have no presence, and show their members instead.
         None => spans.push(Span::raw(format!("  {}", safe(&model.details.members))).dim()),
     }
 
@@ -185,6 +191,8 @@ fn draw_input(model: &Model, areas: &Areas, frame: &mut Frame<'_>) {
     let text = areas.input_text;
     let input = model.input.area();
     frame.render_widget(input, text);
+    // The terminal's own cursor marks the position. The widget counts rows from the start of the
+    // text, so the rows that have scrolled out are subtracted.
     let cursor = input.screen_cursor();
     let (first_row, _) = input.scroll_offset();
     let column = u16::try_from(cursor.col).unwrap_or(u16::MAX);
@@ -217,6 +225,7 @@ fn draw_border(model: &Model, area: Rect, frame: &mut Frame<'_>) {
         Color::Yellow
     };
     let activity = activity(model);
+    // Each label leaves 4 cells for the corners and the line beside them.
     let state = shorten(&state, cells.saturating_sub(width(&activity) + 4));
     let state_colour = if is_connected {
         Color::Green

@@ -1,4 +1,7 @@
 //! Draws overlays.
+//!
+//! An overlay is a box in the middle of the full-screen chat: a text such as the help, or the list
+//! of conversations. Each kind yields its title, all its rows, and `top`, the first visible row.
 
 use ratatui::Frame;
 use ratatui::layout::Rect;
@@ -32,6 +35,7 @@ pub fn draw(model: &Model, overlay: &Overlay, frame: &mut Frame<'_>) {
                 line.spans.insert(0, number);
                 let preview = format!("  {}", text::safe(&format::preview_text(conversation)));
                 let preview = text::shorten(&preview, width - title_cells);
+                // Padding makes the highlight of the selection span the whole row.
                 let pad = (width - title_cells).saturating_sub(text::width(&preview));
                 line.push_span(Span::raw(preview + &" ".repeat(pad)).dim());
                 if conversation.conversation_id == *selected {
@@ -63,6 +67,7 @@ pub fn draw(model: &Model, overlay: &Overlay, frame: &mut Frame<'_>) {
         ratatui::layout::Constraint::Length(height.saturating_add(FRAME_HEIGHT).min(size.height)),
     );
 
+    // The number of rows below the visible ones.
     let rest = rows
         .len()
         .saturating_sub(top + usize::from(area.height - FRAME_HEIGHT.min(area.height)));

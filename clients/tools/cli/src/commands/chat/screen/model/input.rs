@@ -1,4 +1,7 @@
 //! The input box: editable text with several rows, and the history of sent lines.
+//!
+//! It wraps the `TextArea` widget for the full-screen chat. A *row* is a line on the screen, after
+//! wrapping. The box grows with its text, so each change measures the rows again.
 
 use std::collections::VecDeque;
 
@@ -21,7 +24,8 @@ pub const INPUT_BYTES_MAX: usize = carillon_proto::limits::CONTENT_BYTES_MAX;
 pub struct Input {
     area: TextArea<'static>,
     history: VecDeque<String>,
-    /// The displayed line of the history, and the text that was typed before.
+    /// While the user browses the history: the index of the shown line, and the text that was typed
+    /// before.
     recalled: Option<(usize, String)>,
     width: u16,
     rows: u16,
@@ -101,6 +105,7 @@ impl Input {
         match (key.code, key.modifiers) {
             (KeyCode::Up, KeyModifiers::NONE) if self.cursor_row() == 0 => self.recall(-1),
             (KeyCode::Down, KeyModifiers::NONE) if self.is_on_last_row() => self.recall(1),
+            // The chat takes a plain Enter to send, so only one with a modifier arrives here.
             (KeyCode::Enter, _) | (KeyCode::Char('j'), KeyModifiers::CONTROL) if !is_full => {
                 self.area.insert_newline();
             }
@@ -118,7 +123,7 @@ impl Input {
         self.measure();
     }
 
-    /// Sets the width of the box. It applies from the next row.
+    /// Sets the width of the box in cells, and counts the rows again.
     pub fn set_width(&mut self, width: u16) {
         if self.width != width {
             self.width = width;
@@ -130,6 +135,8 @@ impl Input {
         self.area.screen_cursor().row
     }
 
+    /// `screen_to_data` maps a row beyond the text to the last row. So a row is the last one if the
+    /// next row starts at the same place in the text.
     fn is_on_last_row(&self) -> bool {
         self.area.screen_to_data(self.cursor_row() + 1, 0)
             == self.area.screen_to_data(self.cursor_row(), 0)
@@ -148,12 +155,14 @@ impl Input {
             self.set_text(&line);
             self.recalled = Some((index, typed));
         } else if self.recalled.is_some() {
+            // The step has passed the newest line of the history.
             self.set_text(&typed);
             self.recalled = None;
         }
     }
 
-    /// Counts the rows. The widget only knows them after it was drawn.
+    /// Counts the rows. The widget wraps its text only when it is drawn, so this draws it into a
+    /// scratch buffer. The end is found as in `is_on_last_row`.
     fn measure(&mut self) {
         let place = Rect::new(0, 0, self.width.max(1), INPUT_ROWS_MAX);
         (&self.area).render(place, &mut Buffer::empty(place));
@@ -168,6 +177,7 @@ impl Input {
             let to_top = i16::try_from(first_row).unwrap_or(i16::MAX);
             self.area.scroll((-to_top, 0));
             let column = |at: usize| u16::try_from(at).unwrap_or(u16::MAX);
+            // Scrolling may have moved the cursor.
             let back = CursorMove::Jump(column(cursor.0), column(cursor.1));
             self.area.move_cursor(back);
         }

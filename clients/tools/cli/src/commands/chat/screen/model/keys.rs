@@ -1,4 +1,8 @@
 //! Handles keys, the mouse, and typed commands.
+//!
+//! These methods of the full-screen chat do no I/O. They change the model, and queue *effects*,
+//! such as a send, which the main loop carries out. An *overlay* is a box over the messages, such
+//! as the help. The *pane* shows the open conversation.
 
 use carillon_client::ConversationId;
 use ratatui::crossterm::event::{
@@ -28,6 +32,8 @@ impl Model {
         }
     }
 
+    /// The order of the arms matters: keys before the overlay arm work everywhere, and an open
+    /// overlay takes all others.
     fn key(&mut self, key: KeyEvent) {
         match (key.code, key.modifiers) {
             (KeyCode::Char('c'), KeyModifiers::CONTROL) => self.effects.push(Effect::Leave),
@@ -57,6 +63,7 @@ impl Model {
         }
     }
 
+    /// Returns the number of rows that PgUp and PgDn scroll.
     fn page(&self) -> isize {
         let rows = self.viewport().height.saturating_sub(PAGE_OVERLAP_ROWS);
         isize::try_from(rows.max(1)).unwrap_or(1)
@@ -136,6 +143,7 @@ impl Model {
             }
             Some(Overlay::Conversations { selected }) => {
                 let index = self.snapshot.position(selected).unwrap_or(0);
+                // The selection moves by one, also for the wheel and the page keys.
                 let index = index.saturating_add_signed(rows.signum());
                 if let Some(summary) = self.snapshot.conversations.get(index) {
                     selected.clone_from(&summary.conversation_id);
@@ -150,6 +158,8 @@ impl Model {
         self.overlay = None;
         let count = self.snapshot.conversations.len();
         let present = self.open_id().and_then(|id| self.snapshot.position(id));
+        // Adding `count` keeps a step back from the first row positive. `present` is `None` for an
+        // empty list, so `count` is not 0.
         let next = present.map(|index| (index + count).saturating_add_signed(steps) % count);
         self.open_at(next.unwrap_or(0));
     }
@@ -167,6 +177,7 @@ impl Model {
         }
     }
 
+    /// Tells the other members that the user is typing, unless the text is a command.
     fn tell_typing(&mut self) {
         if self.pane.is_some() && !self.input.is_empty() && !self.input.text().starts_with('/') {
             self.effects.push(Effect::Typing);
@@ -193,6 +204,7 @@ impl Model {
                 }
                 let pane = self.pane.as_mut().ok_or(NO_CONVERSATION)?;
                 pane.show_latest();
+                // A user who answers no longer needs the line above the unread messages.
                 pane.remove_divider();
                 self.effects.push(Effect::Send(text));
             }
@@ -211,6 +223,7 @@ impl Model {
                 self.pane.as_ref().ok_or(NO_CONVERSATION)?;
                 self.scroll(-isize::try_from(count).unwrap_or(0));
             }
+            // The pane marks the conversation as read when it shows the newest message.
             Line::Read => self.show_latest(),
             Line::Call(call) => self.effects.push(Effect::Call(call)),
             Line::Help => self.overlay = Some(help()),

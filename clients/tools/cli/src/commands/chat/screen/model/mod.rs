@@ -1,6 +1,10 @@
 //! The state of the screen, and its reactions to events.
 //!
 //! Pure: `update` takes an event with its time, and returns effects. `keys` handles keys.
+//!
+//! The main loop of the full-screen chat carries out the effects. A *snapshot* is a copy of what
+//! the SDK shows now. `Effect::Open` does not switch the screen: the model switches when a snapshot
+//! arrives with another open conversation.
 
 pub mod input;
 mod keys;
@@ -65,6 +69,8 @@ pub struct Model {
     /// The last snapshot. Its open conversation is in `pane`.
     pub snapshot: Snapshot,
     pub pane: Option<Pane>,
+    /// The name and the members of the open group. Snapshots lack them, so a separate call reads
+    /// them.
     pub details: Details,
     pub input: Input,
     /// The texts that the user has typed in other conversations.
@@ -107,6 +113,8 @@ impl Model {
             Event::Changed(snapshot) => self.changed(*snapshot),
             Event::Details { id, details } => {
                 self.is_loading_details = false;
+                // The user may have switched meanwhile. After a failure the old details stay, until
+                // the next system message.
                 if let Some(details) = details.filter(|_| self.open_id() == Some(&id)) {
                     self.details = details;
                 }
@@ -188,6 +196,7 @@ impl Model {
         }
     }
 
+    /// Returns the note for a session that has ended; `None` while it lasts.
     fn end_note(&self) -> Option<String> {
         let Connection::Ended { reason } = &self.snapshot.connection else {
             return None;
@@ -205,12 +214,14 @@ impl Model {
         let Some(pane) = &mut self.pane else {
             return;
         };
+        // An error stays in the snapshots, but is shown only once.
         let is_new = open.state.error != pane.conversation().state.error;
         let error = open.state.error.clone().filter(|_| is_new);
         let is_unknown = open.items.is_empty() && self.snapshot.get(&open.id).is_none();
         pane.show(open);
         if let Some(error) = error {
             self.complain(&error.message);
+            // The conversation failed, has no messages and is in no list: probably a mistyped ID.
             if is_unknown {
                 self.effects.extend(self.previous.take().map(Effect::Open));
             }
@@ -245,6 +256,8 @@ impl Model {
             .items
             .iter()
             .rfind(|item| item.kind == ItemKind::System);
+        // Each change of the name or the members adds a system message. `Some(0)` is greater than
+        // `None`, so the first call happens without one, too.
         let seq = Some(newest.map_or(0, |item| item.message.seq));
         if seq > self.details_seq && !self.is_loading_details {
             (self.details_seq, self.is_loading_details) = (seq, true);

@@ -3,6 +3,10 @@
 //! A message has several rows on the screen. The pane follows the newest message until the user scrolls
 //! up. From then on it is anchored at the top row, so that new messages do not move the text. The divider
 //! is the line above the first unread message.
+//!
+//! The SDK holds only a *window* of consecutive messages. The pane asks it to move the window with
+//! an `Effect`, and gets the result through `show`. A place on the screen is a pair: the index of a
+//! message in the window, and a row of that message.
 
 use carillon_sdk::{ItemKind, TimelineItem};
 use ratatui::text::Line;
@@ -52,6 +56,7 @@ pub struct Pane {
     seen_seq: u64,
     /// Whether the window was asked to move, and has not moved yet.
     is_moving: bool,
+    /// Width of the column of names. It only grows, so that the text does not jump while scrolling.
     name_cells: usize,
 }
 
@@ -80,6 +85,7 @@ impl Pane {
             let first = open.items.first().map(|item| item.id.clone());
             (first, open.state.has_older, open.state.has_newer)
         };
+        // A requested move is complete once the first item or an end of the window has changed.
         self.is_moving &= start(&open) == start(&self.open);
         for item in open
             .items
@@ -90,6 +96,7 @@ impl Pane {
             self.name_cells = self.name_cells.max(cells);
         }
         self.open = open;
+        // Messages that arrive while the user reads older ones get a divider, unless there is one.
         if self.newer() > 0 {
             self.unread_after_seq.get_or_insert(self.seen_seq);
         }
@@ -102,6 +109,8 @@ impl Pane {
         }
 
         if self.seeks_divider {
+            // The first unread message may be before the window. Load until the window reaches the
+            // read position, or the limit.
             let oldest_seq = self.open.items.first().and_then(|item| item.seq);
             if self.open.state.has_older
                 && oldest_seq > self.unread_after_seq
@@ -112,13 +121,15 @@ impl Pane {
             self.show_divider(view);
         }
 
-        // If the newest message is visible, the pane follows new ones again.
+        // Without one more row than the screen has, the newest message is visible. The pane then
+        // follows new ones again.
         if let Some((index, row)) = self.anchored(view)
             && !self.fills_screen(index, row, view, 1)
         {
             self.show_latest();
         }
 
+        // One effect at a time. The model calls this after each event, so the others follow.
         if self.is_latest() && self.open.newest_seq() != self.seen_seq {
             self.seen_seq = self.open.newest_seq();
             Some(Effect::MarkRead)
@@ -131,12 +142,14 @@ impl Pane {
         }
     }
 
-    /// Asks only once, because the SDK moves the window later if it has no connection.
+    /// Asks only once for each move. Without a connection, the SDK remembers the request and moves
+    /// the window later.
     fn move_window(&mut self, effect: Effect) -> Option<Effect> {
         let was_moving = std::mem::replace(&mut self.is_moving, true);
         (!was_moving).then_some(effect)
     }
 
+    /// Whether the pane shows the newest message of the conversation, and not only of the window.
     pub fn is_latest(&self) -> bool {
         self.anchor.is_none() && !self.open.state.has_newer
     }
@@ -199,11 +212,14 @@ impl Pane {
         }
 
         self.show_latest();
+        // A scroll beyond the last message sets no anchor, so the pane follows new ones.
         if index < self.open.items.len() {
             self.anchor_at(index, row, view);
         }
     }
 
+    /// Anchors the pane. `row` counts from the first row of the item, including its day and
+    /// divider.
     fn anchor_at(&mut self, index: usize, row: usize, view: Viewport) {
         let item = &self.open.items[index];
         self.anchor = Some(Anchor {

@@ -18,7 +18,14 @@ import java.util.Set;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 
-/** Makes calls, and retries them by the rule of "Errors" in docs/reference/errors.md. */
+/**
+ * Makes the calls of the generated services, and retries them on the nodes in turn.
+ *
+ * <p>An attempt is repeated if the connection has failed, or if the node's error names a delay. The
+ * wait is that delay, or else an exponential backoff with jitter. If the wait would pass the
+ * deadline, the call fails at once with the real error. All attempts have the same id and
+ * idempotency key, so a change takes effect once.
+ */
 record Caller(Channels channels, Metadata headers, Duration timeout) {
   private static final String SERVER_INFO_PATH = "carillon.v1.Chat/GetServerInfo";
   private static final int ATTEMPTS_MAX = 20;
@@ -31,6 +38,7 @@ record Caller(Channels channels, Metadata headers, Duration timeout) {
 
   <R extends Message> R call(String path, Message original, R responseType) {
     Message request = Ids.withRetryId(original);
+    // A copy, because all calls share `headers`, and the key belongs to this call.
     var keyed = new Metadata();
     keyed.merge(headers);
 
@@ -41,6 +49,8 @@ record Caller(Channels channels, Metadata headers, Duration timeout) {
       long attemptNs = Math.min(timeout.toNanos() / 2, deadlineNs - System.nanoTime());
       var options = CallOptions.DEFAULT.withDeadlineAfter(attemptNs, TimeUnit.NANOSECONDS);
       try {
+        // A new key may need the cluster's time from a node, which can fail like any attempt. Later
+        // attempts keep the key.
         channels.keys().addKey(path, keyed, () -> serverInfo(node, options));
         return attempt(node, options, keyed, path, request, responseType);
       } catch (StatusRuntimeException cause) {
@@ -59,6 +69,7 @@ record Caller(Channels channels, Metadata headers, Duration timeout) {
     }
   }
 
+  /** Sends only the API key. Otherwise the audit log would record it as a call of the user. */
   private GetServerInfoResponse serverInfo(Channels.Node node, CallOptions options) {
     var credential = new Metadata();
     credential.merge(headers, Set.of(Client.AUTHORIZATION));
@@ -86,6 +97,7 @@ record Caller(Channels channels, Metadata headers, Duration timeout) {
     return ClientCalls.blockingUnaryCall(channel, method, options, request);
   }
 
+  /** A cancellation looks like a failed connection, but must not be retried. */
   private static boolean isCancelled(Channels.Node node) {
     return Thread.currentThread().isInterrupted()
         || Context.current().isCancelled()
@@ -93,6 +105,7 @@ record Caller(Channels channels, Metadata headers, Duration timeout) {
   }
 
   private static long backoffNs(int failures) {
+    // ATTEMPTS_MAX keeps the shift from overflowing.
     long wholeNs = Math.min(BACKOFF_FIRST_NS << failures, BACKOFF_MAX_NS);
     return ThreadLocalRandom.current().nextLong(wholeNs / 2, wholeNs);
   }

@@ -37,7 +37,8 @@ public final class CarillonException extends RuntimeException {
             .map(delay -> Duration.ofSeconds(delay.getSeconds(), delay.getNanos()))
             .orElse(null);
 
-    // An error without details does not come from a node, so another attempt may succeed.
+    // Each error of a node has details, and a temporary one has a RetryInfo among them. An error
+    // without details comes from the connection, so another attempt may succeed.
     this.retryable = details.isEmpty() || retryDelay != null;
     Optional<Metadata> trailers = Optional.ofNullable(cause.getTrailers());
     this.requestId = trailers.map(all -> all.get(REQUEST_ID)).orElse("");
@@ -55,6 +56,7 @@ public final class CarillonException extends RuntimeException {
     return new CarillonException(message, cause, info, details);
   }
 
+  /** A malformed detail counts as absent, so that it cannot hide the call's own error. */
   private static <T extends Message> Optional<T> find(List<Any> details, Class<T> type) {
     try {
       for (Any detail : details) {

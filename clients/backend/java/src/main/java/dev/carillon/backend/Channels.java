@@ -13,7 +13,10 @@ import java.util.concurrent.atomic.AtomicReference;
 import java.util.regex.Pattern;
 import javax.net.ssl.SSLException;
 
-/** A channel to each node. Calls stay with one node until it fails. */
+/**
+ * A channel to each node, which all calls of a client share. Calls stay with one node until it
+ * fails.
+ */
 final class Channels {
   private static final Pattern ENDPOINT = Pattern.compile("https?://[^/@?#\\s]+:\\d+/?");
 
@@ -33,6 +36,9 @@ final class Channels {
     current = new AtomicReference<>(nodes.get(0));
   }
 
+  /**
+   * Returns the source of idempotency keys. It is here so that all calls share the cluster's time.
+   */
   KeySource keys() {
     return keys;
   }

@@ -106,6 +106,7 @@ public final class Client implements AutoCloseable {
     return headers;
   }
 
+  /** A header of gRPC must be ASCII, so the node decodes these escapes. */
   private static String percentEncode(String text) {
     byte[] bytes = text.getBytes(UTF_8);
     var encoded = new StringBuilder();
@@ -130,6 +131,7 @@ public final class Client implements AutoCloseable {
 
     /** Sets the API key. Development mode needs none. */
     public Builder apiKey(String apiKey) {
+      // Printable ASCII without spaces. A key from a file often ends with a line break.
       if (!apiKey.strip().matches("[!-~]+")) {
         throw new IllegalArgumentException(
             "the API key is malformed; create one with `carillon api-key`");

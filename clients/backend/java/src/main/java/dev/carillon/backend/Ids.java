@@ -10,6 +10,8 @@ import java.util.regex.Pattern;
 
 /** The ids that this package checks or generates. */
 final class Ids {
+  // The cluster's rule. ',' and '/' are separators, for example in the conversation id
+  // direct:alice,bob.
   private static final Pattern USER_ID = Pattern.compile("[!-~&&[^,/]]{1,128}");
 
   private Ids() {}
@@ -23,7 +25,12 @@ final class Ids {
     return userId;
   }
 
-  /** Returns the request with the id by which the cluster recognises a retry. */
+  /**
+   * Returns the request with the id by which the cluster recognises a retry.
+   *
+   * <p>An attempt may succeed although its response is lost. The cluster stores one message,
+   * conversation or report for each id, so a call sets the id once, before its first attempt.
+   */
   static Message withRetryId(Message request) {
     if (request instanceof SendMessageRequest send && send.getClientMessageId().isEmpty()) {
       return send.toBuilder().setClientMessageId(newId()).build();

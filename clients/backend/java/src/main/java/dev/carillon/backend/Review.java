@@ -7,7 +7,10 @@ import com.google.protobuf.util.JsonFormat;
 import dev.carillon.backend.v1.Content;
 import dev.carillon.backend.v1.ReviewResponse;
 
-/** The response bodies of a review. */
+/**
+ * The response bodies of a review. In a review, a node posts a message to the application backend
+ * before the cluster stores it. An empty response accepts the message.
+ */
 public final class Review {
   private Review() {}
 

@@ -21,13 +21,19 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.Predicate;
 import java.util.stream.Stream;
 
-/** Streams a message, as in docs/backend/streaming.md. */
+/**
+ * Streams a message, as in docs/backend/streaming.md.
+ *
+ * <p>A bot uses this for text that a language model is still writing. A reader can ask the bot to
+ * stop; the cluster reports that only in its response to a piece of the text.
+ */
 public final class Streaming {
   private static final Duration PIECE_INTERVAL = Duration.ofMillis(100);
   private static final Duration REPEAT_INTERVAL = Duration.ofSeconds(2);
   // The contract's content_bytes_max, without the tag and the length of the text.
   private static final int TEXT_BYTES_MAX = 65_532;
-  // If the other fields leave less for the text, the node rejects the message.
+  // A lower bound, so that splitting always advances. If the other fields leave less for the text,
+  // the node rejects the message.
   private static final int TEXT_BYTES_MIN = 1_024;
   private static final int STATUS_CHARACTERS_MAX = 64;
 
@@ -48,8 +54,10 @@ public final class Streaming {
   private final SendMessageRequest request;
   private final List<SendMessageResponse> sent = new ArrayList<>();
   private String id;
+  // The text that is in no message yet.
   private String text = "";
   private String status = "";
+  // How much of that text the readers have, in UTF-16 code units.
   private int offset;
   private boolean changed;
   private long pieceAtNs = System.nanoTime();
@@ -92,12 +100,14 @@ public final class Streaming {
 
     writer.send(writer.text.length());
     if (!stopped) {
+      // Throws the error of the stream. After a stop, that is only the result of the interrupt.
       reading.get();
     }
     return new Streamed(List.copyOf(writer.sent), stopped);
   }
 
-  // The iterator of a stream would collect all of a flatMap before its first chunk.
+  // Uses forEachOrdered, because the iterator of a stream would collect all of a flatMap before its
+  // first chunk.
   private static void read(Stream<Chunk> chunks, BlockingQueue<Chunk> queue) {
     try (chunks) {
       chunks.forEachOrdered(
@@ -126,6 +136,8 @@ public final class Streaming {
     while (text.getBytes(UTF_8).length > bytesMax) {
       var fitting = CharBuffer.wrap(text);
       var encoder = UTF_8.newEncoder().onMalformedInput(CodingErrorAction.REPLACE);
+      // The encoder stops before the first character that does not fit, and `fitting` has that
+      // position.
       encoder.encode(fitting, ByteBuffer.allocate(bytesMax), true);
       int lineEnd = text.lastIndexOf('\n', fitting.position() - 1) + 1;
       send(lineEnd > fitting.position() / 2 ? lineEnd : fitting.position());
@@ -155,6 +167,7 @@ public final class Streaming {
     changed = false;
 
     try {
+      // A piece must not delay the text for longer than its repetition would.
       var response = chat.withTimeout(REPEAT_INTERVAL).sendPartialMessage(piece.build());
       return response.getStoppedByIdsList();
     } catch (CarillonException error) {
@@ -168,14 +181,20 @@ public final class Streaming {
     }
   }
 
+  /**
+   * Sends the text before {@code end} as a message. A message cannot be empty, so the last resort
+   * is an ellipsis.
+   */
   private void send(int end) {
     var texts = Stream.of(start(text, end), request.getContent().getText());
     var message = request.toBuilder().setClientMessageId(id);
     message.getContentBuilder().setText(texts.filter(t -> !t.isEmpty()).findFirst().orElse("…"));
     sent.add(chat.sendMessage(message.build()));
-    // The next id follows from this one, so a bot that answers again sends no second copy.
+    // The next id is a hash of this one. A bot that crashes and answers again with the same first
+    // id thus repeats all ids, and the cluster stores no second copy.
     id = UUID.nameUUIDFromBytes(id.getBytes(UTF_8)).toString();
     text = text.substring(end);
+    // Forces a repetition, which resets `offset` for the next message.
     repeatAtNs = System.nanoTime();
   }
 

@@ -47,6 +47,7 @@ public final class TokenSigner {
     if (key instanceof ECPrivateKey ec) {
       return of(key, Jwts.SIG.ES256, ec.getParams().getOrder().bitLength() == P256_BITS);
     }
+    // `parse` returns only these three types, and Ed25519 has only one size.
     return of(key, Jwts.SIG.EdDSA, true);
   }
 
@@ -97,6 +98,7 @@ public final class TokenSigner {
         .subject(Ids.checkUserId(userId))
         .issuedAt(Date.from(now))
         .expiration(Date.from(now.plus(lifetime)))
+        // The library leaves out a claim that is null.
         .claim("device_id", deviceId)
         .compact();
   }
@@ -117,6 +119,7 @@ public final class TokenSigner {
     }
     var encoded = new PKCS8EncodedKeySpec(Base64.getMimeDecoder().decode(block.group(1)));
     var failure = unsupportedKey();
+    // The PEM header does not name the type of the key, so each factory gets a try.
     for (String type : List.of("Ed25519", "EC", "RSA")) {
       try {
         return KeyFactory.getInstance(type).generatePrivate(encoded);

@@ -19,6 +19,9 @@ import java.util.Map;
 /**
  * Verifies and parses the requests of docs/backend/webhooks.md. Their timestamp may differ from the
  * clock by 5 minutes.
+ *
+ * <p>A node posts two kinds of signed requests: batches of events, and reviews. In a review, the
+ * backend accepts, rejects or replaces a message before the cluster stores it.
  */
 public final class WebhookVerifier {
   private static final String SECRET_PREFIX = "whsec_";
@@ -50,6 +53,7 @@ public final class WebhookVerifier {
     return parse(body, headers, ReviewRequest.newBuilder()).build();
   }
 
+  /** Any secret may verify the body. Unknown fields are ignored: a newer node may send them. */
   private <B extends Message.Builder> B parse(
       byte[] body, Map<String, List<String>> headers, B message) throws WebhookException {
     String text = new String(body, UTF_8);
@@ -68,7 +72,7 @@ public final class WebhookVerifier {
     throw new WebhookException(failure);
   }
 
-  /** Reads a secret as the nodes do. */
+  /** Reads a secret as the nodes do: base64 after whsec_, and otherwise the bytes of the text. */
   private static Webhook verifier(String secret) {
     byte[] key =
         secret.startsWith(SECRET_PREFIX)
