@@ -1,5 +1,8 @@
 //! The controller: decides what the leader of the meta group does next.
 //!
+//! The **meta group** is the Raft group that stores the shard map. The map's **epoch** grows with
+//! each change. A **blocker** is a text that tells operators what the plan waits for.
+//!
 //! [`plan`] gets the replicated state and an observation of the nodes and Raft groups, and returns
 //! the steps to take. It owns no state and reads no clock. The caller observes, plans and executes
 //! in a loop. Every step is safe to repeat, to drop or to execute late, even by a node that wrongly
@@ -10,7 +13,7 @@
 //!
 //! The order of a plan:
 //! 1. `versions`: the next cluster version.
-//! 2. `members`: the members of the meta group.
+//! 2. `meta_members`: the members of the meta group.
 //! 3. `node_states`: lost and returned nodes.
 //! 4. `recoveries`: shards that lost quorum.
 //! 5. `moves`: running moves.
@@ -96,12 +99,17 @@ pub fn plan(state: &MetaState, observed: &ClusterObservation) -> Plan {
     planner.plan_orphan_learners();
     planner.plan_running_splits();
     planner.plan_running_merges();
+
+    // A standby copies the splits and merges of its source. A demoted cluster makes none.
     if state.is_read_only() {
         planner.plan_source_shards();
     } else {
         planner.plan_new_split();
         planner.plan_new_merge();
     }
+
+    // New moves come after the steps above, which set `reshaping`, `changing` and `epoch_changes`.
+    // Leaders are balanced last, because that waits if the plan starts a move.
     let desired = planner.desired_placement();
     planner.plan_leaders(&desired);
     planner.plan_transfers();
@@ -124,6 +132,7 @@ struct Planner<'a> {
     /// The shards whose members this plan changes.
     changing: BTreeSet<ShardId>,
     /// A step of this plan changes the map's epoch, so the plan must not start moves.
+    /// A move, a split or a merge names the epoch for which it was planned, and would be rejected.
     epoch_changes: bool,
 }
 

@@ -1,5 +1,9 @@
 //! The shard map, and the state machine of the meta group that owns it.
 //!
+//! A **slot** is one of 4,096 hash values of the ids of users and conversations. A **shard** is a
+//! range of slots with its own Raft group. The **meta group** is a further Raft group, whose
+//! members are all nodes.
+//!
 //! The map says which slots a shard has, and which nodes hold its replicas. All other components
 //! have copies with an [`Epoch`]. Invariants: the slot ranges of the shards cover every slot once,
 //! in order; the replicas of a shard are on different nodes; replica ids are never reused; each

@@ -285,6 +285,8 @@ pub struct Solution {
 pub fn solve(problem: &Problem, previous: &Assignment) -> Result<Solution, PlacementError> {
     let checked = check::check(problem)?;
     let mut layout = Layout::new(&checked, previous);
+    // Surplus replicas go first, which frees capacity. Balancing may free more, so the two
+    // alternate. Leaders come last, because they must be among the final replicas.
     repair::remove_surplus(&mut layout);
     for _ in 0..TURNS_MAX {
         let repaired = repair::repair(&mut layout);

@@ -1,5 +1,10 @@
 //! Decides which client streams a node redirects, and to which nodes.
 //!
+//! A **stream** is a client's connection, which lasts for days, so a new node would get few of
+//! them. A **redirect** ends one and names a better node. Behind a load balancer, the client may
+//! return to the same node. The **canary** is a node with a change, which only chosen clients
+//! should use. The gateway calls [`Scheduler::plan`] once a second.
+//!
 //! Each node has a [`Scheduler`], which knows its own streams and the reports of the other nodes.
 //! No node decides for another one. Each stream has a **group**: the nodes that are equally good for
 //! its client. A stream outside of its group is redirected into it, and a crowded node redirects
@@ -143,6 +148,7 @@ pub struct Scheduler {
     me: NodeId,
     own: NodeReport,
     redirects_per_s: u32,
+    /// Since when this node serves streams; none while it is unavailable.
     serving_since_s: Option<u64>,
     /// The last report of each other node, with its time.
     reports: BTreeMap<NodeId, (NodeReport, u64)>,
@@ -150,6 +156,7 @@ pub struct Scheduler {
     /// By number, so the oldest stream is first. A client that reconnects all the time is last, and
     /// cannot use up the rate.
     streams: BTreeMap<u64, Stream>,
+    /// By the hash of the device.
     departures: BTreeMap<u64, Departure>,
     pace: Pace,
 }
@@ -193,6 +200,7 @@ impl Scheduler {
         };
         let is_warm_now = is_warm(&report);
         let before = self.reports.insert(node, (report, now_s));
+        // A node has started or returned, so there is a new target.
         if is_warm_now && !before.is_some_and(|(before, _)| is_warm(&before)) {
             self.start_over();
         }
@@ -255,6 +263,7 @@ impl Scheduler {
     }
 
     /// Whether this node accepts a client's hello. A canary rejects the clients of others.
+    /// It does so only a few times, and only while another node can take them.
     pub fn admit(&mut self, client: &Client, now_s: u64) -> bool {
         let canary = self.canary.as_ref();
         let attempts = self.attempts_of(client);
@@ -331,6 +340,7 @@ impl Scheduler {
 
         let mut found = self.find_candidates(now_s, random);
         self.own.bound_streams = found.bound_streams;
+        // The pace limits only the redirects for balance. The rate limits all, oldest stream first.
         let allowed = self.pace.allowance(self.own.streams, found.lightest, now_s);
         found.crowded.truncate(allowed);
         let mut redirects = found.misplaced;
@@ -358,6 +368,7 @@ impl Scheduler {
         let canary =
             canary.filter(|id| nodes.len() > 1 && nodes.iter().any(|(node, _)| node == id));
         nodes.retain(|(node, _)| Some(*node) != canary);
+        // The reason for a stream whose group lacks this node.
         let reason = if canary == Some(self.me) {
             RedirectReason::Canary
         } else {
@@ -399,6 +410,7 @@ impl Scheduler {
             if !has_rested || group.targets.is_empty() {
                 continue;
             }
+            // The group has targets. Without an excess, that means that this node is not in it.
             match group.excess {
                 None if found.misplaced.len() < rate => {
                     found.misplaced.push(redirect(group.pick(random()), reason));

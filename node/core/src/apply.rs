@@ -1,9 +1,15 @@
 //! `apply(view, context, command) -> Effects`: applies one command to a shard's state.
 //!
+//! A **shard** owns a range of **slots**, the hash values of ids, and each of its replicas applies
+//! its Raft log with this function. A **batch** is the commands of one log entry. **Fan-out**
+//! delivers a conversation's new entry to the inboxes of its members. A **job** is a key that tells
+//! the leader when to do later work. A **standby** is a read-only cluster that replays the logs of
+//! its source.
+//!
 //! Only this function writes the state. The time comes with the command's batch, and message ids
 //! come from the shard's clock. Batch boundaries have no influence: the same commands with the same
-//! times leave the same bytes on every replica. A rejected command changes nothing but the last
-//! number of its router, and the record of its step.
+//! times leave the same bytes on every replica. A rejected command changes only the records that
+//! recognize its retry: the last number of its sender, and the reply under its idempotency key.
 //!
 //! Replicas of two releases must write the same bytes, too. So each change of what a command writes,
 //! also a bug fix, depends on [`ApplyContext::cluster_version`]. The logs in `tests/baseline` check
@@ -46,10 +52,11 @@ pub(crate) use crate::timeline::apply::sending::{check_send, check_sender};
 pub const MEMBERS_MAX: u32 = 100_000;
 /// The maximum number of members that one command adds or removes.
 pub const MEMBERS_CHANGED_MAX: u32 = 500;
-/// The number of bans at which a room can ban no further visitors. Each scan of its members passes
-/// them.
+/// The number of bans at which a room can ban no further visitors. Bans are stored among the
+/// members, so each scan of the members has to pass them.
 pub const BANS_MAX: u32 = 10_000;
-/// The minimum of that time in all conversations. No entry is trimmed before.
+/// The shortest time for which any conversation remembers a client message id, to recognize a
+/// retry. It bounds a shortened [`DEDUP_WINDOW_MS`]. No entry is trimmed before.
 pub const DEDUP_WINDOW_MIN_MS: i64 = DAY_MS;
 pub(crate) const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 /// The maximum number of entries whose dedup records one command deletes.
@@ -80,6 +87,7 @@ pub struct ApplyContext<'a> {
     version: Option<MessageId>,
     /// The side effect of the command that is being applied.
     pub(crate) side_effect: Option<SideEffect>,
+    /// A buffer for encoding records, reused to avoid an allocation for each.
     pub(crate) scratch: BytesMut,
 }
 
@@ -155,6 +163,8 @@ impl<'a> ApplyContext<'a> {
     }
 
     /// The key of the role of the shard that begins with `first`.
+    /// A replayed command uses another key, so that the source's role does not replace the
+    /// standby's.
     pub(crate) fn role_key(&self, first: Slot) -> Key<RoleRecord> {
         if self.is_replayed {
             SlotKeys(first).source_role()
@@ -438,6 +448,7 @@ pub fn apply<V: View>(
     // its retry for a duplicate.
     if command.remove_moved_recipients(context.slots) {
         let mut effects = apply(view, context, command);
+        // `Moved` makes the sender retry with the new map, which reaches the other recipients.
         if effects.reply == Reply::Done {
             effects.reply = Reply::Moved;
         }
@@ -448,6 +459,7 @@ pub fn apply<V: View>(
         // The command was proposed before a split, or by a node that does not know of the split.
         return Effects::reply(Reply::Moved);
     }
+    // The shard is about to be merged into its neighbour, and its state must not change until then.
     if context.merge_state.prepared_by.is_some() && !command.allowed_during_merge() {
         return Effects::reply(Reply::MergePending);
     }
@@ -456,6 +468,7 @@ pub fn apply<V: View>(
         return Effects::reply(Reply::ReadOnly);
     }
 
+    // The context serves a whole batch, but each command gets its own number.
     context.version = None;
     with_command!(command, command => command.effects(view, context))
 }

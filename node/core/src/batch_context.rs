@@ -1,5 +1,8 @@
 //! Settings of the leader that apply to all commands of a batch. They are part of the batch, so all
 //! replicas apply it the same way.
+//!
+//! The configurations of nodes may differ, for example during a rolling restart. A replica that
+//! read its own configuration in `apply` would write other bytes than the leader.
 
 use crate::ids::TimestampMs;
 use crate::tenants::Tenancy;
@@ -22,7 +25,8 @@ pub struct BatchContext {
 }
 
 impl BatchContext {
-    /// When the leader first decides on news of this time.
+    /// When the leader first decides whether to notify of news of this time, such as a message. The
+    /// delay lets a user read the message first.
     pub(crate) fn push_due(self, at: TimestampMs) -> TimestampMs {
         at.later(self.push_delay_ms.unwrap_or(0).into())
     }

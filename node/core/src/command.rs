@@ -6,6 +6,10 @@
 //! These forms are in logs on disk. When a command changes, it becomes a new command with a new
 //! tag, and the old one stays readable. The table says from which cluster version on a command may
 //! be written.
+//!
+//! A *shard* is a Raft group that owns a range of *slots*, the hash values of ids. The *cluster
+//! version* rises only when all nodes can apply its commands. A *router* sends commands to the
+//! leaders, and resends them if a reply is lost.
 
 mod batch;
 mod borrowed;
@@ -149,6 +153,8 @@ macro_rules! if_named {
 /// Defines [`Command`] and the properties of all commands. Each row has the tag, the command, the
 /// field whose slot determines its shard, the type of its reply, and the constants of
 /// [`TypedCommand`] that are true for it.
+/// The first token must be `$`. The nested macro `with_command` needs it as `$d`, because a macro
+/// cannot write a literal `$`.
 macro_rules! commands {
     ($d:tt $(since $version:expr => {$(
         $tag:tt $command:ident($($subject:ident)?) -> $reply:ty $(, $property:ident)*;
@@ -173,6 +179,7 @@ macro_rules! commands {
                 $(const $property: bool = true;)*
             }
 
+            // The methods below treat a `Numbered` command as having none of these properties.
             const _: () = assert!(
                 $command::IS_REPEATABLE
                     || !($command::IS_EXCLUSIVE
@@ -402,6 +409,7 @@ commands! {
         145 FinishLedgerEntry(entry) -> (), IS_REPEATABLE, MAY_USE_RESERVE;
         103 CloseIdempotencyKey() -> ();
     }
+    // No release has this version yet. Only the tests of upgrades propose this command.
     since ClusterVersion::MAX.next() => {
         40 NextVersion() -> ();
     }
@@ -417,12 +425,15 @@ pub fn required_version(command: &[u8]) -> ClusterVersion {
 pub fn version_with(known: ClusterVersion, command: &[u8]) -> ClusterVersion {
     let (attempt, command) = Numbered::split(command);
     let mut version = known.max(version_of_row(command));
+    // A step belongs to an idempotency key, and those need version 2.
     if attempt.is_some_and(|attempt| attempt.step.is_some()) {
         version = version.max(ClusterVersion::V2);
     }
     if version >= ClusterVersion::MAX {
         return version;
     }
+    // While it decodes, the reader notes the version that the ids need. A `reply_permission` is a
+    // new field of older commands, so it is checked here.
     let mut reader = Reader::without_contents("command", command);
     let reply_permission = match reader.read() {
         Ok(Command::CreateGroup(create)) => create.settings.reply_permission,
@@ -462,6 +473,7 @@ fn may_end_streams(command: &[u8]) -> bool {
 fn is_ordinary_change(command: &[u8]) -> bool {
     match Command::decode(&Bytes::copy_from_slice(command)) {
         Ok(Command::ChangeGroup(group)) => group.change != GroupChange::Delete,
+        // With a content it is an edit, and without one a deletion.
         Ok(Command::ChangeMessage(message)) => message.content.is_some(),
         Ok(Command::ChangeAccount(account)) => account.change == AccountChange::Reactivate,
         Ok(Command::ChangeFollowers(feed)) => feed.change != FollowersChange::Account,
@@ -503,7 +515,8 @@ impl Command {
         }
     }
 
-    /// Removes the recipients of a delivery who are not in these slots. Returns whether there were any.
+    /// Removes the recipients of a delivery who are not in these slots, as after a split of the
+    /// shard. Returns whether there were any.
     pub(crate) fn remove_moved_recipients(&mut self, slots: SlotRange) -> bool {
         let (Command::Deliver(Deliver { users, .. })
         | Command::DeliverRun(DeliverRun { users, .. })) = self
@@ -518,8 +531,10 @@ impl Command {
     /// Whether a shard with these slots owns the data that the command affects, except recipients.
     pub(crate) fn is_within(&self, slots: SlotRange) -> bool {
         match self {
+            // It is about a whole shard, which it names by its first slot.
             Command::RunRoleStep(run) => slots.contains(run.slots.first),
             Command::Numbered(Numbered { attempt, command }) => {
+                // The shard must also own the slot that stores the command's number.
                 slots.contains(attempt.slot) && command.is_within(slots)
             }
             other => other.slot().is_none_or(|slot| slots.contains(slot)),

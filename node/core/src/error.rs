@@ -1,4 +1,7 @@
 //! Why commands are rejected.
+//!
+//! A shard returns these when it applies a command. They travel between nodes in their binary form,
+//! so a tag must keep its meaning. The order of the variants has none.
 
 use carillon_codec::{Decode, Encode};
 use thiserror::Error;

@@ -5,6 +5,10 @@
 //!
 //! Replicas must agree on these rules, so a changed cell needs a new cluster version. Code that means
 //! one kind, such as the bans of a room, asks for that kind and not for this table.
+//!
+//! The *info* has a conversation's name and profile. The *head* has its counters and rules, and
+//! each send reads it. A function may use only the id or only the head if that gives the right cell
+//! for all kinds; the test checks this.
 
 use crate::ids::ConversationId;
 use crate::records::ConversationKind::{
@@ -79,6 +83,7 @@ pub(crate) fn is_searchable(kind: ConversationKind) -> bool {
 
 /// Whether its messages can have threads.
 pub(crate) fn allows_threads(id: &ConversationId, head: &ConversationHead) -> bool {
+    // Neither suffices alone: only the head shows a room, and only the id a thread or support.
     row_of_id(id).threads && row_of_head(head).threads
 }
 

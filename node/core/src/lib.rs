@@ -4,6 +4,9 @@
 //! could. The same commands in the same order produce the same state bytes on every replica,
 //! wherever the batches begin and end.
 //!
+//! A *shard* is a Raft group that owns a range of *slots*, the hash values of ids. Its state is a
+//! sorted map of bytes, which only commands from its log change.
+//!
 //! # Subjects
 //! Each subject is a folder, whose `mod.rs` explains it and lists its invariants. Begin with the
 //! first three.

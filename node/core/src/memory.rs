@@ -43,6 +43,7 @@ impl ReadView for MemoryView {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], reverse: bool, f: ScanCallback<'_>) {
+        // `BTreeMap::range` panics if the start is after the end.
         if from >= to {
             return;
         }

@@ -59,7 +59,8 @@ pub use crate::webhooks::records::{DeadLetterRecord, WebhookRecord};
 
 /// A value of the state.
 pub trait Stored: Record {
-    /// The record has no strings. A read then decodes it in the store's memory, without a copy.
+    /// The record has no strings, so it keeps no slice of its bytes. A read then decodes it in the
+    /// store's memory, without a copy.
     const IS_PLAIN: bool;
 }
 
@@ -67,6 +68,7 @@ impl Stored for FiltersRecord {
     const IS_PLAIN: bool = false;
 }
 
+/// Implements `Record` and `Stored` for each type. The text names the record in decoding errors.
 macro_rules! records {
     ($($record:ident: $name:literal $(, plain: $is_plain:literal)?;)*) => {$(
         impl Record for $record {
@@ -193,6 +195,7 @@ impl ShardClock {
     #[must_use]
     pub fn after(self, other: ShardClock) -> ShardClock {
         let cluster_version = self.cluster_version.max(other.cluster_version);
+        // An id has the time, then the shard, then the counter. So a later millisecond is enough.
         if self.last_ms > other.last_ms {
             return ShardClock {
                 cluster_version,

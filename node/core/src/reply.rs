@@ -1,4 +1,8 @@
 //! Replies to commands. They have a binary form, because the caller may be on another node.
+//!
+//! `apply` returns a [`Reply`] for each command. Each type of command has one type of result, which
+//! the conversions at the end of this file wrap and unwrap. The tags are sent between nodes and
+//! stored in [`StepRecord`], so they never change.
 
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode, Record};

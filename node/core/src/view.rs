@@ -1,6 +1,10 @@
 //! The store interface of the core: a sorted map of bytes.
 //!
 //! Implementations: the node's RocksDB store and [`crate::memory::MemoryView`].
+//!
+//! Commands and queries use only these traits, so the core does no I/O itself. No method returns an
+//! error. A record that does not decode is a panic, because a replica that continued would differ
+//! from the others.
 
 use std::ops::ControlFlow;
 

@@ -1,6 +1,11 @@
 //! Converts the cluster into a placement problem, and the solution into desired changes. Owns no
 //! state.
 //!
+//! The solver only says which nodes should hold each shard. This file derives single moves from
+//! that, each with a reason. Reasons are ordered by urgency, so the smaller one is more urgent:
+//! `Repair`, `Drain`, `ReplicationFactor`, `Rule`, `LeaderZone`, `Rebalance`. The last three pause
+//! while the cluster is unhealthy.
+//!
 //! Running moves count as finished, so that nothing is requested twice. Sizes and loads are rounded
 //! down, so that small changes cause no moves.
 
@@ -67,6 +72,7 @@ pub(super) fn constraints(state: &MetaState, observed: &ClusterObservation) -> C
         ..Constraints::default()
     };
     for rule in state.rules.iter() {
+        // A rule pins the shard of its slot to its nodes, except those that are lost or leave.
         let mut nodes = rule.nodes.clone();
         nodes.retain(|node| state.node_state(*node).is_some_and(|now| !now.is_leaving()));
         if rule.exclusive {
@@ -75,6 +81,7 @@ pub(super) fn constraints(state: &MetaState, observed: &ClusterObservation) -> C
         if let Some(shard) = state.map.shard_of(rule.slot())
             && !nodes.is_empty()
         {
+            // If the rules of one shard name different nodes, the first applies until a split.
             constraints.pinned.entry(shard.shard_id).or_insert(nodes);
         }
     }
@@ -96,6 +103,7 @@ impl Planner<'_> {
             let Some((now, desired)) = now.zip(solution.assignment.shards.get(&shard_id)) else {
                 continue;
             };
+            // A running merge moves its shards itself, to the same nodes.
             if self.state.merge_of(shard_id).is_some() {
                 continue;
             }
@@ -183,11 +191,14 @@ impl Planner<'_> {
         }
         pairs.extend(targets.map(|to| (None, Some(to))));
 
+        // All shards have had `replicas_reached` replicas. A shard with fewer needs a repair; any
+        // other one only grows towards a raised replication factor.
         let has_lost_replicas = now.len() < self.state.replicas_reached as usize;
         let desired_move = |(from, to): (Option<NodeId>, Option<NodeId>)| {
             let reason = match (from, to) {
                 (None, _) if has_lost_replicas => MoveReason::Repair,
                 (None, _) => MoveReason::ReplicationFactor,
+                // The removal of a surplus replica is at least as urgent as its cause, the factor.
                 (Some(from), None) => self
                     .reason_to_leave(from)
                     .min(MoveReason::ReplicationFactor),
@@ -216,11 +227,14 @@ impl Planner<'_> {
         to: NodeId,
     ) -> Option<MoveReason> {
         let (constraints, shard_id) = (&self.constraints, shard.shard_id);
+        // A smaller fit is better: a pinned node, then a neutral one, then an exclusive one.
         if constraints.fit(shard_id, to) < constraints.fit(shard_id, from) {
             return Some(MoveReason::Rule);
         }
         let first = constraints.preferred_leader_zones.first()?;
         let is_there = |node| self.state.map.node(node).map(|node| &node.zone) == Some(first);
+        // A shard needs one replica in the first leader zone, unless a rule pins it to its own
+        // nodes.
         let enters = is_there(to) && !shard.replicas.iter().any(|old| is_there(old.node_id));
         (enters && !constraints.pinned.contains_key(&shard_id)).then_some(MoveReason::LeaderZone)
     }
@@ -245,7 +259,8 @@ impl Planner<'_> {
             let other = node_states.get(&node.node_id).copied();
             other.or(state.node_state(node.node_id)).unwrap_or_default()
         };
-        // A lost node is part of the problem only while replicas or moves still name it.
+        // The solver balances nothing while it sees a lost node. So such a node is part of the
+        // problem only while replicas or moves still name it.
         let counts = |node: &&NodeInfo| {
             node_state(node) != NodeState::Lost
                 || state.replicas_on(node.node_id) > 0
@@ -322,6 +337,8 @@ impl Planner<'_> {
         eligibility == Some(PlacementEligibility::Active) && self.observed.is_up(node)
     }
 
+    /// What the solver may do with a node. A cordoned one keeps its replicas and gets no new ones.
+    /// That also suits a node that restarts, is unavailable or has a full disk.
     fn eligibility(&self, node: NodeId, node_state: NodeState) -> PlacementEligibility {
         match node_state {
             NodeState::Lost => PlacementEligibility::Lost,

@@ -1,6 +1,9 @@
 //! The capacity of nodes: the configured one, or the free space of the disk if that is less. Owns
 //! no state.
 //!
+//! The planner gives this capacity to the solver, and checks it again before each move. The solver
+//! judges only the final placement, but a move copies a replica before another one has left.
+//!
 //! Invariant: a disk that fills up with other data only prevents new replicas. It never moves
 //! existing replicas away, because they would move back and forth.
 
@@ -51,6 +54,9 @@ impl Planner<'_> {
         let Some(remaining) = self.disk_remaining_bytes(node.node_id) else {
             return node.capacity_bytes;
         };
+        // Rounding keeps small changes from causing moves. One more step is the margin of
+        // `disk_is_full`. The existing replicas are added, so a full disk never makes them exceed
+        // the capacity.
         let remaining = (remaining - remaining % SIZE_STEP_BYTES).saturating_sub(SIZE_STEP_BYTES);
         node.capacity_bytes
             .min(replica_bytes.saturating_add(remaining))
@@ -67,6 +73,7 @@ impl Planner<'_> {
         let state = self.state;
         let info = state.map.node(node)?;
         let size = |id| size_bytes(self.observed.shards.get(&id));
+        // This shard, and those that are on the node, are moving to it, or will in this plan.
         let holds = |shard: &&ShardDescriptor| {
             let id = shard.shard_id;
             id == shard_id || state.replica_for(id, node).is_some() || new_moves.goes_to(id, node)
@@ -79,6 +86,8 @@ impl Planner<'_> {
             ));
         }
 
+        // The configured capacity suffices. The disk has its own text, because an operator must
+        // act.
         let replica_bytes = self.replica_bytes().get(&node).copied().unwrap_or_default();
         let fits =
             !self.disk_is_full(node) && all <= u128::from(self.capacity_bytes(info, replica_bytes));
@@ -95,7 +104,8 @@ impl Planner<'_> {
     }
 
     /// Whether a shard needs a new replica that does not fit on the node yet. The moves that free
-    /// the space have the reason of that replica, although their source stays in the cluster.
+    /// the space have the reason of that replica, a repair or a drain. The caller cancels such a
+    /// move if its source stays in the cluster, unless this is true.
     pub(super) fn space_is_awaited(&self, node: NodeId) -> bool {
         let factor = self.state.settings.replication_factor as usize;
         let is_leaving = |node| self.node_state(node).is_some_and(NodeState::is_leaving);
@@ -104,6 +114,7 @@ impl Planner<'_> {
             shard.replica_on(node).is_none() && (loses_one || shard.replicas.len() < factor)
         });
         let waiting = waiting.map(|shard| shard.shard_id);
+        // If the largest of these shards fits, each of them does.
         let largest = waiting.max_by_key(|id| size_bytes(self.observed.shards.get(id)));
         let blocker = largest.and_then(|id| self.space_blocker(node, id, &NewMoves::default()));
         blocker.is_some()

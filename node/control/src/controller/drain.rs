@@ -1,5 +1,9 @@
 //! The progress of a drain, and what the drain would break. For operators, and for tools that stop
 //! nodes. Owns no state.
+//!
+//! A node is drained for one of two purposes. For a restart (`Draining`), its clients and
+//! leaderships leave. For a removal (`Decommissioning`), its replicas leave, too. The **meta
+//! group** is the Raft group with the shard map; its voters are nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -76,6 +80,7 @@ pub fn drain_status(state: &MetaState, observed: &ClusterObservation, node: Node
             .into_iter()
             .flat_map(|group| group.voters.iter().chain(&group.learners));
         let is_member = members.clone().any(|member| member.node_id == node);
+        // The map, the Raft group and a running move change at different times, so each one counts.
         if shard.replica_on(node).is_some()
             || is_member
             || state.replica_for(shard_id, node).is_some()
@@ -108,6 +113,7 @@ pub fn drain_status(state: &MetaState, observed: &ClusterObservation, node: Node
                 && (status.leaders_remaining == 0 || !is_up)
                 && !observed.meta.voters.contains(&node)
         }
+        // A lost node is done when its replicas are rebuilt elsewhere, and a removed one always is.
         Some(NodeState::Lost) => status.replicas_remaining == 0,
         Some(NodeState::Draining) => clients_have_left && status.leaders_remaining == 0,
         None => true,
@@ -118,6 +124,7 @@ pub fn drain_status(state: &MetaState, observed: &ClusterObservation, node: Node
     status.started_at = start.map(|start| start.at);
     status.step = match (start, state.node_state(node)) {
         _ if status.done => DrainStep::Done,
+        // A lost node has no start of a drain, but its replicas move, too.
         (None, node_state) if node_state != Some(NodeState::Lost) => DrainStep::NotDraining,
         (Some(_), _) if is_up && status.leaders_remaining > 0 => DrainStep::TransferringLeaders,
         (Some(_), _) if !clients_have_left => DrainStep::DisconnectingClients,
@@ -230,6 +237,7 @@ fn restart_violations(
 
     for shard in &state.map.shards {
         let shard_id = shard.shard_id;
+        // Only a leader reports its group. Without a report, the majority cannot be checked.
         let Some(group) = observed.shards.get(&shard_id) else {
             if shard.replica_on(node_id).is_some() {
                 violations.push(DrainViolation::NoLeader { shard_id, node_id });
@@ -290,6 +298,8 @@ fn decommission_violations(
         });
     }
 
+    // Solves the placement as if the node left. The solver keeps a replica on it only if no other
+    // node can take that replica. Shortfalls of other shards are not this drain's fault.
     let planner = Planner::new(state, observed);
     let draining = BTreeMap::from([(node_id, NodeState::Decommissioning)]);
     let solution = planner.solution(&draining).unwrap_or_default();

@@ -1,6 +1,9 @@
 //! What the controller would do after a change of the settings, the rules or the nodes. Owns no
 //! state, and changes nothing.
 //!
+//! The admin API calls [`dry_run`] to show an operator the work before it starts. It applies the
+//! change to a copy of the state, and simulates the controller on that copy.
+//!
 //! The commands of the meta group check the change, so a dry run rejects what they would reject.
 
 use std::cmp::Reverse;
@@ -109,6 +112,7 @@ pub fn dry_run(
     let needs_more = settings.replication_factor > before.settings.replication_factor
         || !removed_nodes.is_empty();
     let mut unmet = forecast.unmet.iter();
+    // A goal with a shard and without a rule is a shard that lacks replicas.
     let shortfall = unmet.find(|goal| goal.rule.is_none() && goal.shard_id.is_some());
     if let Some(shortfall) = shortfall.filter(|_| needs_more) {
         return Err(DryRunError::NoPlacement(shortfall.reason.clone()));
@@ -158,6 +162,8 @@ fn add_nodes(
         return Err(MapError::TooManyNodes { max, actual }.into());
     }
 
+    // Nodes are sorted by id, so the last is the newest. The observations of the added nodes have
+    // no free disk space, which the planner takes as unknown and so as sufficient.
     let newest = state.map.nodes.last().cloned();
     let newest = newest.ok_or(MetaCommandError::NoCluster)?;
     let mut added = Vec::new();
@@ -200,6 +206,7 @@ fn remove_nodes(
     removed.sort_unstable();
     removed.dedup();
     for node in &removed {
+        // The replicas of a lost node are replaced anyway.
         if state.node_state(*node) != Some(NodeState::Lost) {
             apply(state, decommission(*node))?;
         }
@@ -226,6 +233,7 @@ fn start_move(
     let is_running = state.moves.contains_key(&shard_id);
     let command = state.requested_move(shard_id, from, to, observed.now);
     apply(state, command)?;
+    // The command accepts a moving shard only if it repeats that move, which needs no new check.
     if is_running {
         return Ok(());
     }
@@ -241,6 +249,8 @@ fn start_move(
 fn undone(forecast: &Forecast, requested: RequestedMove) -> Option<String> {
     let RequestedMove { shard_id, from, to } = requested;
     let undoing = forecast.moves.iter().find(|planned| {
+        // A later move undoes it if it takes the replica off `to`, or moves another one back to
+        // `from`.
         let returns = planned.to == Some(from) && planned.from.is_some();
         planned.shard_id == shard_id && (planned.from == Some(to) || returns)
     })?;

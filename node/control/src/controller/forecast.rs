@@ -1,5 +1,9 @@
 //! The work that the controller has to do until the placement meets the settings and the rules, and
 //! what it cannot meet. Owns no state.
+//!
+//! The status of the cluster and a dry run show a [`Forecast`] to operators. The controller does
+//! not execute it: each plan decides again. A **move** copies a replica of a shard to a node,
+//! removes one, or does both.
 
 use std::collections::BTreeMap;
 
@@ -120,6 +124,8 @@ impl Forecast {
             .max(self.bytes() / at_once)
             .div_ceil(settings.snapshot_bytes_per_s_max());
 
+        // Besides the copying, each round of concurrent moves takes one step. So does each split
+        // and each merge. All changes of leaders together count as one.
         let busiest_moves = moves_of.into_values().max().unwrap_or(0);
         let rounds = busiest_moves
             .div_ceil(u64::from(settings.concurrent_moves_per_node_max))

@@ -1,6 +1,11 @@
 //! Sets the preferred leaders, and transfers leaderships away from draining nodes. Owns no state. A
 //! shard's own leader transfers the leadership to the preferred leader.
 //!
+//! The **preferred leader** is the node in the shard map that should lead a shard. A node's
+//! **rank** says how well it suits; smaller is better. Nodes to which a rule pins the shard come
+//! first, then the preferred leader zones in their order. `desired_leader` is the choice of the
+//! solver.
+//!
 //! Invariants: preferred leaders are balanced only while no replica moves and the cluster is
 //! healthy; a leadership is transferred only after another node is preferred, because it would
 //! return otherwise.
@@ -109,6 +114,7 @@ impl Planner<'_> {
         let staying = shard.replicas.iter().filter(|old| Some(**old) != leaving);
         let nodes = staying.map(|replica| replica.node_id);
         let rank = |node: NodeId| self.leader_rank(shard_id, node);
+        // The best rank wins, then the solver's choice, then the node that leads the fewest shards.
         let best = nodes
             .filter(|node| self.accepts_more(*node))
             .min_by_key(|node| {
@@ -164,6 +170,7 @@ impl Planner<'_> {
         let mut transfers: BTreeMap<NodeId, usize> = BTreeMap::new();
         for (shard_id, observed) in &self.observed.shards {
             let from = observed.leader;
+            // A transfer waits while the group's members change, in this plan or already.
             if !self.is_draining(from) || self.changing.contains(shard_id) || observed.changing {
                 continue;
             }
@@ -173,6 +180,8 @@ impl Planner<'_> {
             let running = self.state.moves.get(shard_id);
             let changes_voters = running
                 .is_some_and(|running| matches!(running.step, MoveStep::ChangingVoters { .. }));
+            // A move that changes the voters makes its own transfer. And while the draining node is
+            // still preferred, the new leader would hand the leadership back.
             if changes_voters || shard.preferred_leader == from {
                 continue;
             }
@@ -188,6 +197,7 @@ impl Planner<'_> {
                     *count += 1;
                     self.transfer(*shard_id, from, to);
                 }
+                // A later plan makes this transfer.
                 Some(_) => {}
                 None => self.add_blocker(
                     Some(from),
@@ -225,6 +235,7 @@ impl Planner<'_> {
             may_lead(*node) && self.observed.stays_up(*node) && meta.is_caught_up(*node)
         };
         let voters = meta.voters.iter().copied().filter(may);
+        // A node with a skewed clock would transfer the leadership again, so it comes last.
         voters.min_by_key(|node| (self.observed.is_clock_skewed(*node), *node))
     }
 

@@ -1,5 +1,8 @@
 //! Smooths the loads of shards, so that placement does not react to noise.
 //!
+//! The solver gets loads rounded down to steps of 1,000 commands per second. A load that wavers
+//! between 990 and 1,010 would cross a step each time, and replicas could move back and forth.
+//!
 //! The controller's node owns [`Loads`]. Invariant: the smoothed load stays unchanged until the
 //! actual load differs considerably.
 

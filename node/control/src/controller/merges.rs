@@ -73,7 +73,9 @@ impl Planner<'_> {
 
         let (surviving_nodes, absorbed_nodes) = (surviving.nodes(), absorbed.nodes());
         if surviving_nodes == absorbed_nodes {
-            // A proposal that fails in each plan would keep all moves and splits from starting.
+            // The log archive must record the merge, so the proposal would fail now. Each proposal
+            // sets `epoch_changes`, so one that fails in each plan would keep all moves and splits
+            // from starting.
             if let Some(why) = &self.observed.archive_blocker {
                 let text = format!(
                     "the merge of shard {} into shard {} waits: {why}",
@@ -100,7 +102,8 @@ impl Planner<'_> {
         self.colocate(merge, absorbed, to, from);
     }
 
-    /// Moves one replica of the right shard to a node of the left one.
+    /// Moves one replica of the right shard to a node of the left one. The move names the map's
+    /// epoch, so it waits for the next plan if this one changes the epoch.
     fn colocate(
         &mut self,
         merge: &Merge,
@@ -129,6 +132,7 @@ impl Planner<'_> {
             return;
         }
 
+        // If the preferred leader's replica moves, the preference moves with it.
         let leader = absorbed.preferred_leader;
         let preferred_leader = to.filter(|_| from == Some(leader)).unwrap_or(leader);
         self.propose_change(MetaCommand::StartMove(StartMove {
@@ -142,6 +146,9 @@ impl Planner<'_> {
         }));
     }
 
+    /// Stops the changes of the right shard, and commits the merge once all its replicas have their
+    /// state on disk. A majority is not enough: each replica of the left shard takes the data from
+    /// its own node.
     fn plan_preparing(
         &mut self,
         merge: &Merge,
@@ -172,6 +179,7 @@ impl Planner<'_> {
             return;
         }
 
+        // Steps run in order, so one plan does both, which shortens the wait of the clients.
         if observed.merge_state.prepared_by != Some(merge_id) {
             self.plan.steps.push(Step::PrepareMerge {
                 shard_id: absorbed.shard_id,
@@ -186,6 +194,7 @@ impl Planner<'_> {
         });
     }
 
+    /// Makes the left shard take over the slots, and then updates the map. This is never cancelled.
     fn plan_committing(&mut self, merge: &Merge) {
         let merge_id = merge.merge_id;
         let Some(observed) = self.observed.shards.get(&merge.shard_id) else {
@@ -198,6 +207,7 @@ impl Planner<'_> {
             self.add_shard_blocker(shard_id, text);
             return;
         };
+        // `absorbed` is the last merge that the shard has applied, and merge ids only grow.
         if observed.merge_state.absorbed >= merge_id {
             let at = self.observed.now;
             self.propose_change(MetaCommand::FinishMerge(FinishMerge { merge_id, at }));
@@ -221,6 +231,8 @@ impl Planner<'_> {
             self.add_shard_blocker(shard_id, text);
             return;
         };
+        // That the shard is not prepared proves too little: a late `PrepareMerge` may still arrive.
+        // The shard ignores it only after it has seen this merge's id.
         if observed.merge_state.seen >= merge_id && observed.merge_state.prepared_by.is_none() {
             let at = self.observed.now;
             self.propose_change(MetaCommand::FinishMergeCancel(FinishMergeCancel {
@@ -265,6 +277,8 @@ impl Planner<'_> {
         absorbed: &ShardDescriptor,
     ) -> Option<String> {
         let state = self.state;
+        // `Small` is an automatic merge. `Source` repeats a merge of a standby's source cluster,
+        // which the standby needs to replay further, so no rule can prevent it.
         if reason == MergeReason::Small && state.map.shards.len() <= state.shards_target() {
             return Some("the cluster needs all its shards again".to_owned());
         }
@@ -275,6 +289,7 @@ impl Planner<'_> {
             return Some("the shards have different numbers of replicas".to_owned());
         }
 
+        // A merge needs every replica of both shards, so each of their nodes must stay up.
         let nodes = surviving.nodes().into_iter().chain(absorbed.nodes());
         for node in nodes {
             match self.node_state(node) {

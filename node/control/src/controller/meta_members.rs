@@ -1,6 +1,9 @@
 //! Chooses the members of the meta group. All registered nodes are members, at least as learners.
 //! Owns no state.
 //!
+//! The **meta group** is the Raft group that stores the shard map, which each node needs. Only a
+//! few nodes vote, so that commits stay fast in a large cluster.
+//!
 //! Invariants: a plan makes at most one change, and only when most voters are reachable; a node
 //! becomes a voter only after it has caught up; a healthy voter stays, unless another node spreads
 //! the voters better over the zones.
@@ -22,7 +25,8 @@ const fn voters_for(nodes: usize) -> usize {
     }
 }
 
-/// How suitable a node is as a voter, best first.
+/// How suitable a node is as a voter, best first. An unreachable voter comes before a learner, so
+/// that a restart changes no voters. It is replaced only once it is marked lost.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Fitness {
     /// A reachable voter.
@@ -39,6 +43,7 @@ impl Planner<'_> {
     /// Plans at most one change: a new learner, else new voters, else the removal of a learner.
     pub(super) fn plan_members(&mut self) {
         let meta = &self.observed.meta;
+        // The group's configuration is not known yet.
         if meta.voters.is_empty() {
             return;
         }
@@ -78,6 +83,7 @@ impl Planner<'_> {
                 self.add_blocker(None, None, text);
                 return;
             }
+            // The leader would remove itself, and the group would wait for an election.
             if !voters.contains(&meta.leader) && self.next_meta_leader().is_some() {
                 let text = "the meta group's leader transfers its leadership first".to_owned();
                 self.add_blocker(None, None, text);
@@ -99,7 +105,9 @@ impl Planner<'_> {
         }
     }
 
+    /// The voters that the group should have, sorted.
     fn desired_voters(&self) -> Vec<NodeId> {
+        // Lost nodes count until they are removed, so a failure does not lower the wanted number.
         let stays = |node_state: &NodeState| *node_state != NodeState::Decommissioning;
         let staying = self
             .state
@@ -130,7 +138,8 @@ impl Planner<'_> {
             voters.push(node);
         }
 
-        // Keep a lost voter only while the other voters are a majority.
+        // Lost voters were chosen last, for lack of other nodes. Drop them while the reachable
+        // voters would be no majority.
         let meta = &self.observed.meta;
         let reachable = voters
             .iter()
@@ -141,7 +150,8 @@ impl Planner<'_> {
             voters.pop();
         }
 
-        // An even number of voters survives no more losses than one voter less.
+        // An even number of voters survives no more losses than one voter less. So no learner is
+        // promoted to make the number even, but an existing voter stays.
         let votes_already = |node: &NodeId| meta.voters.contains(node);
         if voters.len().is_multiple_of(2) && !voters.last().is_none_or(votes_already) {
             voters.pop();
@@ -181,9 +191,11 @@ impl Planner<'_> {
         let is_ready = |node: &&NodeId| self.fitness(**node) == Some(Fitness::Ready);
         let ready = meta.learners.iter().filter(is_ready);
         let (fewest, joining) = ready.map(with_zone_voters).min()?;
+        // With a difference of one, the zones would only trade places, again in each plan.
         (most >= fewest + 2).then_some((leaving, joining))
     }
 
+    /// None if the node must not be a voter.
     fn fitness(&self, node: NodeId) -> Option<Fitness> {
         let meta = &self.observed.meta;
         let votes = meta.voters.contains(&node);

@@ -1,6 +1,15 @@
 //! Advances running moves, and removes orphaned learners from groups. Owns no state: the progress
 //! of a move is recorded in the meta group and in the shard's group.
 //!
+//! A move adds a replica to a shard, removes one, or does both. In `CatchingUp`, the new replica is
+//! a learner, and the move can be cancelled. `ChangingVoters` records the group's
+//! **configuration**, the log position of its last change of members. The group accepts the new
+//! voters only in that configuration.
+//!
+//! So any other change of members makes a late step harmless. The next plan sees the newer
+//! configuration and returns the move to `CatchingUp`, where it can be cancelled. This file stops a
+//! change of voters in that way.
+//!
 //! Invariants: voters are changed only from the recorded configuration; a move finishes only after
 //! the group has committed its new voters; a move that may have changed the voters is never
 //! cancelled; a shard loses a reachable replica without a replacement only while all others work.
@@ -38,6 +47,8 @@ impl Planner<'_> {
 
     fn plan_move(&mut self, shard: &ShardDescriptor, running: &Move) {
         let move_id = running.move_id;
+        // This needs no report of the group, so a move is also cancelled while the shard has no
+        // leader.
         let catching_up = running.step == MoveStep::CatchingUp;
         if catching_up && let Some(why) = self.cancel_reason(shard, running) {
             self.add_shard_blocker(shard.shard_id, why);
@@ -98,6 +109,8 @@ impl Planner<'_> {
         }
 
         let shard_id = running.shard_id;
+        // A move for a merge has no purpose without that merge. The exception is a standby, which
+        // moves a replica off an unreachable node before its merge can start.
         let holds_up = |old: Replica| self.holds_up_merge(shard_id, old.node_id);
         if running.reason == MoveReason::Merge
             && self.state.merge_of(shard_id).is_none()
@@ -111,6 +124,8 @@ impl Planner<'_> {
             return Some(format!("move {move_id} is cancelled: {why}"));
         }
 
+        // A repair or a drain is needless if its source has returned or stays after all. But such a
+        // move may also free space on a healthy node for another repair.
         let node = running.remove?.node_id;
         let stays = !self.node_state(node).is_some_and(NodeState::is_leaving);
         let evacuates = matches!(running.reason, MoveReason::Repair | MoveReason::Drain);
@@ -141,6 +156,8 @@ impl Planner<'_> {
     /// quorum depend on a replica that does not work.
     pub(super) fn removal_blocker(&self, shard: &ShardDescriptor, node: NodeId) -> Option<String> {
         let factor = self.state.settings.replication_factor;
+        // A standby may go below the factor, if an unreachable replica prevents a merge that it
+        // needs.
         let is_for_merge =
             self.holds_up_merge(shard.shard_id, node) && self.state.may_shrink_for_merge(shard);
         if shard.replicas.len() <= factor as usize && !is_for_merge {
@@ -259,6 +276,7 @@ impl Planner<'_> {
                 self.node_state(node),
                 Some(NodeState::Lost | NodeState::Draining)
             );
+            // Removing the learner changes the configuration, so the move can then be cancelled.
             if goes_away || self.is_unavailable(node) {
                 self.remove_learner(shard.shard_id, observed, replica);
                 return;
@@ -278,7 +296,8 @@ impl Planner<'_> {
             return;
         }
 
-        // A leader that leaves the group first transfers its leadership to a voter that stays.
+        // A leader that leaves the group first transfers its leadership to a voter that stays. If
+        // no voter stays, as with a single replica, it makes the change itself.
         let stays = |voter: &&Replica| voters.contains(voter);
         let leader_leaves = !voters
             .iter()
@@ -310,6 +329,7 @@ impl Planner<'_> {
         });
     }
 
+    /// Removes the learner of a cancelled move, and then ends the move.
     fn plan_cancelling(&mut self, running: &Move, observed: &ShardObservation) {
         match running.add {
             Some(replica) if observed.learners.contains(&replica) => {
@@ -386,6 +406,7 @@ impl Planner<'_> {
             let may_lead = self.node_state(*node).is_some_and(NodeState::may_lead);
             let good = may_lead && self.observed.stays_up(*node);
             let is_skewed = self.observed.is_clock_skewed(*node);
+            // `false` sorts first. A node with a skewed clock would transfer the leadership again.
             (!good, is_skewed, *node != preferred, *node)
         })
     }
@@ -407,6 +428,7 @@ impl NewMoves {
         self.shards.get(&shard_id) == Some(&Some(node))
     }
 
+    /// The number of these moves in which the node takes part.
     pub(super) fn of(&self, node: NodeId) -> u32 {
         self.nodes.get(&node).copied().unwrap_or(0)
     }

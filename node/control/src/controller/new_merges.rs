@@ -1,6 +1,10 @@
 //! Starts merges of small neighbours while the cluster has more shards than it needs. Owns no
 //! state.
 //!
+//! A shard has a range of **slots**, the hash values of ids, and its width is their number. The
+//! left shard of a merge survives, and absorbs the right one. An **obstacle** means that two shards
+//! should stay apart. A **blocker** only delays their merge, and is shown to operators.
+//!
 //! Invariants: automatic merges start only while the cluster is healthy; no merge creates a shard
 //! that a setting or a rule would split again.
 
@@ -27,15 +31,19 @@ type Neighbours<'a> = (&'a ShardDescriptor, &'a ShardDescriptor);
 impl<'a> Planner<'a> {
     pub(super) fn plan_new_merge(&mut self) {
         let state = self.state;
+        // Here `reshaping` means that a split is due, which comes first.
         if !state.merges.is_empty() || !state.splits.is_empty() || self.reshaping.is_some() {
             return;
         }
+        // An obstacle is no blocker. The forecast reports it as a note.
         let Ok(Some((surviving, absorbed))) = self.next_merge() else {
             return;
         };
         let (shard_id, absorbed_shard_id) = (surviving.shard_id, absorbed.shard_id);
         let mut blocker = self.merge_blocker(surviving, absorbed);
         if blocker.is_none() {
+            // Optional moves now wait, so that they neither delay the merge nor are undone by it.
+            // They do not wait for a merge that may be blocked for long.
             self.reshaping = Some("shards are being merged");
             let mut groups = [surviving, absorbed].into_iter();
             let why = groups.find_map(|shard| self.group_blocker(shard));
@@ -86,6 +94,7 @@ impl<'a> Planner<'a> {
         let mut rights: Vec<usize> = (1..shards.len()).collect();
         rights.sort_by_key(|right| width(*right));
         let Some(narrowest) = rights.iter().find(|right| obstacle(**right).is_none()) else {
+            // Each pair has an obstacle. Report that of the narrowest one.
             return rights
                 .first()
                 .and_then(|right| obstacle(*right))
@@ -109,6 +118,7 @@ impl<'a> Planner<'a> {
             }
         }
 
+        // A limit of 0 means that shards are never split for it.
         let is_large = |is: u64, max: u64| max > 0 && is.saturating_mul(SMALL_PART) >= max;
         if is_large(size_bytes, u64::from(settings.split_size_gib) << 30) {
             return Some("merged shards would have a quarter of split_size_gib or more");

@@ -1,6 +1,10 @@
 //! Starts moves within the limits of the cluster settings, in the order of their reasons: from
 //! repair to balance. Owns no state.
 //!
+//! The solver returns the final placement, and `desired` has the single moves towards it. A
+//! **blocker** says why one of them waits, and is shown to operators. Nothing is queued: each plan
+//! computes the moves again.
+//!
 //! Invariants: the target of a move is active, reachable and has capacity; the shard has a leader,
 //! a majority and the voters of the map; moves for rules, for the leader zone and for balance
 //! start only while the cluster is healthy; each move for balance reduces the number of moves that
@@ -55,6 +59,7 @@ impl Planner<'_> {
             }
 
             match self.move_blocker(desired_move, &new_moves) {
+                // Skipped without a blocker: the move is no progress, or a later plan checks it.
                 None if desired_move.reason == MoveReason::Rebalance
                     && !self.converges(desired_move, &mut balance) => {}
                 None => self.propose_move(desired_move, desired, &mut new_moves),
@@ -83,6 +88,7 @@ impl Planner<'_> {
             let space_blocker = desired_move
                 .to
                 .and_then(|to| self.space_blocker(to, desired_move.shard_id, &NewMoves::default()));
+            // Only moves for balance are optional, so any other one counts without a check.
             desired_move.reason != MoveReason::Rebalance
                 || (space_blocker.is_none() && self.converges(desired_move, &mut balance))
         })
@@ -90,6 +96,8 @@ impl Planner<'_> {
 
     /// Whether the solver requests fewer moves after this one. Otherwise, the move may be half of a
     /// swap, which would be undone if the other half does not follow.
+    /// If it converges, `balance` includes it from now on. False, too, once the plan has used up
+    /// its calls of the solver.
     fn converges(&self, desired_move: &DesiredMove, balance: &mut Balance) -> bool {
         if balance.solves_remaining == 0 {
             return false;
@@ -192,6 +200,7 @@ impl Planner<'_> {
         }
         for node in desired_move.to.into_iter().chain(desired_move.from) {
             let moves = self.state.moves_of(node) + new_moves.of(node);
+            // A lost source does no work, so its limit must not slow the repair down.
             let works = self.node_state(node) != Some(NodeState::Lost);
             if works && moves >= settings.concurrent_moves_per_node_max {
                 return blocker(
@@ -211,6 +220,8 @@ impl Planner<'_> {
         }
 
         let shard = self.state.map.shard(shard_id)?;
+        // Only a removal without a replacement can endanger the quorum, so only it has a further
+        // check.
         let removed = desired_move.from.filter(|_| desired_move.to.is_none());
         let why = self.group_blocker(shard).map(str::to_owned);
         let why = why.or_else(|| self.removal_blocker(shard, removed?))?;
@@ -250,7 +261,9 @@ impl Planner<'_> {
         let Some(preferred_leader) = self.leader_after(shard, desired_move, desired) else {
             return;
         };
-        // Each started move increases the epoch.
+        // The command must name the map's epoch at the time when it is applied. Each earlier move
+        // of this plan increases it by one. If one of them fails, the later ones wait for the next
+        // plan.
         let epoch = Epoch(self.state.map.epoch.0 + new_moves.count as u64);
         self.propose(MetaCommand::StartMove(StartMove {
             shard_id: desired_move.shard_id,
@@ -283,6 +296,8 @@ impl Planner<'_> {
             .filter(|node| Some(*node) != desired_move.from)
             .chain(desired_move.to);
         let desired_leader = desired.leader(shard.shard_id);
+        // `false` sorts first: a node that may lead, then the solver's choice, then the current
+        // one.
         after.min_by_key(|node| {
             let may_lead = self.node_state(*node).is_some_and(NodeState::may_lead);
             let is_unchanged = *node == shard.preferred_leader;

@@ -1,6 +1,9 @@
 //! Marks nodes lost that are unreachable for too long, and activates those that return. Owns no
 //! state.
 //!
+//! The cluster rebuilds the replicas of a **lost** node on other nodes. That copies much data, so
+//! the controller is careful to mark a node lost.
+//!
 //! Invariants: a node is marked lost only while most other nodes are reachable, and while fewer
 //! lost nodes wait for their replacement than the cluster settings allow; a plan marks at most one
 //! node lost.
@@ -45,6 +48,9 @@ impl Planner<'_> {
             if self.node_state(node_id) != Some(NodeState::Lost) || !self.observed.is_up(node_id) {
                 continue;
             }
+            // Two kinds of lost nodes stay lost. One has a successor: a new node at its address.
+            // The other was left out of a recovery, so it may have the only copy of acknowledged
+            // writes.
             match self.state.successor_of(node) {
                 Some(successor) => self.add_node_blocker(
                     node_id,
@@ -97,6 +103,7 @@ impl Planner<'_> {
         let max = state.settings.lost_nodes_max as usize;
         let mut marked_lost = false;
         for node in due {
+            // A node without replicas causes no rebuild, so the limit does not apply to it.
             let holds_nothing = state.replicas_on(node) == 0;
             if marked_lost {
                 self.add_node_blocker(

@@ -1,5 +1,9 @@
 //! The observation of nodes and Raft groups: the input of a plan. The leader of the meta group
 //! collects it for each plan. Owns no state.
+//!
+//! The replicated state says what should be; the observation says what the nodes report now. It may
+//! be incomplete or outdated. A **configuration** is a Raft group's set of voters and learners,
+//! named by the position of the log entry that set it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -126,6 +130,7 @@ impl ClusterObservation {
     }
 
     /// How long a node has been unreachable, in milliseconds; 0 if it is reachable.
+    /// It is also 0 for a node without an observation, so such a node is never marked lost.
     pub(super) fn unreachable_ms(&self, node: NodeId) -> u64 {
         let observed = self.nodes.get(&node).filter(|node| !node.up);
         observed.map_or(0, |node| node.unreachable_ms)

@@ -1,6 +1,9 @@
 //! Waits until recovered shards have a leader. The survivor's node does the actual work. Owns no
 //! state.
 //!
+//! An operator starts a **recovery** when most replicas of a shard are lost. One remaining replica,
+//! the **survivor**, gets a new id (`recovery.to`), and forms a new Raft group alone.
+//!
 //! Invariant: a recovery finishes only when the new replica leads a committed group that consists
 //! of itself alone. Other replicas of the shard are added only after that.
 
@@ -12,6 +15,8 @@ impl Planner<'_> {
         let state = self.state;
         for (shard_id, recovery) in &state.recoveries {
             let (shard_id, to) = (*shard_id, recovery.to);
+            // Only a leader reports a shard. `changing` means that its voters are not committed
+            // yet.
             let observed = self.observed.shards.get(&shard_id);
             if observed.is_some_and(|observed| !observed.changing && observed.voters == [to]) {
                 self.propose_change(MetaCommand::FinishRecovery(FinishRecovery {

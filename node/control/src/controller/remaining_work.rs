@@ -1,6 +1,10 @@
 //! Fills a [`Forecast`] with the work that remains after a plan, and explains what the placement
 //! does not meet. Owns no state.
 //!
+//! The status of the cluster shows the result to operators. To **reshape** is to split or merge
+//! shards. A **shortfall** is a shard for which the solver finds too few healthy nodes. A rule may
+//! **pin** a shard to nodes; **exclusive** nodes should hold no other shards.
+//!
 //! The remaining work of a plan reuses the plan's solution and never calls the solver. So it lacks
 //! the moves that become desirable only after its splits, merges and removals. A dry run has these,
 //! too.
@@ -26,11 +30,13 @@ impl Planner<'_> {
     pub(super) fn remaining_work(&self, desired: &DesiredPlacement) -> Forecast {
         let state = self.state;
         let mut shards = state.map.shards.iter();
-        // The solver may ask for moves for balance that no plan starts: half of a swap.
+        // The solver may ask for moves for balance that no plan starts: half of a swap. If nothing
+        // blocks the plan and it still has no steps, such moves do not count as remaining work.
         let is_balanced = self.plan.steps.is_empty()
             && state.moves.is_empty()
             && self.health_blocker().is_none()
             && shards.all(|shard| self.group_blocker(shard).is_none());
+        // Optional moves are left out while splits or merges are due, because these change them.
         let is_expected = |desired_move: &&DesiredMove| match desired_move.reason {
             MoveReason::Rule | MoveReason::LeaderZone => self.reshaping.is_none(),
             MoveReason::Rebalance => {
@@ -59,6 +65,7 @@ impl Planner<'_> {
             }
         };
 
+        // Without moves, the map's preferred leaders are the goal, and not those of the solver.
         let after_moves = (!moves.is_empty()).then_some(&desired.assignment);
         forecast.leaders = self.leader_changes(after_moves);
         self.explain(desired, &mut forecast);
@@ -168,6 +175,7 @@ impl Planner<'_> {
     fn unmet_reason(&self, rule: &PlacementRule, assignment: &Assignment) -> Option<String> {
         let state = self.state;
         let shard = state.map.shard_of(rule.slot())?;
+        // The rule cannot be judged before its split. It is unmet only if that split cannot happen.
         if state.rules.required_split(shard.slots).is_some() {
             if state.is_read_only() {
                 return Some(format!("its shard needs a split, and {SHARDS_FIXED}"));
@@ -180,6 +188,7 @@ impl Planner<'_> {
         let holds = |node: &NodeId| {
             replicas.contains(node) && self.node_state(*node).is_some_and(|now| !now.is_leaving())
         };
+        // A rule may name more nodes than a shard has replicas, or fewer.
         let needed = (state.settings.replication_factor as usize).min(rule.nodes.len());
         if rule.nodes.iter().filter(|node| holds(node)).count() < needed {
             let node = *rule.nodes.iter().find(|node| !holds(node))?;
@@ -211,6 +220,7 @@ impl Planner<'_> {
         })
     }
 
+    /// Where the cluster differs from its settings for a good reason, so that it is no unmet goal.
     fn notes(&self) -> Vec<String> {
         let state = self.state;
         let (settings, counted) = (&state.settings, state.shards_counted());

@@ -1,6 +1,10 @@
 //! Makes the controller's choices on a copy of the cluster in which each step succeeds at once, and
 //! records them as a [`Forecast`].
 //!
+//! A dry run uses [`Simulation::run`], which also calls the solver. The remaining work of a plan
+//! uses only `make_moves` and `reshape`, which makes all splits and merges. In a merge, the left
+//! shard absorbs its right neighbour.
+//!
 //! A [`Simulation`] owns its copy. It chooses nothing itself: the planner names each split, merge
 //! and move, and the commands of the meta group change the shards.
 
@@ -16,8 +20,8 @@ use crate::map::{
 
 /// The maximum number of splits and merges in a forecast. Each one examines all shards.
 const RESHAPES_MAX: usize = 512;
-/// The maximum number of placements in a forecast: before the merges, after them, and for what the
-/// second one leaves.
+/// The maximum number of rounds of splits, moves and merges in a forecast. One places the shards
+/// before the merges, one after them, and the others make the moves that remain.
 const PLACEMENTS_MAX: usize = 4;
 
 impl PlannedMove {
@@ -42,7 +46,8 @@ pub(super) struct Simulation {
 }
 
 impl Simulation {
-    /// Starts from a cluster. The caller makes its running moves.
+    /// Starts from a cluster, without its running moves and recoveries: they would make the
+    /// commands reject splits and merges. The caller passes these moves to `make_moves`.
     pub(super) fn new(mut state: MetaState, observed: ClusterObservation) -> Self {
         state.moves.clear();
         state.recoveries.clear();
@@ -79,6 +84,7 @@ impl Simulation {
             if moves {
                 simulation.make_moves(&desired.moves);
             }
+            // The merges come first in this condition, because they must also run after moves.
             if !simulation.make_merges() && !moves {
                 break;
             }
@@ -109,6 +115,8 @@ impl Simulation {
         }
     }
 
+    /// Moves a replica directly in the map, without the steps of a move, and updates the free
+    /// space.
     fn relocate(&mut self, shard_id: ShardId, from: Option<NodeId>, to: Option<NodeId>) {
         let replica_id = self.state.next_replica_id;
         self.state.next_replica_id = ReplicaId(replica_id.0 + 1);
@@ -121,6 +129,7 @@ impl Simulation {
             replica_id,
             node_id,
         }));
+        // The preferred leader must have a replica. `run` chooses the final leaders at its end.
         if from == Some(shard.preferred_leader)
             && let Some(newest) = shard.replicas.last()
         {
@@ -149,6 +158,7 @@ impl Simulation {
         self.make_merges();
     }
 
+    /// Finishes the running splits and merges. A merge that is being rolled back just ends.
     fn finish_running(&mut self) {
         self.state
             .merges
@@ -165,6 +175,7 @@ impl Simulation {
     fn may_reshape(&mut self) -> bool {
         let forecast = &mut self.forecast;
         let is_full = forecast.splits.len() + forecast.merges.len() >= RESHAPES_MAX;
+        // No other note exists at this point, so this adds the note once.
         if is_full && forecast.notes.is_empty() {
             let note = format!("more splits or merges follow the first {RESHAPES_MAX}");
             forecast.notes.push(note);
@@ -270,7 +281,7 @@ impl Simulation {
         self.make_moves(&Vec::from_iter(moves));
 
         let (merge_id, at) = (merge.merge_id, self.observed.now);
-        // A running merge rejects the steps that it has taken already.
+        // A running merge rejects the steps that it has taken already, so the results are ignored.
         self.apply(PrepareMerge { merge_id, at });
         self.apply(CommitMerge { merge_id, at });
         self.apply(FinishMerge { merge_id, at });

@@ -1,5 +1,9 @@
 //! Splits and merges the shards of a standby, so that they match those of its source cluster. Owns no state.
 //!
+//! A **standby** is a read-only cluster that replays the logs of another one, its **source**. Each
+//! shard of the source must lie within one shard of the standby. `first_slots` are the slots at
+//! which the standby's shards should begin.
+//!
 //! Merges come first, because the standby cannot replay the log of a merged shard before it has merged its
 //! own shards. A split is not urgent: it only spreads the data.
 //!
@@ -18,6 +22,8 @@ use crate::map::{
 impl Planner<'_> {
     pub(super) fn plan_source_shards(&mut self) {
         let state = self.state;
+        // There are none in a demoted cluster, and during the steps in which shards must not
+        // change.
         let Some(source_first_slots) = state.standby.as_ref().and_then(Standby::first_slots) else {
             return;
         };
@@ -40,7 +46,7 @@ impl Planner<'_> {
             }
 
             let moving = is_moving.then(|| "one of them is moving".to_owned());
-            // A merge that is cancelled at once would start again at once.
+            // Check now what would cancel the merge. Otherwise it would start and end in a loop.
             let blocker = moving
                 .or_else(|| self.abort_reason(MergeReason::Source, left, right))
                 .or_else(|| self.target_blocker(left, right));
@@ -114,12 +120,14 @@ impl Planner<'_> {
         })
     }
 
+    /// Starts a move of `move_off_absent_node`, or reports why it waits.
     fn start_before_merge(&mut self, away: &DesiredMove) {
         let mut new_moves = NewMoves::default();
         match self.move_blocker(away, &new_moves) {
             Some(blocker) => self.add_blocker(blocker.node_id, blocker.shard_id, blocker.text),
             None => {
                 self.propose_move(away, &DesiredPlacement::default(), &mut new_moves);
+                // The move raises the map's epoch, so further moves of this plan would be rejected.
                 self.epoch_changes = true;
             }
         }

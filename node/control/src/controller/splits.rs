@@ -1,6 +1,10 @@
 //! Splits shards for placement rules, for the minimum number of shards, and for their size or load.
 //! Advances running splits. Owns no state.
 //!
+//! A split gives the last **slots** of a shard, the hash values of ids, to a new shard on the same
+//! nodes. A shard is **overfull** if it exceeds the limit of size or load. A **survivor** is the
+//! one replica from which an operator recovers a shard that has lost its quorum.
+//!
 //! Invariants: a split finishes only when the new shard has a leader, or its survivor has data,
 //! which proves that the group has applied the split; automatic splits happen one at a time; a split
 //! for size or load starts only when the observed loads are newer than the last split or merge.
@@ -54,6 +58,8 @@ impl Planner<'_> {
         else {
             return;
         };
+        // Optional moves and merges wait for these splits, which follow each other without a pause.
+        // A split of an overfull shard may wait for minutes, and does not hold them up.
         if !reason.is_overfull() {
             self.reshaping = Some("shards are being split");
         }
@@ -78,6 +84,7 @@ impl Planner<'_> {
     /// The next split that the rules or the settings ask for, even if it cannot start yet.
     pub(super) fn next_split(&self) -> Option<PlannedSplit> {
         let state = self.state;
+        // Shard ids are never reused. A read-only cluster does not choose its own splits.
         if state.shard_ids_left() == 0 || state.is_read_only() {
             return None;
         }
@@ -127,6 +134,7 @@ impl Planner<'_> {
         shard.slots.middle()?;
         let observed = self.observed.shards.get(&shard.shard_id)?;
         let settings = &self.state.settings;
+        // A limit of 0 turns these splits off.
         let excess =
             |is: u64, max: u64| (max > 0 && is > max).then(|| is.saturating_mul(1_000) / max);
         let size_max = u64::from(settings.split_size_gib) << 30;
@@ -139,6 +147,7 @@ impl Planner<'_> {
             .max_by_key(|(_, excess)| *excess)
     }
 
+    /// Why the split cannot start now; none if it can.
     fn split_blocker(&self, shard_id: ShardId, reason: SplitReason) -> Option<String> {
         let shard = self.state.map.shard(shard_id)?;
         if self.state.moves.contains_key(&shard_id) {
@@ -151,10 +160,13 @@ impl Planner<'_> {
             return Some(why.to_owned());
         }
         if reason.is_overfull() {
+            // Loads are averages, so they are too high just after a split. After the pause the
+            // split starts even if a replica lags.
             let seconds = self.pause_left_s(self.state.last_split_at, SPLIT_PAUSE_MS)?;
             return Some(format!("the last split was recent, {seconds} s remain"));
         }
-        // Nothing is urgent, and a split would delay the repair of the shard.
+        // The other splits are not urgent. A shard cannot move while it splits, so a split would
+        // delay the repair of a weak replica.
         let observed = self.observed.shards.get(&shard_id)?;
         let weak = shard.replicas.iter().find(|replica| {
             !observed.is_caught_up(**replica) || !self.observed.stays_up(replica.node_id)

@@ -1,4 +1,8 @@
 //! The elements of a plan. Owns no state.
+//!
+//! The planner only returns these values, and the leader of the meta group executes them. A step
+//! may run twice, late or never, because the next plan starts again from what it observes. A
+//! **configuration** is a Raft group's set of members, named by the log position that set it.
 
 use carillon_types::ids::{LogPosition, NodeId, Replica, ShardId, TimestampMs};
 use carillon_types::merge::MergeId;
@@ -131,6 +135,7 @@ pub enum Step {
 
 impl Step {
     /// Whether the step belongs to a merge, for which clients may be waiting.
+    /// Such a step has its own timeout, and the controller plans again at once after its success.
     pub fn is_merge_step(&self) -> bool {
         matches!(
             self,

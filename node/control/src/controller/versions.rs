@@ -1,6 +1,9 @@
 //! Finalizes the upgrade to the next cluster version when all nodes have supported it for long
 //! enough. Owns no state.
 //!
+//! The **cluster version** selects the commands and formats that all nodes use. After it rises, no
+//! node can return to a release that lacks it. The wait leaves operators time for such a rollback.
+//!
 //! Invariant: the upgrade is proposed only while every node that is not lost is reachable and
 //! supports the version.
 

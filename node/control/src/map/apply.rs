@@ -1,5 +1,10 @@
 //! Applies the commands of the meta group to its state.
 //!
+//! The **meta group** is the Raft group with the shard map and the nodes. Each of its replicas
+//! calls [`apply_meta`] for each log entry, so times and random values come in the commands. A
+//! command that was planned for one **epoch** of the map is rejected in another. So changes that no
+//! plan depends on keep the epoch.
+//!
 //! Invariants: a cluster is created once; `epoch` grows with every change of the map, of a node's
 //! state or of a setting, and with the start and end of every move; a rejected command changes
 //! nothing. The modules `registry`, `moves` and `recovery` list their own invariants.
@@ -59,6 +64,8 @@ impl MetaState {
 
     /// Raises `replicas_reached` to the number of replicas that all shards have, and keeps it at or below
     /// the replication factor. A replica that a move may still remove does not count.
+    /// The controller uses it to tell a shard that has lost a replica from one that is still
+    /// growing.
     fn update_replicas_reached(&mut self) {
         let staying = |shard: &ShardDescriptor| {
             let running = self.moves.get(&shard.shard_id);
@@ -290,6 +297,8 @@ fn initial_state(mut command: CreateCluster) -> Result<MetaState, MetaCommandErr
         .iter()
         .map(|node| (node.node_id, NodeState::Active));
     let origin = command.restored_from.as_mut();
+    // The ledger lists the erasures and bans that a restore must apply again. Its progress changes
+    // later, so it gets a field of its own.
     let source_ledger = origin.and_then(|from| from.ledger.take());
 
     Ok(MetaState {
@@ -318,6 +327,7 @@ fn initial_state(mut command: CreateCluster) -> Result<MetaState, MetaCommandErr
             .restored_from
             .as_ref()
             .and_then(cluster_role::new_standby),
+        // The shards of a standby begin empty, and load their backup through their logs.
         restored_from: command.restored_from.filter(|from| !from.is_standby),
         stores: BTreeMap::new(),
         ownership: Ownership::default(),
@@ -343,6 +353,8 @@ fn initial_state(mut command: CreateCluster) -> Result<MetaState, MetaCommandErr
     })
 }
 
+/// Records an object store, but only if the proposer has seen the current one. An outdated command
+/// is no error: its reply says that nothing changed.
 fn record_store(
     state: &mut MetaState,
     command: RecordStore,
@@ -356,7 +368,8 @@ fn record_store(
     Ok(state.updated(is_current))
 }
 
-/// Keeps the epoch, because no plan depends on the ownership.
+/// Updates what tells this cluster from a copy of its disks that uses the same object stores. A
+/// **contest** begins when such a copy is found. Keeps the epoch, because no plan depends on this.
 fn update_ownership(
     state: &mut MetaState,
     command: UpdateOwnership,
@@ -396,6 +409,7 @@ fn set_canary(
     if let Some(node_id) = node_id.filter(|node_id| state.node_state(*node_id).is_none()) {
         return Err(MetaCommandError::UnknownNode { node_id });
     }
+    // An expired canary counts as none, so clearing it changes nothing.
     let changed = state.canary_at(at) != canary.as_ref();
     if changed {
         state.canary = canary;
@@ -410,6 +424,7 @@ fn publish_filters(
     state: &mut MetaState,
     PublishFilters { filters }: PublishFilters,
 ) -> Result<MetaStateUpdated, MetaCommandError> {
+    // A late command must not replace newer content filters.
     let published = state.filters.as_ref();
     let changed = published.is_none_or(|published| published.version < filters.version);
     if changed {

@@ -1,4 +1,7 @@
 //! The canary: a node that chosen clients connect to, and that all others stay away from.
+//!
+//! The canary gets a change first, such as a new release, so that a fault reaches only these
+//! clients. The meta group stores it, and each node redirects its own streams accordingly.
 
 use carillon_codec::{Decode, Encode};
 use carillon_types::ids::{NodeId, TimestampMs, UserId};
@@ -41,12 +44,14 @@ impl Canary {
     /// Whether a client belongs to the canary. `app` is the text with which it names its app and its
     /// SDK.
     pub fn includes(&self, user: &UserId, app: &str) -> bool {
+        // A version must end at a separator: `acme/2.1` matches `acme/2.1.3`, but not `acme/2.10`.
         let is_version = |word: &str, version: &String| {
             let rest = word.strip_prefix(version.as_str());
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '/']))
         };
         let is_named = |word: &str| self.app_versions.iter().any(|one| is_version(word, one));
-        // The remainder spreads the users. A range of slots would put all these users into the same shards.
+        // A slot is a hash of the user's id, so each node chooses the same users. Shards are ranges
+        // of slots. The remainder spreads these users over all shards, which a range would not.
         u32::from(user.slot().0) % 100 < self.percent
             || self.users.iter().any(|named| named == user.as_str())
             || app.split(' ').any(is_named)
@@ -55,7 +60,8 @@ impl Canary {
     /// What is wrong with the clients, or `None`.
     pub fn problem(&self) -> Option<String> {
         let is_empty = self.users.is_empty() && self.app_versions.is_empty() && self.percent == 0;
-        // The operator keeps all clients away from a canary that has failed.
+        // The Kubernetes operator sets a canary without clients to keep all of them away from a
+        // node whose change has failed.
         if is_empty && !self.is_managed {
             return Some("it has no clients; give users, app versions or a percentage".to_owned());
         }

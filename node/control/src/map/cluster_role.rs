@@ -4,8 +4,14 @@
 //! switchover, a **demotion** first stops the writes of the source. A **claim** is a file in the archive's
 //! store that says which cluster is the primary.
 //!
-//! The meta group stores the current step, and its leader executes it (`carillon-backup`). Every step
-//! may be repeated, and has its own [`RoleEpoch`], so shards ignore the commands of earlier steps.
+//! A **checkpoint** in the archive has a log position for each shard of the source. It is **final**
+//! if a demotion has stopped all writes before it. To **stage** entries is to store them in the
+//! standby's shards without applying them. A **rewind** is a recovery that may lose acknowledged
+//! data. It changes the **history generation**, which makes clients read everything again.
+//!
+//! The meta group stores the current step, and its leader executes it (`carillon-backup`). Every
+//! step may be repeated, and has its own [`RoleEpoch`], so shards ignore the commands of earlier
+//! steps.
 //!
 //! Invariants: one shard of a standby has all slots of a shard of its source; shards replay towards
 //! a checkpoint only when all of them have staged its entries, so they reach it without the archive.
@@ -113,6 +119,7 @@ pub struct SourceLink {
 
 impl SourceCheckpoint {
     /// The first slots of the shards that no longer exist at a later checkpoint.
+    /// Only a merge removes a shard, so these are the boundaries that the source has removed.
     pub fn merged_at(&self, later: &SourceCheckpoint) -> Vec<Slot> {
         let remaining = BTreeSet::from_iter(later.shards.iter().map(|shard| shard.shard));
         let shards = self.shards.iter();
@@ -124,6 +131,9 @@ impl SourceCheckpoint {
 impl Standby {
     /// The slots at which the standby's shards should begin; none while they must not change.
     pub fn first_slots(&self) -> Option<BTreeSet<Slot>> {
+        // Shards may split and merge only in these two steps, in which they neither load nor
+        // replay. They follow the source's shards at the position, without those that it has merged
+        // since.
         let merged: &[Slot] = match &self.step {
             StandbyStep::Clearing { .. } => &[],
             StandbyStep::Staging { merged } => merged,

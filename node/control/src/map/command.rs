@@ -1,4 +1,8 @@
 //! The commands of the meta group. Each one is a struct with its own type of reply.
+//!
+//! The **meta group** is the Raft group with the shard map, the nodes and the cluster settings. Its
+//! log stores these commands, so a tag never changes and is never reused. The order of the tags and
+//! their gaps have no meaning.
 
 mod cluster;
 mod cluster_role;
@@ -36,8 +40,9 @@ pub trait TypedMetaCommand: Into<MetaCommand> {
     type Reply: TryFrom<MetaReply, Error = MetaReply>;
 }
 
-/// A change of the meta group's state. The router numbers each one, so a resent command takes
-/// effect once. The tag 255 belongs to the core's `Numbered`.
+/// A change of the meta group's state. The router, which sends commands to leaders, wraps each one
+/// with a number, so a resent command takes effect once. That wrapper, the core's `Numbered`, has
+/// the tag 255, so no command here may use it.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 #[codec(check = MetaCommand::check)]
 pub enum MetaCommand {
@@ -261,6 +266,7 @@ impl Record for MetaCommand {
 
 impl MetaCommand {
     /// The oldest cluster version that includes the command.
+    /// In an older cluster, some nodes may be unable to decode it.
     pub fn required_version(&self) -> ClusterVersion {
         match self {
             MetaCommand::WithActor(with_actor) => with_actor.command.required_version(),
@@ -271,6 +277,7 @@ impl MetaCommand {
         }
     }
 
+    /// Runs when a command is decoded.
     fn check(&self) -> Result<(), &'static str> {
         match self {
             MetaCommand::WithActor(with_actor)

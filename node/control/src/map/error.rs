@@ -1,4 +1,8 @@
 //! Errors of the meta group's commands, with human-readable texts.
+//!
+//! The **meta group** is the Raft group with the shard map and the nodes. An error is encoded in
+//! the reply to the node that proposed the command, so a tag never changes. Operators read the
+//! texts, which therefore say what to do.
 
 use carillon_codec::{Decode, Encode};
 use carillon_types::ids::{Epoch, NodeId, ReplicaId, ShardId};
@@ -346,6 +350,7 @@ pub enum MetaCommandError {
 }
 
 impl Manager {
+    /// The error for a change of `what`, a setting or a rule that this manager owns.
     pub(super) fn rejection(&self, what: String) -> MetaCommandError {
         let manager = self.name.clone();
         MetaCommandError::Managed { what, manager }

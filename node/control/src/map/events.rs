@@ -1,6 +1,9 @@
 //! Cluster events: a list of what happened and who requested it, for operators. The list is part of
 //! the meta group's state and has a maximum length. Commands append to it, and the oldest events
 //! are dropped.
+//!
+//! The **meta group** is the Raft group with the shard map. Its state stores the events in encoded
+//! form, so a tag never changes. The order of the tags and their gaps have no meaning.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -483,6 +486,7 @@ impl fmt::Display for ClusterEventKind {
     }
 }
 
+/// Appends an event, and drops the oldest one if the list is full.
 pub(super) fn push(events: &mut VecDeque<ClusterEvent>, event: ClusterEvent) {
     if events.len() >= EVENTS_MAX {
         events.pop_front();

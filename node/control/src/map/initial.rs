@@ -1,5 +1,9 @@
 //! The first shard map of a cluster. The proposer of the cluster creates it, and every replica that
 //! applies the command checks it.
+//!
+//! The map divides the **slots**, the hash values of ids, among the shards, and places their
+//! replicas. Replicas only check it, because the solver of another release might compute another
+//! map.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -159,6 +163,7 @@ pub fn initial_map(
     })
 }
 
+/// Checks the numbers of a map. `nodes` must be sorted by id.
 fn check(nodes: &[NodeInfo], shards: u32, replication_factor: u32) -> Result<(), MapError> {
     if nodes.is_empty() {
         return Err(MapError::NoNodes);
@@ -198,6 +203,7 @@ pub(super) fn checked_map(
     replication_factor: u32,
 ) -> Result<ShardMap, MapError> {
     nodes.sort_by_key(|node| node.node_id);
+    // A number that does not fit is out of range, too.
     let count = u32::try_from(shards.len()).unwrap_or(u32::MAX);
     check(&nodes, count, replication_factor)?;
     let map = ShardMap {
@@ -257,6 +263,7 @@ fn check_replicas(
         if map.node(node_id).is_none() || !used.insert(node_id) {
             return Err(MapError::BadReplicaNode { shard_id, node_id });
         }
+        // The largest id is invalid, because the next replica's id must be above all of these.
         let numbers = 1..u64::MAX;
         if !numbers.contains(&replica_id.0) || !replica_ids.insert(replica_id) {
             return Err(MapError::BadReplicaId {
@@ -283,6 +290,7 @@ fn first_placement(
         node_id: node.node_id,
         zone: node.zone.clone(),
         capacity_bytes: node.capacity_bytes,
+        // The solver must not fail here. The command rejects an invalid weight when it is applied.
         weight: node.weight.clamp(1, WEIGHT_MAX),
         eligibility: PlacementEligibility::Active,
     };

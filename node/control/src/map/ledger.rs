@@ -9,7 +9,8 @@ use carillon_types::ledger::LedgerEntry;
 
 use super::events::ClusterEventKind;
 
-/// The maximum number of entries that a restore lists as cluster events.
+/// The maximum number of entries that a restore lists as cluster events, so that they do not
+/// displace all other events. The restore still applies all entries.
 pub const LISTED_ENTRIES_MAX: usize = 200;
 
 /// The ledger of the cluster from whose backup this one began.
@@ -21,8 +22,8 @@ pub struct SourceLedger {
     pub stores: Vec<String>,
     /// The name of the last object whose entries the backup has, if that is known.
     pub last_object: Option<String>,
-    /// The first store lacks the ledger from the backup on, or objects of it are lost. The restore
-    /// applies the entries that remain.
+    /// The first of `stores` lacks the ledger from the backup on, or objects of it are lost. The
+    /// restore applies the entries that remain, and warns.
     pub is_missing: bool,
     /// How far the restore has come with it.
     pub step: LedgerStep,

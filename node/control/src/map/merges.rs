@@ -1,5 +1,9 @@
 //! Merges of a shard's right neighbour into the shard, on the same nodes and without copying data.
 //!
+//! A shard has a range of **slots**, the hash values of ids, and its right neighbour has the next
+//! range. Keys begin with their slot, and the shards of a node share one store. So a merge only
+//! changes which shard owns the keys.
+//!
 //! A merge has three steps. `Colocating`: the right shard's replicas move to the left shard's
 //! nodes. `Preparing`: the right shard stops accepting changes, and its replicas persist their
 //! state. `Committing`: the data goes to the left shard, which cannot be undone. If the right
@@ -176,6 +180,7 @@ pub enum MergeError {
 }
 
 impl Merge {
+    /// The error for a command that must wait for this merge.
     pub(super) fn running(&self) -> MergeError {
         MergeError::Running {
             shard_id: self.shard_id,

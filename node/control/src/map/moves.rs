@@ -1,6 +1,10 @@
 //! Moves of replicas between nodes. Each step of a move is replicated before it is carried out, so
 //! a new leader of the meta group can continue the move.
 //!
+//! A **configuration** identifies the members of a Raft group by the log position that set them.
+//! The controller's request to change the voters may arrive late, and the group rejects it in any
+//! other configuration.
+//!
 //! The moves are part of [`MetaState`](super::MetaState). A move goes from `CatchingUp` to `ChangingVoters` and then
 //! finishes, or from `CatchingUp` to `Cancelling` and then ends. `ChangingVoters` names the only
 //! configuration of the Raft group from which the voters may be changed. If the group has another
@@ -79,6 +83,7 @@ impl fmt::Display for MoveStep {
 }
 
 /// The reason for a move. The controller starts its moves in this order.
+/// It compares reasons, so the order of the variants matters: a smaller one is more urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Decode, Encode)]
 pub enum MoveReason {
     /// The node of the old replica is lost.
@@ -95,7 +100,8 @@ pub enum MoveReason {
     Rebalance = 6,
     /// An operator requested it.
     Requested = 7,
-    /// The shard will be merged with a shard on the target node, or without an unreachable node.
+    /// The shard will be merged with a shard on the target node. Or a standby moves it off an
+    /// unreachable node, because a merge needs all replicas.
     Merge = 8,
 }
 

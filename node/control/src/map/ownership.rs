@@ -5,8 +5,13 @@
 //! group records each marker and each checkpoint before its leader writes it. So an object that it has not
 //! recorded is from a copy.
 //!
-//! Such an object starts a **contest**, which lasts until an operator **takes the stores** for one of the
-//! clusters. A cluster that gives way **forks**: it writes its backups to a new directory.
+//! Such an object starts a **contest**, which lasts until an operator **takes the stores** for one
+//! of the clusters. That raises its **generation**, which its markers and checkpoints carry. A
+//! cluster that gives way **forks**: it writes its backups to a new directory.
+//!
+//! A **checkpoint** is a numbered file of the log archive, with the hash of the one before it. To
+//! **reserve** it is to record its hash before it is written. The write may then fail, so the store
+//! may end with the reserved checkpoint or with the previous one.
 //!
 //! Invariants: a contested cluster deletes nothing, until an operator takes the stores; a checkpoint
 //! continues only one that the same cluster has reserved.
@@ -78,7 +83,8 @@ pub struct ReservedCheckpoint {
 /// The last checkpoint in a store.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct FoundCheckpoint {
-    /// Its number; 0 if it is dated, or there is none.
+    /// Its number; 0 if there is none, or if it is from before cluster version 2 and has only a
+    /// date.
     pub number: u64,
     /// Its hash; empty if it is damaged.
     pub hash: String,
@@ -275,9 +281,11 @@ impl Ownership {
             _ if marker.generation() > self.generation => Verdict::Taken,
             Marker::Contested { .. } => Verdict::Contested,
             Marker::Numbered { number, token, .. } => {
+                // This cluster has not reached that number, so a copy has written it.
                 let Some(age) = self.marker_number.checked_sub(number) else {
                     return Verdict::Foreign;
                 };
+                // The cluster and its copy count alike, and only their random tokens differ.
                 match self.marker_tokens.iter().rev().nth(age as usize) {
                     None => Verdict::Old,
                     Some(own) if *own == token => Verdict::Own,
@@ -298,7 +306,10 @@ impl Ownership {
     pub fn judge_checkpoint(&self, last: &FoundCheckpoint) -> Verdict {
         let reserved = &self.reserved;
         let is_own = match reserved.number.checked_sub(last.number) {
+            // The store is ahead of the reservation.
             None => false,
+            // A damaged, missing or unnumbered checkpoint cannot be compared, and is no sign of a
+            // copy.
             Some(_) if last.hash.is_empty() || last.number == 0 => true,
             // The reserved checkpoint itself, or the one before it.
             Some(0) => reserved.hashes.contains(&last.hash),
@@ -316,8 +327,8 @@ impl Ownership {
             .chain([&self.displaced.previous_hash]);
         let was_own = !last.hash.is_empty() && displaced.any(|hash| *hash == last.hash);
 
-        // An older generation is harmless only shortly after the stores were taken. Later it means
-        // that the nodes were given another store.
+        // An older generation is harmless only shortly after the stores were taken, which resets
+        // `marker_number`. Later it means that the nodes were given another store.
         let has_just_taken =
             self.contest.is_none() && self.marker_number <= MARKERS_KEPT_MAX as u64;
         match last.generation {
@@ -350,6 +361,8 @@ impl Ownership {
             return Err(DeletionBlocked::Waiting { minutes });
         }
 
+        // A copy in this store would have seen these markers, and answered. Markers that are too
+        // old to tell prove nothing. A store without any passes, as before cluster version 2.
         let numbered = markers
             .iter()
             .filter(|marker| matches!(marker, Marker::Numbered { .. }));
@@ -389,6 +402,8 @@ impl Ownership {
                     self.record_contest(store, marker.generation(), at);
                 }
 
+                // Both clusters must not write to one directory. The one that is behind, or that an
+                // operator has not chosen, leaves it.
                 let is_lost = self.contest.as_ref().is_some_and(|it| it.lost_to.is_some());
                 let gives_way = is_lost || (is_behind && may_fork);
                 if gives_way && self.fork.is_none() {
@@ -426,6 +441,8 @@ impl Ownership {
         }
     }
 
+    /// Starts a contest. In a running one, a higher generation means that an operator chose the
+    /// copy.
     fn record_contest(&mut self, store: String, other_generation: u64, at: TimestampMs) {
         match &mut self.contest {
             Some(contest) if other_generation > self.generation => {
@@ -445,6 +462,7 @@ impl Ownership {
         }
     }
 
+    /// Changes the directory. The reservations belong to the old one, so they end.
     fn set_fork(&mut self, fork: Option<u64>) {
         if self.fork != fork {
             self.fork = fork;
@@ -452,6 +470,8 @@ impl Ownership {
         }
     }
 
+    /// Ends the contest with a generation above the copy's, so that its objects count as old. The
+    /// cluster returns to its usual directory.
     fn take_stores(&mut self, deletes_from: TimestampMs) {
         let Some(contest) = self.contest.take() else {
             return;

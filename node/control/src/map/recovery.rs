@@ -1,5 +1,9 @@
 //! Recovery of shards that lost quorum, from one surviving replica.
 //!
+//! The survivor may lack acknowledged writes, so a recovery is a **rewind** of the cluster's
+//! history. These writes may include references to uploaded files. So a pass over all slots
+//! rebuilds the references, and no file is deleted for lack of one meanwhile.
+//!
 //! The recoveries are part of [`MetaState`](super::MetaState). An operator names the surviving replica. The command
 //! gives it a new id, under which it alone forms the shard's new Raft group. A [`Recovery`] is
 //! stored until this group has a leader. The survivor's node does the work when it sees the new

@@ -1,4 +1,9 @@
 //! The replies to the commands of the meta group.
+//!
+//! The **meta group** is the Raft group with the shard map, whose **epoch** grows with each change.
+//! A repeated command succeeds, and `existed` or `changed` tells the caller that it had no effect.
+//! [`MetaReply`] is the form that travels between nodes; callers convert it to their command's
+//! type.
 
 use carillon_codec::{Decode, Encode, Record};
 use carillon_types::ids::{Epoch, NodeId};

@@ -1,6 +1,10 @@
 //! Placement rules: they put the shard of a conversation or a user on chosen nodes, or give its
 //! slot a shard of its own. They are part of the meta group's state.
 //!
+//! A **slot** is a hash of an id, and a shard has a range of slots. A rule names a slot and not a
+//! shard, because splits and merges change the shards. A **cut** is a slot at which a shard must
+//! begin. To isolate slot 7, the cuts are 7 and 8.
+//!
 //! Invariants: the rules are sorted by name, and no two have the same one; the nodes of a rule are
 //! sorted; rules of the same slot name the same nodes, or none.
 
@@ -65,6 +69,8 @@ impl PlacementRule {
     /// The slots at which a shard must begin, so that the rule's slot is isolated.
     fn cuts(&self) -> impl Iterator<Item = Slot> {
         let slot = self.slot().0;
+        // The first and the last slot need only one cut, because the range ends on their other
+        // side.
         let needed = |cut: &u16| self.isolate && (1..SLOTS).contains(cut);
         [slot, slot + 1].into_iter().filter(needed).map(Slot)
     }
@@ -105,12 +111,14 @@ impl PlacementRules {
     }
 
     /// The nodes that the rules name for a shard with these slots; empty if they name none.
+    /// If they disagree, the first rule by name applies until the shard is split.
     pub fn nodes_of(&self, slots: SlotRange) -> &[NodeId] {
         let mut named = self.of(slots).map(|rule| rule.nodes.as_slice());
         named.find(|nodes| !nodes.is_empty()).unwrap_or_default()
     }
 
     /// The number of shards that isolated slots add.
+    /// Each cut adds one, and neighbouring isolated slots share a cut.
     pub fn added_shards(&self) -> usize {
         let cuts: BTreeSet<Slot> = self.iter().flat_map(PlacementRule::cuts).collect();
         cuts.len()
@@ -126,9 +134,11 @@ impl PlacementRules {
     /// between two slots that belong on different nodes.
     pub fn required_split(&self, slots: SlotRange) -> Option<Slot> {
         let mut cuts = self.of(slots).flat_map(PlacementRule::cuts);
+        // A cut at the edge of the range exists already, and `split` returns none for it.
         if let Some(cut) = cuts.find(|cut| slots.split(*cut).is_some()) {
             return Some(cut);
         }
+        // Cut halfway between the first two neighbouring rules that name different nodes.
         let pinned = self.of(slots).filter(|rule| !rule.nodes.is_empty());
         let mut pinned: Vec<_> = pinned.map(|rule| (rule.slot(), &rule.nodes)).collect();
         pinned.sort();

@@ -1,5 +1,12 @@
 //! The cluster settings, with which operators configure the controller. They are part of the meta
 //! group's state.
+//!
+//! The **controller** moves, splits and merges shards until they meet the settings. The **meta
+//! group** is the Raft group that stores them, so a change needs no restart and is the same on all
+//! nodes.
+//!
+//! A new setting needs a field in [`ClusterSettings`] and in [`ClusterSettingsChange`], a
+//! [`ClusterSetting`], a row in `settings!`, and its range in [`ClusterSettings::validate`].
 
 use std::fmt;
 
@@ -74,6 +81,7 @@ impl Default for ClusterSettings {
             rebalance: true,
             split_size_gib: 32,
             split_load_commands_per_s: 50_000,
+            // The creation of the cluster replaces these two values.
             replication_factor: 1,
             shards_min: 1,
             shards_max: SHARDS_MAX,

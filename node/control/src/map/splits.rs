@@ -1,6 +1,9 @@
 //! Splits: a shard gives its last slots to a new shard on the same nodes, with one entry in its log
 //! and without copying data.
 //!
+//! A shard has a range of **slots**, the hash values of ids. Keys begin with their slot, and the
+//! shards of a node share one store. So a split only changes which shard owns the keys.
+//!
 //! A split has two steps here. Starting it assigns the ids of the new shard and its replicas.
 //! Finishing it adds the new shard to the map. In between, the shard's Raft group is told to split.
 //! The group cannot reject that, and splits only once even if it is told repeatedly. So a started
@@ -122,6 +125,7 @@ pub enum SplitError {
 
 impl Split {
     /// The descriptor of the new shard. `shard` is the old one.
+    /// None if the split's slot does not divide `shard`, for example after the split has finished.
     pub fn new_shard(&self, shard: &ShardDescriptor) -> Option<ShardDescriptor> {
         let (_, slots) = shard.slots.split(self.slot)?;
         Some(ShardDescriptor {

@@ -1,4 +1,13 @@
 //! The state of the meta group, and queries on it.
+//!
+//! The **meta group** is the Raft group that stores the shard map, the nodes and the running
+//! changes. Each node has a copy, and only `apply_meta` changes it. A shard has a range of
+//! **slots**, the hash values of ids.
+//!
+//! A **standby** is a read-only cluster that replays the logs of its **source**, until a promotion.
+//! A **demotion** stops a cluster's writes, so that its standby can take over. A **recovery**
+//! rebuilds a shard without quorum from one replica. It may lose acknowledged data, which is a
+//! **rewind**. The **ledger** lists the erasures and bans that a restore must apply again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -189,8 +198,10 @@ impl MetaState {
         }
     }
 
-    /// The time through which the shards refer to all segments that they will need. A standby
-    /// copies segments before it replays their entries. None while no segment may be deleted.
+    /// The time through which the shards refer to all segments that they will need. Segments are
+    /// the files with old messages in the cold tier, and only older ones may be deleted as unused.
+    /// A standby copies segments before it replays their entries. None while no segment may be
+    /// deleted.
     pub fn segments_referenced_through(&self, now: TimestampMs) -> Option<TimestampMs> {
         match &self.standby {
             // The data that a recovery has left out may refer to other segments.
@@ -245,9 +256,11 @@ impl MetaState {
         let promotion = self.promotion.as_ref();
         let promotion = promotion.filter(|promotion| promotion.rewound_at == self.rewound_at);
         let inherited = promotion.and_then(|promotion| promotion.history_generation.clone());
+        // A restored or promoted cluster has a new id, and each rewind has a new time.
         inherited.unwrap_or_else(|| format!("{:.16}-{}", self.cluster_id, self.rewound_at.0))
     }
 
+    /// Runs when the state is decoded.
     fn check(&self) -> Result<(), &'static str> {
         let registered = self.map.nodes.iter().map(|node| node.node_id);
         if registered.eq(self.node_states.keys().copied()) {
@@ -258,6 +271,8 @@ impl MetaState {
     }
 
     /// Whether the shards have the data of another cluster, whose filters are not yet published.
+    /// The shards then have content filters that this state, from which the gateways read them,
+    /// lacks.
     pub fn lacks_filters(&self) -> bool {
         let has_source =
             self.restored_from.is_some() || self.is_standby() || self.promotion.is_some();
@@ -321,6 +336,7 @@ impl MetaState {
     /// The replica from which the new shard of a split must be recovered, if the old shard was
     /// recovered during the split. Nothing else changes its replicas meanwhile.
     pub fn survivor_of(&self, split: &Split) -> Option<Replica> {
+        // The split began with several replicas, and only a recovery reduces them to one.
         match self.map.shard(split.shard_id)?.replicas[..] {
             [only] if split.replicas.len() > 1 => split.replica_on(only.node_id),
             _ => None,
@@ -337,7 +353,8 @@ impl MetaState {
             .into_iter()
             .flat_map(|moving| moving.add.iter().chain(&moving.remove));
         let split_off = self.split_into(shard_id);
-        // A recovered shard may split at another entry than its lost replicas did.
+        // A recovered shard may split at another entry than its lost replicas did. Their parts of
+        // the new shard may then differ from the survivor's, so they are not kept.
         let is_recovered = split_off.is_some_and(|split| self.survivor_of(split).is_some());
         let split_off = split_off.into_iter().flat_map(|split| &split.replicas);
         let split_off = split_off.filter(|replica| !is_recovered || !self.is_lost(replica.node_id));
@@ -398,6 +415,8 @@ impl MetaState {
     /// [`MetaCommandError::Managed`].
     pub fn check_requested_split(&self) -> Result<(), MetaCommandError> {
         let settings = &self.settings;
+        // A requested split raises `shards_min`, unless the cluster has fewer shards than that. If
+        // `shards_max` is equal, it rises, too.
         if settings.shards_min > self.shards_counted() {
             return Ok(());
         }
@@ -412,6 +431,7 @@ impl MetaState {
     /// # Errors
     /// [`MetaCommandError::Managed`].
     pub fn check_requested_merge(&self) -> Result<(), MetaCommandError> {
+        // A requested merge lowers `shards_min`, unless the cluster has more shards than that.
         if self.settings.shards_min < self.shards_counted() {
             return Ok(());
         }

@@ -1,4 +1,8 @@
 //! What prevents an upgrade to the next cluster version.
+//!
+//! The **cluster version** selects the commands and formats that all nodes use, so it may rise only
+//! if each node supports the next one. An unreachable node blocks it, because its release is
+//! unknown. A node that is marked lost does not, because it is not expected to return.
 
 use carillon_types::ids::NodeId;
 

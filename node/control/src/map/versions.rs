@@ -1,5 +1,8 @@
 //! The cluster versions that a node supports. [`carillon_types::version`] describes what a version
 //! defines.
+//!
+//! The cluster version selects the commands and formats that all nodes use. Each release supports a
+//! range of them, so nodes of two releases can work together during an upgrade.
 
 pub use carillon_types::version::ClusterVersion;
 
@@ -40,6 +43,7 @@ impl SupportedVersions {
         if self.includes(version) {
             return None;
         }
+        // This node may not know which release has introduced a version above its own range.
         let install = match version.release() {
             Some(release) if version > self.max => format!("Carillon {release} or later"),
             Some(_) | None if version > self.max => {

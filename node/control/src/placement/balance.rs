@@ -1,6 +1,9 @@
 //! Lowers the objective by moving one replica at a time. Each move starts at the node with the
 //! highest pressure that has a beneficial one. If no move is beneficial, two replicas are swapped.
 //!
+//! The **scope** says which replicas may move. Those that this run has placed come first, because
+//! they are not copied yet and move for free. Existing ones follow, if rebalancing is allowed.
+//!
 //! The objective measures the imbalance and the cost of moves, and the pressure of a node is its weighted
 //! usage. A move is beneficial if it lowers the objective.
 //!
@@ -39,6 +42,8 @@ struct Move {
 }
 
 impl Move {
+    /// The larger gain wins. Then a follower, whose move needs no election. Then the target that
+    /// shares the fewest shards with the other replicas' nodes.
     fn is_better_than(&self, other: &Move) -> bool {
         let rank = |candidate: &Move| {
             (
@@ -75,6 +80,7 @@ fn pass(layout: &mut Layout, scope: Scope, moves_left: &mut usize) -> bool {
     let mut open: BTreeSet<_> = active.map(|node| key(layout, node)).collect();
     let mut moved = false;
     while let Some((_, from)) = open.pop_last() {
+        // Reports no change even after moves, so that the caller's loop ends.
         if *moves_left == 0 {
             return false;
         }
@@ -91,6 +97,7 @@ fn pass(layout: &mut Layout, scope: Scope, moves_left: &mut usize) -> bool {
         *moves_left -= 1;
         moved = true;
         open.insert(key(layout, from));
+        // A target that this pass has skipped already waits for the next pass.
         if to_is_open {
             open.insert(key(layout, to));
         }
@@ -100,8 +107,10 @@ fn pass(layout: &mut Layout, scope: Scope, moves_left: &mut usize) -> bool {
 
 /// A move, or a swap if `back` is set.
 struct Step {
+    /// The shard that leaves the examined node for `to`.
     away: ShardAt,
     to: NodeAt,
+    /// The shard that comes from `to` in exchange.
     back: Option<ShardAt>,
 }
 
@@ -125,6 +134,8 @@ fn relocate(layout: &mut Layout, shard: ShardAt, from: NodeAt, to: NodeAt) {
     layout.add_replica(shard, to);
 }
 
+/// The best move away from a node. The search passes its limit until it finds one, so that a run
+/// does not end while a move is beneficial.
 fn best_move(layout: &Layout, scope: Scope, node: NodeAt) -> Option<Move> {
     let mut best: Option<Move> = None;
     for (examined, shard) in scope.movable(layout, node).enumerate() {
@@ -141,6 +152,7 @@ fn best_move(layout: &Layout, scope: Scope, node: NodeAt) -> Option<Move> {
     best
 }
 
+/// The move of this replica to its best target; none unless it lowers the objective.
 fn move_of(layout: &Layout, shard: ShardAt, node: NodeAt) -> Option<Move> {
     let allowed = |zone| layout.may_balance(shard, node, zone);
     let target = layout.best_target(shard, Search::Narrow, allowed)?;

@@ -1,5 +1,9 @@
 //! Validates a placement problem and sorts its lists, so that the result does not depend on their
 //! order.
+//!
+//! The solver, which places replicas of shards on nodes, calls [`check`] first. It relies on the
+//! result: it finds nodes by binary search, and divides by their weights. The limits bound its
+//! running time, and keep its integer arithmetic from overflowing.
 
 use carillon_types::ids::{NodeId, ShardId};
 use thiserror::Error;

@@ -1,5 +1,9 @@
 //! Frees capacity for a replica that must be placed, by moving a replica of another shard away.
 //!
+//! For example, a replica of 10 GiB fits nowhere, but node 1 has 6 GiB free and holds one of 5 GiB.
+//! If that one fits on node 2, it moves there, and the large one goes to node 1. The search is
+//! limited, so it may miss a solution. The shard then lacks that replica, which the solver reports.
+//!
 //! This module owns no state. Only `repair` uses it, and only if no node has enough capacity. Each
 //! use places one replica on a healthy node and moves one other replica, so the run ends.
 
@@ -23,8 +27,8 @@ pub(super) struct Displacement {
 }
 
 /// Finds the displacement of the smallest sufficient replica. Prefers zones with the fewest
-/// replicas of the shard, then nodes with the most free capacity. `leaving` does not count as a
-/// replica.
+/// replicas of the shard, then nodes with the most free capacity. `leaving` is the node whose
+/// replica the new one replaces, so it does not count in its zone.
 pub(super) fn find(
     layout: &Layout,
     shard: ShardAt,
@@ -54,6 +58,7 @@ fn find_on_node(layout: &Layout, shard: ShardAt, node: NodeAt) -> Option<Displac
     others.sort_by_key(|other| (layout.shards[*other].size_bytes, *other));
     let mut others = others.into_iter().take(REPLICAS_EXAMINED_MAX);
     others.find_map(|other| {
+        // The other shard must stay as evenly spread over the zones. It displaces no third one.
         let keeps_spread = |zone| layout.keeps_spread(other, node, zone);
         let target = layout.needed_target(other, Search::Narrow, keeps_spread)?;
         let to = target.node;
@@ -62,7 +67,7 @@ fn find_on_node(layout: &Layout, shard: ShardAt, node: NodeAt) -> Option<Displac
 }
 
 impl Displacement {
-    /// Moves the other replica away.
+    /// Moves the other replica away. The caller then adds its own replica to `node`.
     pub(super) fn make(&self, layout: &mut Layout) {
         layout.remove_replica(self.other, self.node);
         layout.add_replica(self.other, self.to);

@@ -1,5 +1,9 @@
 //! The working state of a run: the placement, its cost and the free capacity.
 //!
+//! The solver places the replicas of shards on nodes, and its phases all work on a [`Layout`]. A
+//! rule may **pin** a shard to nodes, and an **exclusive** node excludes the shards that are not
+//! pinned to it. A **displacement** moves another replica away to free capacity.
+//!
 //! Each call of `solve` owns one layout. Nodes and shards are indexes into lists sorted by id.
 //! Every change uses [`Layout::add_replica`] or [`Layout::remove_replica`], which update the sums
 //! and indexes.
@@ -97,7 +101,8 @@ pub(super) struct Target {
 /// How thoroughly to search for a target.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Search {
-    /// Examine all equally light nodes: for replicas that must be placed.
+    /// Like `Narrow`, but beyond the limits also examine all nodes that tie with the lightest: for
+    /// replicas that must be placed. In a new cluster all nodes tie.
     Wide,
     /// Examine only the lightest nodes: for replicas that may move.
     Narrow,
@@ -188,6 +193,7 @@ impl Layout {
                     self.add_replica(shard, node);
                 }
             }
+            // These replicas exist already, so keeping them costs no move.
             self.shards[shard].before = self.shards[shard].replicas.clone();
             let leader = before.preferred_leader.and_then(|id| self.node_at(id));
             self.shards[shard].leader = leader.filter(|node| self.holds(shard, *node));
@@ -284,6 +290,7 @@ impl Layout {
             ..
         } = &self.nodes[node];
         let used = used_bytes - u128::from(self.shards[goes].size_bytes);
+        // An exchange keeps the number of replicas, so the node may be at its limit.
         let within = self.nodes[node].held.len() <= self.replicas_per_node_max();
         used + u128::from(self.shards[comes].size_bytes) <= u128::from(*capacity_bytes) && within
     }
@@ -315,6 +322,8 @@ impl Layout {
         let cost = |node: NodeAt, comes: ShardAt, goes: ShardAt| {
             let NodeUse { usage, scale, .. } = &self.nodes[node];
             let (price, goes_price) = (&self.shards[comes].price, &self.shards[goes].price);
+            // If `goes` was new on this node, its copy is no longer needed, which refunds that
+            // cost.
             let moved = signed(self.cost_of_moving(comes, node));
             let undone = signed(self.cost_of_moving(goes, node));
             price.cost_of_exchange(goes_price, *scale, usage) + moved - undone
@@ -323,6 +332,7 @@ impl Layout {
         u128::try_from(-cost).ok().filter(|gain| *gain > 0)
     }
 
+    /// The cost of copying the shard to the node; 0 if it had a replica there before this run.
     fn cost_of_moving(&self, shard: ShardAt, node: NodeAt) -> u128 {
         if self.was_on(shard, node) {
             0
@@ -374,6 +384,7 @@ impl Layout {
                 continue;
             }
             let tie = search != Search::Narrow && lightest == Some(*pressure);
+            // The limit applies only once there is a target, so none means that no zone has one.
             if zones >= ZONES_EXAMINED_MAX && best.is_some() && !tie {
                 break;
             }
@@ -402,6 +413,7 @@ impl Layout {
             let target = Target {
                 cost: self.cost_of_adding(shard, *node),
                 together: self.together(shard, *node),
+                // The distance of the node from a starting point that depends on the shard.
                 turn: (node + self.nodes.len() - shard % self.nodes.len()) % self.nodes.len(),
                 node: *node,
             };
@@ -450,6 +462,7 @@ impl Layout {
 }
 
 fn node_uses(checked: &ValidProblem<'_>) -> Vec<NodeUse> {
+    // Numbers the zones in the order of their names, so that the result is deterministic.
     let mut zones = BTreeMap::new();
     for node in &checked.nodes {
         zones.insert(&node.zone, 0);

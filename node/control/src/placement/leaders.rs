@@ -1,5 +1,8 @@
 //! Chooses the preferred leaders after the replicas are placed.
 //!
+//! A leader is **new** if this run has chosen it, so changing it again costs nothing. Changing a
+//! previous one costs an election. A node's `scale` is the mean weight divided by its own.
+//!
 //! A previous leader stays unless its node may no longer lead, or balance requires a change. The
 //! imbalance is `Σ leaders² / weight`. It is lowered along chains: a node hands a shard to one of
 //! its followers, which hands another shard on, until a node with too few leaders gains one. Only
@@ -22,7 +25,7 @@ use super::PlacementEligibility;
 use super::layout::{Layout, NodeAt, Scope, ShardAt};
 use super::objective::SCALE_ONE;
 
-/// The weight of one leader, so that percentages of the mean are integers.
+/// The fixed-point value of one leader, so that percentages of the mean are precise as integers.
 const LEADER: u128 = 1 << 20;
 /// The maximum lengths of chains of new leaders, tried in this order, so that the shortest
 /// sufficient chain is used.
@@ -80,6 +83,8 @@ impl Leaders<'_> {
             if self.layout.shards[shard].leader.is_some() {
                 continue;
             }
+            // Of equal candidates, take the one that least often leads these followers. If it
+            // fails, its shards then go to many different nodes.
             let electable = self.electable(shard).into_iter();
             let best = electable.min_by_key(|node| {
                 let others = self.layout.shards[shard].replicas.iter();
@@ -128,6 +133,7 @@ impl Leaders<'_> {
 
     /// The increase of the sum when the node leads one more shard.
     fn price(&self, node: NodeAt) -> u128 {
+        // (n + 1)² − n² = 2n + 1, and `relief` is n² − (n − 1)² = 2n − 1.
         (2 * self.shards_of_leader[node].len() as u128 + 1) * self.layout.nodes[node].scale * LEADER
     }
 
@@ -160,6 +166,8 @@ impl Leaders<'_> {
     fn even_out(&mut self, scope: Scope) {
         let mean = LEADER * self.layout.shards.len() as u128 / self.layout.active;
         let percent = u128::from(self.layout.constraints.gain_percent_min);
+        // A chain gains about twice the difference between its ends. So this threshold lets
+        // previous leaders change only for a difference of `percent` of the mean.
         let (threshold, lengths) = match scope {
             Scope::New => (0, &NEW_CHAIN_LENGTHS[..]),
             Scope::All => (2 * percent * mean * SCALE_ONE / 100, &CHAIN_LENGTHS[..]),
@@ -190,6 +198,8 @@ impl Leaders<'_> {
         if self.shards_of_leader[from].is_empty() {
             return false;
         }
+        // The last node of a chain must have a price below `limit`. If even the cheapest node has
+        // not, the search is skipped.
         let relief = self.relief(from);
         let limit = relief.saturating_sub(threshold);
         let nodes = 0..self.shards_of_leader.len();
@@ -214,6 +224,8 @@ impl Leaders<'_> {
 
     /// The shortest chain of at most `length` changes from a node to the reachable node with the
     /// lowest price. None if that price is not in the range.
+    /// The range begins with the lowest price of all nodes. Each item is a shard, its giver and its
+    /// taker.
     fn chain(
         &self,
         from: NodeAt,

@@ -1,5 +1,9 @@
 //! The objective function: the cost of a placement, and how changes affect it.
 //!
+//! The solver places the replicas of shards on nodes so that the **objective** is small: the
+//! imbalance plus the cost of the copies. A sum of squares is smallest when the usages are even.
+//! The cost of a copy keeps small gains from moving replicas back and forth.
+//!
 //! This module owns no state.
 //!
 //! A shard's demand is its share of the cluster's total in [`SHARE_ALL`]ths, separately for bytes,
@@ -42,6 +46,7 @@ pub(super) fn scale(checked: &ValidProblem<'_>) -> impl Fn(&Node) -> u128 {
     let active = active.filter(|node| node.eligibility == PlacementEligibility::Active);
     let weights: Vec<u128> = active.map(|node| u128::from(node.weight)).collect();
     let (sum, count) = match weights.len() {
+        // Without an active node, any mean will do that avoids a division by 0.
         0 => (1, 1),
         count => (weights.iter().sum(), count as u128),
     };
@@ -84,6 +89,7 @@ impl Price {
     /// The increase of the objective when a node with this scale and usage gets a replica of the
     /// shard.
     pub(super) fn cost_of_adding(&self, scale: u128, usage: &Amounts) -> u128 {
+        // (usage + demand)² − usage² = demand × (2 × usage + demand).
         let growth = |at: usize| self.weighted[at] * (2 * usage[at] + self.demand[at]);
         scale * (growth(0) + growth(1) + growth(2))
     }
@@ -91,6 +97,7 @@ impl Price {
     /// The decrease of the objective when a node with this scale and usage loses its replica of the
     /// shard.
     pub(super) fn gain_of_removing(&self, scale: u128, usage: &Amounts) -> u128 {
+        // usage² − (usage − demand)². The usage includes this replica, so nothing underflows.
         let fall = |at: usize| self.weighted[at] * (2 * usage[at] - self.demand[at]);
         scale * (fall(0) + fall(1) + fall(2))
     }

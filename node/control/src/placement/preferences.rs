@@ -1,5 +1,10 @@
 //! Follows the preferences of operators: pinned shards, exclusive nodes and the leader zone.
 //!
+//! A **pinned** shard should be on the nodes that a rule names. An **exclusive** node should hold
+//! only shards that are pinned to it, and excludes the others. Each other shard should have a
+//! replica in the **leader zone**, so that it can be led there. The solver's repair phase calls
+//! this module. `leaving` is a node whose replica is about to be replaced.
+//!
 //! This module owns no state. No preference leaves a shard with fewer healthy replicas, and only a
 //! pin may worsen its spread over the zones.
 
@@ -19,6 +24,8 @@ impl Layout {
     }
 
     /// True if a replica may move from the node to the zone for balance.
+    /// It must not leave a pinned node, worsen the spread, or be the shard's last one in the leader
+    /// zone.
     pub(super) fn may_balance(&self, shard: ShardAt, from: NodeAt, to: ZoneAt) -> bool {
         let zone = self.nodes[from].zone;
         self.fit(shard, from) != Fit::Pinned
@@ -95,6 +102,7 @@ pub(super) fn least_needed(
         let fit = layout.fit(shard, *node);
         let crowd = layout.in_zone(shard, uses.zone, None);
         let follows = layout.shards[shard].leader != Some(*node);
+        // The largest key goes. `true` is larger, and so is a worse fit or a later zone.
         let gain = layout.gain_of_removing(shard, *node);
         let misplaced = (fit != Fit::Pinned, crowd, fit, uses.zone_rank);
         (unhealthy, misplaced, follows, gain, *node)
@@ -126,6 +134,7 @@ fn exchange(layout: &mut Layout, shard: ShardAt, target: NodeAt) -> bool {
     layout.add_replica(shard, target);
     let may_go = |node| node != target && layout.fit(shard, node) != Fit::Pinned;
     let leaving = least_needed(layout, shard, may_go);
+    // If no replica may go, this takes the new one back.
     layout.remove_replica(shard, leaving.unwrap_or(target));
     leaving.is_some()
 }
@@ -137,6 +146,8 @@ pub(super) fn leave_exclusive_nodes(layout: &mut Layout, shard: ShardAt) -> bool
     let excluded: Vec<NodeAt> = excluded.collect();
     let mut changed = false;
     for node in excluded {
+        // The shard's only replica in the leader zone stays in that zone if it can. A replica
+        // without a target stays on the exclusive node.
         let target = layout.leader_zone_target(shard, Some(node)).or_else(|| {
             let keeps_spread = |zone| layout.keeps_spread(shard, node, zone);
             layout.best_target(shard, Search::Wide, keeps_spread)

@@ -1,6 +1,10 @@
 //! Achieves the mandatory goals: the number of replicas, their placement on healthy nodes, and
 //! their spread over the zones.
 //!
+//! This is a phase of the solver, which plans where the replicas of shards should be. It changes
+//! only the solver's `Layout`. A rule may **pin** a shard to nodes, and the **leader zone** should
+//! have a replica of each other shard. `crowd` is the number of a shard's replicas in a zone.
+//!
 //! This module owns no state. Each step improves something that neither later steps nor balancing
 //! make worse, so repetition ends. The numbers of missing replicas, of replicas on lost nodes and
 //! on decommissioning ones only decrease. After them, each step improves one goal and keeps those
@@ -33,6 +37,7 @@ pub(super) fn repair(layout: &mut Layout) -> bool {
     for shard in &order {
         changed |= fill(layout, *shard);
     }
+    // A replica on a lost node is gone, while one on a decommissioning node still works.
     for eligibility in [
         PlacementEligibility::Lost,
         PlacementEligibility::Decommissioning,
@@ -81,6 +86,7 @@ fn fill(layout: &mut Layout, shard: ShardAt) -> bool {
 }
 
 /// Replaces the replicas on nodes with this eligibility, as far as there are targets.
+/// A replica without a target stays listed, because its node may return or still serves it.
 fn replace(layout: &mut Layout, shard: ShardAt, eligibility: PlacementEligibility) -> bool {
     let mut changed = false;
     let mut bad = layout.shards[shard].replicas.clone();
@@ -106,6 +112,7 @@ fn node_for(layout: &mut Layout, shard: ShardAt, leaving: Option<NodeAt>) -> Opt
     if let Some(target) = preferred.or_else(|| evenest_target(layout, shard, leaving)) {
         return Some(target.node);
     }
+    // These searches are costly and fail in a full cluster, so each run has a budget of them.
     layout.displacements_left = layout.displacements_left.checked_sub(1)?;
     let displacement = displace::find(layout, shard, leaving)?;
     displacement.make(layout);
@@ -141,6 +148,9 @@ fn spreading_move(layout: &Layout, shard: ShardAt) -> Option<(NodeAt, Target)> {
     let crowd_of = |node: &NodeAt| crowd(layout.nodes[*node].zone);
     let replicas = layout.shards[shard].replicas.iter().copied();
     let replicas = replicas.filter(|node| layout.fit(shard, *node) != Fit::Pinned);
+    // The replica with the largest key goes. The most crowded zone counts first, then a node that
+    // excludes the shard. Then come a node that is not cordoned, a follower, and the most used
+    // node.
     let node = replicas.max_by_key(|node| {
         let fit = layout.fit(shard, *node);
         let free_to_go = layout.eligibility(*node) != PlacementEligibility::Cordoned;
@@ -148,6 +158,7 @@ fn spreading_move(layout: &Layout, shard: ShardAt) -> Option<(NodeAt, Target)> {
         let gain = layout.gain_of_removing(shard, *node);
         (crowd_of(node), fit, free_to_go, follows, gain, *node)
     })?;
+    // With a difference of one, the zones would only trade places. The emptiest zone comes first.
     let fewest = 0..crowd_of(&node).saturating_sub(1);
     let mut targets = fewest.filter_map(|fewest| {
         layout.needed_target(shard, Search::Wide, |zone| crowd(zone) == fewest)

@@ -1,5 +1,9 @@
 //! Converts a finished layout into the solution, and explains what it does not satisfy.
 //!
+//! The **layout** is the working state of the solver, which places the replicas of shards on nodes.
+//! Operators see each [`Shortfall`] with its reason. A cordoned node keeps its replicas and accepts
+//! no new ones, so its replicas count as healthy, but it is no target.
+//!
 //! The reasons depend only on the finished layout, not on the steps of the run. So equal layouts
 //! have equal reports.
 
@@ -100,6 +104,7 @@ fn shortfall(layout: &Layout, shard: ShardAt) -> Option<Shortfall> {
     })
 }
 
+/// Why no further node takes a replica of the shard, judged by the emptiest one that lacks it.
 fn reason(layout: &Layout, shard: ShardAt) -> ShortfallReason {
     let size_bytes = layout.shards[shard].size_bytes;
     let nodes = 0..layout.nodes.len();
@@ -117,6 +122,8 @@ fn reason(layout: &Layout, shard: ShardAt) -> ShortfallReason {
             size_bytes,
             free_bytes_max: u64::try_from(free).unwrap_or(u64::MAX),
         },
+        // A node has the space, so only the limit of replicas can have kept the solver from using
+        // it.
         Some(_) => ShortfallReason::TooManyReplicas {
             max: layout.constraints.replicas_per_node_max,
         },

@@ -1,6 +1,14 @@
 //! Swaps two replicas between two nodes when no single move helps: with few large shards, or when
 //! the nodes have no capacity for another replica.
 //!
+//! For example, node 1 has shards of 8 and 6 GiB, and node 2 of 5 and 3 GiB. No single move brings
+//! them closer, but swapping 8 and 5 gives both 11 GiB.
+//!
+//! The solver's balancing calls [`best_swap`]. Its **objective** is the imbalance plus the cost of
+//! the copies. A node's **pressure** is its usage divided by its weight, and a **light** node has
+//! little. The **scope** says whether existing replicas may move, or only those that this run has
+//! placed.
+//!
 //! This module owns no state. Swaps follow the same rules as moves: a swap must lower the objective
 //! and keep all goals with a higher priority for both shards.
 

@@ -1,5 +1,9 @@
 //! Finds the **group** of a client: the nodes that are equally near to it. Also decides whether this node is
 //! **crowded** in that group, which means that it has clearly more streams than the others.
+//!
+//! Each node computes this once a second, from the numbers of streams that all nodes report. A
+//! **stream** is a client's connection. It is **bound** if it cannot go to every node, for example
+//! because only some zones are near its client.
 
 use carillon_types::ids::NodeId;
 
@@ -32,6 +36,7 @@ impl Proximity {
 
     /// The proximity of a client that names this zone, or none.
     pub fn named(zone: &str) -> Self {
+        // The text comes from the client. No node has a longer zone, so such a text counts as none.
         if (1..=NODE_TEXT_BYTES_MAX).contains(&zone.len()) {
             Proximity::Zone(Zone(zone.to_owned()))
         } else {
@@ -48,6 +53,7 @@ impl Proximity {
             .filter(|(zone, ms)| *ms > near_ms && zone.len() <= NODE_TEXT_BYTES_MAX)
             .map(|(zone, _)| Zone((*zone).to_owned()))
             .collect();
+        // Sorted, so that clients with the same far zones have equal values and share a group.
         far.sort();
         Proximity::Except(far)
     }
@@ -94,6 +100,8 @@ impl Group {
             near.retain(|(_, one)| proximity.is_near(&one.zone));
         }
         let own = near.iter().find(|(node, _)| *node == me);
+        // This node is not in the group, so the stream must leave. All nodes of the group get equal
+        // shares.
         let Some(own) = own.map(|(_, report)| report.streams) else {
             return Self {
                 is_bound: false,
@@ -114,6 +122,8 @@ impl Group {
         };
         let streams = near.iter().map(|(_, report)| report.streams);
         let lightest = streams.min().unwrap_or(own);
+        // A node that is only a little above the mean also gives streams away if another is far
+        // below.
         let (above, below) = (f64::from(own) - mean, mean - f64::from(lightest));
         let is_balanced = above.max(below) <= (mean * TOLERANCE).max(1.0);
         if own < CROWDED_STREAMS_MIN || above <= 0.0 || is_balanced {
@@ -145,6 +155,7 @@ impl Group {
                 return *node;
             }
         }
+        // Only a rounding error gets here.
         self.targets[0].0
     }
 }

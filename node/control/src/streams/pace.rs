@@ -1,6 +1,11 @@
 //! Slows the balancing of streams down while it has no effect: behind a sticky load balancer, or when
 //! clients cannot reach a node.
 //!
+//! A **stream** is a client's connection. A node with clearly more streams than others is
+//! **crowded**, and redirects some to the **lightest** nodes, which have the fewest. Each redirect
+//! makes a client reconnect, so futile ones should be rare. The scheduler calls [`Pace::allowance`]
+//! once a second.
+//!
 //! A node balances in **trials**. The first one is slow. After a trial that has changed the numbers
 //! of streams, the next one has the full rate. After any other, the node pauses, each time longer.
 
@@ -56,6 +61,8 @@ impl Pace {
                 self.pause_s = (self.pause_s * 2).clamp(PAUSE_S_MIN, PAUSE_S_MAX);
                 self.paused_until_s = now_s + self.pause_s;
             } else if self.is_fast {
+                // Only a fast success resets the length. If only slow trials work, pauses keep
+                // growing.
                 self.pause_s = 0;
             }
             self.is_fast = has_succeeded;
@@ -71,6 +78,7 @@ impl Pace {
             redirects: 0,
         });
         if self.is_fast {
+            // The caller still applies its configured rate.
             usize::MAX
         } else {
             (streams / SLOW_PARTS).max(1) as usize

@@ -4,6 +4,8 @@
 //! of commands (u32), optional settings (u32 each), then each command with a length prefix (varint).
 //! Numbers are big-endian. [`BatchReader`] decodes the commands. Their ids and contents are slices
 //! of the log entry's memory.
+//!
+//! The time and the settings come from the leader, so that all replicas apply the commands alike.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use carillon_codec::{DecodeError, Reader, put_bytes, varint_length};
@@ -42,6 +44,7 @@ pub fn encode_batch_header(
         0
     };
     let has_delay = batch_context.push_delay_ms.map_or(0, |_| HAS_PUSH_DELAY);
+    // From the lowest bit: format (2 bits), tenancy (2), webhooks (2), TTL (1), delay (1).
     let policies = batch_context.tenancy.bits() << 2 | batch_context.webhooks.bits() << 4;
     out.put_u8(BATCH_FORMAT | policies | has_ttl | has_delay);
     out.put_u32(batch_context.cluster_version.0);
@@ -96,7 +99,9 @@ pub fn encode_batch(batch_context: BatchContext, at: TimestampMs, commands: &[By
     batch.freeze()
 }
 
-/// Whether the batch holds an exclusive command, which must be alone in its batch.
+/// Whether the batch holds an exclusive command, which must be alone in its batch. So only the tag
+/// of the first command is read. Returns false for a batch that is cut off; [`BatchReader`] reports
+/// that damage.
 pub fn is_exclusive_batch(batch: &[u8]) -> bool {
     let header = batch.first().map_or(0, |first| header_bytes(*first));
     let Some(rest) = batch.get(header..) else {
@@ -107,7 +112,8 @@ pub fn is_exclusive_batch(batch: &[u8]) -> bool {
     last.is_some_and(|last| is_exclusive(&rest[last + 1..]))
 }
 
-/// The segments to which the batch offloads messages. Reads only the tags of all other
+/// The segments of the cold tier, the object store for old messages, to which the batch moves
+/// messages. The log archive lists them with its entries. Reads only the tags of all other
 /// commands.
 ///
 /// # Errors
@@ -174,6 +180,7 @@ impl BatchReader {
                 webhooks,
                 inbox_ttl_s,
                 push_delay_ms,
+                // `from_bits` ignores all but the lowest two bits.
                 tenancy: Tenancy::from_bits(first >> 2),
             },
             at: TimestampMs(at),
@@ -221,6 +228,7 @@ impl BatchReader {
         Command::decode(&self.read_bytes()?)
     }
 
+    /// Takes the bytes of the next command, which must exist. No bytes may follow the last one.
     fn read_bytes(&mut self) -> Result<Bytes, DecodeError> {
         let mut reader = Reader::shared("batch", &self.rest);
         let command = reader.bytes()?;

@@ -1,4 +1,7 @@
 //! The most frequent commands with borrowed fields. They are encoded without a copy of the ids.
+//!
+//! Each struct has the tag and the field order of its owned command, so both encode to the same
+//! bytes. A shard decodes only the owned form. A change of one form must change the other, too.
 
 use bytes::{Bytes, BytesMut};
 use carillon_codec::Encode;
@@ -37,6 +40,7 @@ impl TypedCommand for SendMessageRef<'_> {
         let ids = self.conversation.as_bytes().len()
             + self.sender.as_bytes().len()
             + self.client_message_id.as_bytes().len();
+        // 16 bytes usually hold the tag, the lengths and the options. Otherwise the buffer grows.
         let mut out = BytesMut::with_capacity(16 + ids + self.content.len());
         self.encode(&mut out);
         out.freeze()

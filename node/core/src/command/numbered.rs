@@ -1,4 +1,8 @@
 //! A command with the number that its router has given it: see [`crate::retries::numbering`].
+//!
+//! A *router* sends a node's commands to the leaders of their shards, and resends one whose reply
+//! is lost. So the log may have a command twice. The shard stores the last number of each router,
+//! and skips a command whose number it has passed.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use carillon_codec::{Decode, Encode, Reader};
@@ -12,7 +16,7 @@ const PREFIX_BYTES_MAX: usize = 60;
 /// A command that takes effect at most once, however often it is in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct Numbered {
-    /// The attempt that has put it there.
+    /// The router's attempt that has put this copy into the log, with the command's number.
     pub attempt: CommandAttempt,
     /// The command.
     pub command: Box<Command>,
@@ -31,7 +35,8 @@ impl Numbered {
         out.freeze()
     }
 
-    /// Undoes [`Numbered::wrap`]. Returns other bytes as they are, without an attempt.
+    /// Undoes [`Numbered::wrap`]. Returns other bytes as they are, without an attempt. That
+    /// includes a damaged attempt, which the decoding of the command reports later.
     #[inline]
     pub fn split(bytes: &[u8]) -> (Option<CommandAttempt>, &[u8]) {
         if let Some(rest) = bytes.strip_prefix(&[Self::TAG]) {

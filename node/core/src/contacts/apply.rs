@@ -9,6 +9,11 @@
 //! With a *shadow block*, the blocked user's messages seem to be sent, but are *withheld* from the
 //! recipient. In a *guarded* conversation, each send reads the relation. The others save that read.
 //!
+//! The relation is in the shard of the conversation, and decides. The contact records are copies in
+//! the shards of the users. The *head* is the conversation's record that each send reads anyway. A
+//! relation is *open* once a message has reached its recipient; until then each message is a *first
+//! message*, which needs the recipient's consent.
+//!
 //! Invariants: a conversation is guarded exactly when [`Relation::guards`] returns true; withheld
 //! messages are in no inbox of the recipient, and the recipient cannot see them.
 
@@ -42,6 +47,8 @@ pub(crate) struct RecipientPolicy {
 }
 
 /// Decides how a message in a new or guarded direct conversation is handled.
+/// `side` is the sender's, and `can_message` is the recipient's setting. That is in another shard,
+/// so the node looks it up only after [`CommandError::NeedsLookup`].
 pub(crate) fn recipient_policy(
     view: &impl ReadView,
     keys: &ConversationKeys<'_>,
@@ -63,7 +70,9 @@ pub(crate) fn recipient_policy(
             relation: None,
         });
     }
+    // A recipient who has asked for the contact counts as a contact of the sender.
     check_first(relation.requested[side.other() as usize])?;
+    // The recipient never sees a withheld message, so the next one is a first message again.
     relation.is_open = !is_withheld;
     Ok(RecipientPolicy {
         is_withheld,
@@ -91,6 +100,7 @@ pub(crate) fn is_change_shadow_blocked(
     conversation: &ConversationId,
     actor: &UserId,
 ) -> Result<bool, CommandError> {
+    // A thread has no relation. That of its parent conversation applies.
     if let Some((parent, _)) = conversation.root() {
         let keys = ConversationKeys::new(&parent);
         let head = keys.head().get(view).unwrap_or_default();
@@ -186,7 +196,8 @@ impl Apply for ChangeRelation {
     }
 }
 
-/// Records a contact request or its acceptance. Returns whether it gets a system message.
+/// Records a contact request or its acceptance. Returns whether it gets a system message: an
+/// acceptance always does, a pending request never, and a new one at most once a week.
 fn request(relation: &mut Relation, side: Side, now: TimestampMs) -> bool {
     if std::mem::replace(&mut relation.requested[side as usize], true) {
         return false;
@@ -275,6 +286,7 @@ impl Apply for UpdateContact {
                 record.set_state(state, version, cx.at);
                 record.set_block(block_mode, version, cx.at);
                 if !record.is_listed() {
+                    // The notes end when the other user leaves the contact list.
                     record.nickname = Default::default();
                     record.tags = Vec::new();
                 }
@@ -293,6 +305,7 @@ impl Apply for UpdateContact {
         }
         cx.save(view, &key, &record);
 
+        // A second record summarizes all blocks, so that receipts need no scan of the contacts.
         if record.block_mode.is_some() != before.block_mode.is_some() {
             let mut blocked = keys.blocked().get(view).unwrap_or_default();
             match record.block_mode {
@@ -301,6 +314,7 @@ impl Apply for UpdateContact {
             }
             cx.save(view, &keys.blocked(), &blocked);
             if record.block_mode.is_some() {
+                // The blocked user may lose the threads of this user's posts.
                 thread_triggers::blocked(view, cx, &user, &contact);
             }
         }
@@ -319,6 +333,7 @@ impl Apply for UpdateContact {
         }
         let inbox_seq = append_state_entry(view, cx, &keys, &InboxEntry::Contact(contact.clone()));
         let record = Box::new(record);
+        // The side effect lets the node push the change to the user's connected devices.
         if cx.with_deliveries {
             cx.side_effect = Some(SideEffect::ContactChanged {
                 user,
@@ -336,11 +351,13 @@ impl Apply for UpdateBlocker {
         let keys = UserKeys::new(&self.user);
         let key = keys.blockers().key(&self.blocker);
         let stored = key.get(view);
+        // The commands of a block and of its end may arrive in either order.
         if stored.is_none_or(|stored| stored.version < self.record.version) {
             cx.save(view, &key, &self.record);
             if self.record.is_blocking {
                 thread_triggers::blocked(view, cx, &self.user, &self.blocker);
             }
+            // The block hides or shows the blocker's posts, so the user's feed has changed.
             if keys.follows().get(view, &self.blocker).is_some() {
                 following::report(cx, vec![self.user.clone()]);
             }

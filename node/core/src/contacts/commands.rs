@@ -1,4 +1,9 @@
 //! The commands about contacts and blocks.
+//!
+//! One call needs up to three of them, because its records are in different shards.
+//! [`ChangeRelation`] decides. The gateway then copies the result to the actor with
+//! [`UpdateContact`], and a block to the other user with [`UpdateBlocker`]. The copies have the
+//! relation's version, so a late one cannot replace a newer one.
 
 use carillon_codec::{Decode, Encode};
 

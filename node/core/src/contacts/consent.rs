@@ -5,6 +5,10 @@
 //! gateway asks the users' shards, and the command to the conversation carries their answers.
 //!
 //! These are pure values with their binary forms.
+//!
+//! A *slot* is the hash of an id, and decides which shard has its records. *Consent records* are
+//! invitations, join requests, departures, follows, blocks, and the lists of contacted users. The
+//! erasure of a user finds them by their [`RecordOwner`].
 
 use carillon_codec::{Decode, Encode};
 pub use carillon_types::configured::Who;

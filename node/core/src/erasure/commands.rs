@@ -1,4 +1,8 @@
 //! The commands that remove an erased user's traces.
+//!
+//! No index lists what a user has left in conversations and with other users. So the erasure scans
+//! all shards, and proposes one of these commands for each find. *Consent records* are invitations,
+//! join requests, departures, follows, blocks, and the lists of contacted users.
 
 use carillon_codec::{Decode, Encode};
 
@@ -40,7 +44,7 @@ pub struct EraseConsentRecords {
     pub user: UserId,
 }
 
-/// Records that an erasure has ended.
+/// Records that an erasure has ended, so that the backups learn of it.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct RecordErasure {
     /// The new record.

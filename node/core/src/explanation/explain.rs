@@ -2,6 +2,11 @@
 //!
 //! An [`Explanation`] is a list of steps. The conversation's shard begins it here: whether the message is
 //! stored, and whether the user is a recipient. The user's shard adds the rest: [`explain_for_user`].
+//!
+//! Nothing traces a message, so each step is derived from the stored records. A step with
+//! `.today()` follows from the present settings, which may differ from those at the send. A *dedup
+//! record* maps a sender's own id of a message to its position, and is pruned after some time. The
+//! *head* is the conversation's summary record.
 
 mod user;
 
@@ -65,6 +70,7 @@ pub fn explain_in_conversation(view: &impl ReadView, question: &Question) -> Exp
         steps.push(Step::no(Stage::Recipient, Cause::Blocked, text));
         return explanation;
     }
+    // Posts reach no inbox, so the user's shard has no further steps.
     if conversation.is_posts() {
         if record.countable && record.changes().deleted.is_none() {
             steps.push(post(view, question));
@@ -87,6 +93,7 @@ pub fn explain_in_conversation(view: &impl ReadView, question: &Question) -> Exp
         countable: record.countable,
         is_mention: is_mention(view, question, &record, way),
         is_channel: head.is_channel,
+        // The marker is the last entry that all inboxes have. It exists only while entries wait.
         is_in_outbox: outbox_marker(view, conversation).is_some_and(|through| through < seq),
         was_resized: head.resized_seq > seq,
     });
@@ -117,6 +124,7 @@ fn stored_steps(conversation: &ConversationId, seq: Seq, record: &MessageRecord)
 /// The step for a send without a dedup record. That proves nothing once such records were pruned.
 fn not_stored(head: &ConversationHead, question: &Question, send: &SendAttempt) -> Step {
     let (conversation, sender, id) = (&question.conversation, &send.sender, &send.id);
+    // Nothing was pruned or imported, so each message of the conversation has a dedup record.
     if head.dedup_pruned_seq.max(head.imported_through) == Seq(0) {
         let text = format!(
             "The message {id} of {sender} is not in {conversation}: it has not arrived, was \
@@ -135,13 +143,14 @@ fn not_stored(head: &ConversationHead, question: &Question, send: &SendAttempt) 
 fn rejection(view: &impl ReadView, question: &Question, send: &SendAttempt) -> Option<Step> {
     let (conversation, sender) = (&question.conversation, &send.sender);
     let check = |can_message| check_sender(view, question.now, conversation, sender, can_message);
-    // A send has the recipient's setting only after this rejection, too.
+    // Check as a real send does: it gets the recipient's setting only after `NeedsLookup`.
     let checked = match check(None) {
         Err(CommandError::NeedsLookup) => check(send.can_message),
         checked => checked,
     };
     let (cause, why) = match checked {
         _ if send.is_restricted => (Cause::Restricted, "the sender is banned or deleted"),
+        // Without the recipient's setting, no rejection is known.
         Ok(()) | Err(CommandError::NeedsLookup) => return None,
         Err(CommandError::BlockedByRecipient) => (Cause::Blocked, "the recipient blocks them"),
         Err(CommandError::RecipientBlocked) => (Cause::Blocked, "the sender blocks the recipient"),
@@ -206,6 +215,8 @@ fn way_to_user(
         let step = Step::no(stage, Cause::NotAMember, text).today();
         return (Way::Outside, step);
     };
+    // The user may read, but gets no inbox entry: as a visitor, in a room or broadcast (`is_open`),
+    // as a member of a large group, or after joining later.
     let stored = ConversationKeys::new(conversation).members();
     let stored = stored.get(view, user);
     if !stored.is_some_and(|stored| stored.is_current()) {
@@ -232,6 +243,8 @@ fn way_to_user(
     (Way::Outside, Step::no(stage, Cause::JoinedLater, text))
 }
 
+/// Whether the message counts as a mention of the user. In a large group ([`Way::Timeline`]), a
+/// mention of all members notifies only if an admin or the owner has sent it.
 fn is_mention(view: &impl ReadView, question: &Question, record: &MessageRecord, way: Way) -> bool {
     match DeliveryInfo::of(record).mentions {
         Mentions::Everyone if way == Way::Timeline => {

@@ -192,6 +192,9 @@ impl Step {
     }
 
     /// How well the step answers "why did the user not get it?"; 0 is best.
+    /// A present rejection of the sender comes first, then a stop before the devices, then a read.
+    /// Obstacles to connecting or notifying follow, then an acknowledgement, an inbox that says
+    /// nothing, and a device that waits. Other steps explain least. The first matching arm counts.
     fn rank(&self) -> u8 {
         match (self.stage, self.outcome, self.cause) {
             (Stage::Stored, ..) if self.from_current_settings => 0,
@@ -228,12 +231,14 @@ pub(crate) struct StoredMessage {
     pub sender: UserId,
     pub at: TimestampMs,
     pub way: Way,
+    /// False for a system message.
     pub countable: bool,
     pub is_mention: bool,
     pub is_channel: bool,
-    /// The outbox has not passed it.
+    /// Its delivery to the inboxes is not complete yet.
     pub is_in_outbox: bool,
-    /// The group has changed its size since, so `way` may be wrong.
+    /// The group has become large or small since, so `way` may be wrong. Only the messages of a
+    /// small group go to inboxes.
     pub was_resized: bool,
 }
 
@@ -244,6 +249,7 @@ pub struct Explanation {
     pub seq: Seq,
     /// The steps, in the order of the message's way.
     pub steps: Vec<Step>,
+    /// The facts for the user's shard; none if that shard has nothing to add.
     pub(crate) message: Option<StoredMessage>,
 }
 

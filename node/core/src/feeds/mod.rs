@@ -45,15 +45,19 @@ pub(crate) const ERASED_FOLLOWERS_MAX: usize = 250;
 /// time. `slot` and `seq` tell posts of the same time apart. None for a post that was not imported.
 pub(crate) fn imported_feed_id(slot: Slot, seq: Seq, post: &MessageRecord) -> Option<MessageId> {
     // Message ids begin with 2025. So its first 20 days stand for all time until then, a
-    // millisecond for each second.
+    // millisecond for each second. This is the time t with `epoch + t / 1000 = t`, so the
+    // compressed times join the real ones without an overlap.
     const COMPRESSED_BEFORE_MS: i64 = MESSAGE_ID_EPOCH_MS + MESSAGE_ID_EPOCH_MS / 999;
+    // Only an imported post has `reads`.
     post.reads?;
     let at = match post.at.0 {
         old @ ..COMPRESSED_BEFORE_MS => MESSAGE_ID_EPOCH_MS + (old / 1_000).max(1),
         at => at,
     };
+    // The slot and the position take the places of an id's shard and counter.
     let counter = (seq.0 % (u64::from(MessageId::COUNTER_MAX) + 1)) as u16;
     let id = MessageId::new(TimestampMs(at), ShardId(slot.0.into()), counter);
+    // A post never sorts later than its import.
     Some(id.min(post.message_id))
 }
 

@@ -1,4 +1,8 @@
 //! The records of a user who follows others.
+//!
+//! They are copies in the follower's shard; the author's shard decides who follows. Posts are not
+//! copied. A *delivery* only tells the follower's shard the id of a new post, so that a page of the
+//! feed knows which authors to ask. Authors with many followers are *popular*, and skip that.
 
 use carillon_codec::{Decode, Encode};
 

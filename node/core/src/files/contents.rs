@@ -1,7 +1,9 @@
 //! Finds the files that an encoded `Content` names.
 //!
-//! The structs below have those fields of `chat.proto` that lead to an address. The gateway and
-//! `apply` both use them, so a file is accepted exactly where it is held.
+//! An uploaded file stays only while a message *holds* it, that is, names its `media:` address. The
+//! structs below have those fields of `chat.proto` that lead to an address, with the same tags. The
+//! gateway and `apply` both use them, so a file is accepted exactly where it is held. A new field
+//! with an address must be added here.
 
 use std::collections::BTreeMap;
 
@@ -36,12 +38,15 @@ pub fn named_files(content: &[u8]) -> BTreeMap<MediaId, NamedFile> {
     named
 }
 
+/// Adds the files of a content and of the messages that it forwards. A file that occurs twice gets
+/// its largest stated size and its first name.
 fn find(content: Content, named: &mut BTreeMap<MediaId, NamedFile>) {
     // Attributes may name the files of an attachment that the server cannot read.
     for attribute in content.attributes {
         named_at(&attribute.value, named);
     }
     for attachment in content.attachments {
+        // An attachment has one kind, so it has its own image or that of a link, but not both.
         let image = attachment
             .image
             .or(attachment.link.and_then(|link| link.image));

@@ -15,8 +15,9 @@
 //! Steps 2 and 3 carry no state between the shards, so they may repeat in any order. Each step that
 //! precedes a use voids the running check of its reference.
 //!
-//! A rewind can lose references or uses. Each of them then gets a [`FileChange::Recheck`], and until
-//! that is complete, the leaders postpone the deletion of files without a reference.
+//! A *rewind*, a recovery of a shard with data loss, can lose references or uses. Each of them then
+//! gets a [`FileChange::Recheck`]. Until that is complete, the leaders postpone the deletion of
+//! files without a reference.
 //!
 //! For example, Ann sends one photo to two groups, so it has two references. She deletes both
 //! messages. The checks then find no use, and the photo is deleted.
@@ -67,6 +68,7 @@ impl MediaId {
     /// Parses the address of a file. Returns `None` for any other URL.
     pub fn parse(url: &str) -> Option<Self> {
         let digits = url.strip_prefix(SCHEME)?;
+        // Only this spelling is valid, so each file has one address. `from_str_radix` accepts more.
         let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         let is_id = digits.len() == ID_DIGITS && digits.bytes().all(is_digit);
         let id = is_id.then(|| u128::from_str_radix(digits, 16));
@@ -151,6 +153,7 @@ impl FileUse {
 }
 
 /// Who may see the uses of a holder. It only decides which holders a download asks first.
+/// The variants go from the widest audience to the narrowest, and an index sorts by this order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub enum Audience {
     /// Nearly all users: a room, a broadcast, or the avatar of a user.

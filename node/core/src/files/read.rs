@@ -2,6 +2,10 @@
 //!
 //! A *holder* is a conversation or a user. Its *uses* of a file, such as messages and avatars, are in its
 //! own slot. The file's slot has one *reference* for each holder. See [`crate::files`].
+//!
+//! A download is allowed if the user sees a use at some holder. The node gets candidates from
+//! [`likely_holders`] in the file's shard, and asks [`sees_file`] in the shard of each. The
+//! *audience* only orders these candidates, and allows nothing.
 
 use crate::files::{Audience, FileUse, Holder, MediaId};
 use crate::ids::{Slot, SlotRange, TimestampMs, UserId};
@@ -36,10 +40,13 @@ pub fn file_audience(view: &impl ReadView, holder: &Holder, file: MediaId) -> Op
                 Audience::Members
             }
         }
+        // Scheduled messages and reports keep the file, but have the narrowest audience.
         _ => Audience::Members,
     })
 }
 
+/// The holder's use of a file whose key sorts first: an avatar, a message, a scheduled message, a
+/// report, or a rejected message. So it is also the most widely visible one.
 fn first_use(view: &impl ReadView, holder: &Holder, file: MediaId) -> Option<FileUse> {
     let uses = SlotKeys(holder.slot()).file_uses(holder);
     let mut first = uses.starting_at((file, FileUse::FIRST)).ids(view, 1);
@@ -76,7 +83,7 @@ pub fn sees_file(
     (file, holder): &(MediaId, Holder),
     now: TimestampMs,
 ) -> bool {
-    // The uses of a user sort from the widest audience to the narrowest.
+    // The uses of a user sort from the widest audience to the narrowest, so the first one decides.
     match (holder, first_use(view, holder, *file)) {
         (Holder::Conversation(id), Some(_)) => Reader::new(view, id, user, now).sees_file(*file),
         (Holder::User(owner), Some(FileUse::Avatar)) => !matches!(
@@ -128,6 +135,7 @@ pub fn upload_count(view: &impl ReadView, slots: SlotRange, uploader: &UserId) -
 }
 
 /// The files that the holders in these slots use, from at most `limit` uses after a key.
+/// After a recovery with data loss, each of them gets a check that repairs its reference.
 pub fn used_files(
     view: &impl ReadView,
     slots: SlotRange,
@@ -141,7 +149,8 @@ pub fn used_files(
     })
 }
 
-/// Like [`used_files`], but from the references in these slots. Omits those that wait for a check.
+/// Like [`used_files`], but from the references in these slots. Omits those that wait for a check,
+/// because they need no further one.
 pub fn referenced_files(
     view: &impl ReadView,
     slots: SlotRange,
@@ -154,6 +163,9 @@ pub fn referenced_files(
     })
 }
 
+/// A page of a table that continues across slots. `limit` counts the keys that are read, so a page
+/// may have fewer items and still a next one. An `after_key` of no such table starts at the
+/// beginning.
 fn file_holders<I: ParsePart, R>(
     view: &impl ReadView,
     range: SlotRange,
@@ -169,6 +181,7 @@ fn file_holders<I: ParsePart, R>(
     let last = found.last().filter(|_| found.len() == limit);
     let next = last.map(|(key, _)| key.clone());
     let mut holders = Vec::from_iter(found.into_iter().filter_map(|(_, holder)| holder));
+    // The uses of one file by one holder are neighbours.
     holders.dedup();
     Page {
         items: holders,

@@ -2,6 +2,9 @@
 //!
 //! A *holder* is a conversation or a user that may use the file, and has one *reference* to it. A *check*
 //! asks the holder's shard whether a use exists. If not, the reference is *released*.
+//!
+//! A released reference gives no access. A second check removes it after a delay, and the file is
+//! deleted with its last reference. The *object* is the file's bytes in the object store.
 
 use carillon_codec::{Decode, Encode};
 
@@ -15,7 +18,8 @@ pub struct FileRecord {
     pub cluster_id: String,
     /// Whether it exists.
     pub state: FileState,
-    /// The time of its timer; none while it is stored and has references.
+    /// The time of the timer that takes the next step of its deletion; none while it is stored and
+    /// has references.
     pub delete_at: Option<TimestampMs>,
     /// The number of its references.
     pub references: u64,

@@ -1,4 +1,8 @@
 //! The commands about groups. The group's shard executes them, except [`ReserveMembership`].
+//!
+//! Each user decides who may add them to a group, but that setting is in the user's own shard. So
+//! the gateway collects the answers first, and a command carries them as its [`Consent`]. A
+//! *credential* identifies the token or key of a call; invitations and invite codes end with it.
 
 use carillon_codec::{Decode, Encode};
 
@@ -130,8 +134,9 @@ pub struct RejectJoinRequests {
     pub users: Vec<UserId>,
 }
 
-/// Counts a group to which `actor` is about to add the user, before its delivery does. The reply has
-/// one item, which is false if the actor may only invite.
+/// Counts a group to which `actor` is about to add the user, so that concurrent calls cannot all
+/// pass the user's limit. The user's shard executes it. The reply has one item, which is false if
+/// the actor may only invite.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct ReserveMembership {
     /// The user.

@@ -38,6 +38,7 @@ pub enum Action {
 
 /// Whether a member with this role may perform the action.
 pub fn allows(role: Role, action: Action, rules: GroupRules) -> bool {
+    // The owner has all rights of an admin.
     let is_admin = role != Role::Member;
     let is_permitted = |group_permission| is_admin || group_permission == GroupPermission::Everyone;
     match action {
@@ -45,11 +46,12 @@ pub fn allows(role: Role, action: Action, rules: GroupRules) -> bool {
         Action::Send => is_permitted(rules.send_permission),
         Action::MentionAll => is_permitted(rules.mention_all_permission),
         Action::ListMembers => is_permitted(rules.list_members_permission),
-        // The reply to an addition tells who is a member already.
+        // The reply to an addition tells who is a member already, so it needs both permissions.
         Action::Add => {
             is_permitted(rules.add_members_permission)
                 && is_permitted(rules.list_members_permission)
         }
+        // A member may act only on a lower role.
         Action::Remove(of) | Action::Mute(of) | Action::DeleteMessage(of) => match of {
             Role::Member => is_admin,
             Role::Admin => role == Role::Owner,

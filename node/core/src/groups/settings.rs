@@ -138,6 +138,8 @@ pub struct GroupRules {
 
 impl GroupRules {
     /// The rules of the threads of a conversation with these rules.
+    /// A thread's members see all its replies. The rules that are not inherited keep their
+    /// defaults.
     #[must_use]
     pub fn of_threads(self) -> GroupRules {
         GroupRules {
@@ -229,7 +231,8 @@ pub struct SettingsChange {
 }
 
 impl SettingsChange {
-    /// The change without the values that are already set.
+    /// The change without the values that are already set. If nothing remains, it equals the
+    /// default, and the caller appends no system message.
     #[must_use]
     pub(crate) fn differing(
         self,
@@ -279,7 +282,8 @@ impl SettingsChange {
         }
     }
 
-    /// The texts that the change sets, each with whether it becomes empty.
+    /// The texts that the change sets, each with whether it becomes empty. The group records their
+    /// authors, so that the erasure of a user finds them.
     pub(crate) fn texts(&self) -> Vec<(GroupText, bool)> {
         let (name, avatar) = (self.name.as_ref(), self.avatar_url.as_ref());
         let announcement = self.announcement.as_ref();

@@ -1,4 +1,8 @@
 //! The commands about inboxes and conversation lists. The user's shard executes them.
+//!
+//! An *inbox* is the ordered list of all that a user's devices must learn. A *row* is the user's
+//! summary of one conversation. The conversation may be in another shard, so a delivery carries all
+//! that it needs of its entry. It may be repeated, and the row then rejects it.
 
 use carillon_codec::{Decode, Encode};
 
@@ -81,7 +85,8 @@ pub struct NotifyHidden {
     pub seqs: Vec<Seq>,
 }
 
-/// Removes the entries that a conversation has lost from a user's inbox and row.
+/// Removes the entries that a conversation has lost from a user's inbox and row. That follows a
+/// recovery of the conversation's shard with data loss.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct RewindInbox {
     /// The user.
@@ -106,7 +111,8 @@ pub struct AckCursor {
     pub inbox_seq: InboxSeq,
 }
 
-/// Moves a user's own read position in a conversation.
+/// Moves a user's own read position in a conversation. Unlike [`UpdateConversationState`], a busy
+/// leader may delay it, and its reply has what a read receipt needs.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct MarkRead {
     /// The user.

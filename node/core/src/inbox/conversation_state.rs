@@ -16,6 +16,8 @@ pub struct ReadMarker {
     pub seq: Seq,
     /// The end of the timeline, as reported by the conversation's shard. Needed only when `seq` is
     /// beyond the last entry delivered to the user.
+    /// The user's shard rejects a position that it cannot verify, because that would mark future
+    /// messages as read.
     pub verified_end: Option<Seq>,
 }
 

@@ -5,6 +5,10 @@
 //!
 //! Each entry is an encoded [`InboxEntry`] and a big-endian u16: 10 bits for its length, and 6 for its
 //! place in the page. So [`InboxHead`] and the last byte of the open page give the end of the inbox.
+//!
+//! For example, position 66 is place 1 of page 1. With 20 bytes, its trailer is 20 × 64 + 1. The
+//! *open* page is the last one. Most appends do not write the head, whose `last` therefore only
+//! names that page.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use carillon_codec::DecodeError;
@@ -30,7 +34,7 @@ pub(crate) fn page_of(at: InboxSeq) -> u64 {
     at.0.saturating_sub(1) / PAGE_ENTRIES
 }
 
-/// The position of the entry that ends with this byte.
+/// The position of the entry that ends with this byte, whose lowest 6 bits are its place.
 fn position(page: u64, last_byte: u8) -> InboxSeq {
     InboxSeq(page * PAGE_ENTRIES + u64::from(last_byte) % PAGE_ENTRIES + 1)
 }
@@ -63,6 +67,7 @@ pub(crate) fn head(view: &impl ReadView, keys: &UserKeys<'_>) -> InboxHead {
 /// Reads the entries of one inbox. It keeps the last page, so it may miss later writes.
 pub(crate) struct InboxReader<'a> {
     keys: &'a UserKeys<'a>,
+    /// The number of the page in `page`; none before the first read.
     number: Option<u64>,
     page: Bytes,
     /// The bytes of each entry of the page, last entry first.

@@ -1,4 +1,11 @@
 //! The records of a user: inbox entries, conversation rows, drafts and device cursors.
+//!
+//! The *inbox* is the ordered list of all that a user's devices must learn. It holds references to
+//! timeline entries, not their contents. The entries of one conversation link backward, and each
+//! has a running count. So the unread count after a read is a difference, and needs no scan.
+//!
+//! A *large* group writes its messages to no inbox. They are *timeline only*, and its own shard
+//! counts them.
 
 use bytes::{BufMut, BytesMut};
 use carillon_codec::{Decode, DecodeError, Encode, Reader, put_bytes};
@@ -109,9 +116,11 @@ impl Decode for InboxEntry {
 pub struct ConversationRow {
     /// The last entry of the conversation that was delivered to the user.
     pub last_delivered: Seq,
-    /// The latest date of all delivered entries. An entry with a later date is no repetition.
+    /// The latest date of all delivered entries. An entry with a known position but a later date is
+    /// no repetition: the conversation has lost entries in a recovery, and uses their positions
+    /// again.
     pub newest_at: TimestampMs,
-    /// The position of that entry in the inbox.
+    /// The position of the entry `last_delivered` in the inbox.
     pub last_inbox_seq: InboxSeq,
     /// The exact number of unread messages.
     pub unread: u32,
@@ -203,6 +212,8 @@ impl ConversationRow {
 
     /// Which messages notify the user now. `parent` is the user's choice for the parent of a thread,
     /// and `default` the level of this kind of conversation.
+    /// A choice for the conversation or its parent wins. Otherwise the user's setting for all
+    /// conversations can only lower the default.
     pub fn notification_level(
         &self,
         parent: Option<NotificationSetting>,
@@ -325,7 +336,8 @@ impl SeqBlock {
         self.0.iter_mut().zip(&other.0).for_each(|(a, b)| *a &= !b);
     }
 
-    /// The number of messages from `first` on. The block must cover `first`.
+    /// The number of messages from `first` on. Only its place within a block counts, so `Seq(0)`
+    /// counts all messages of any block.
     pub(crate) fn count_from(&self, first: Seq) -> u32 {
         let bit = (first.0 % SEQ_BLOCK) as usize;
         let later = &self.0[bit / 8 + 1..];
@@ -350,6 +362,7 @@ impl SeqBlock {
 
 impl Encode for SeqBlock {
     fn write(&self, out: &mut BytesMut) {
+        // Zeros at the end are not stored.
         let used = self.0.iter().rposition(|byte| *byte != 0);
         put_bytes(out, &self.0[..used.map_or(0, |last| last + 1)]);
     }

@@ -1,6 +1,10 @@
 //! Runs a due timer: passes each kind to the module that has set it.
 //!
 //! A timer is a key in the state. The shard's leader proposes [`RunTimer`] when its time has come.
+//!
+//! The command may be in the log twice. So each handler must do no harm if its timer has run
+//! already. Only the timer of a scheduled message has a reply: the message that the leader must now
+//! send.
 
 use crate::apply::{Apply, ApplyContext};
 use crate::command::RunTimer;

@@ -7,6 +7,9 @@
 //! For example, Ann sends a message that expires after an hour. The same command stores a timer. If
 //! the leader fails meanwhile, the next one finds that key and proposes the timer when it is due.
 //!
+//! A *slot* is one hash value of ids, and a shard owns a range of them. The *ledger* lists
+//! erasures, bans and revocations in an object store, so that a restore can repeat them.
+//!
 //! # Files
 //! - [`timers`]: all kinds of timers.
 //! - `commands.rs`, `apply.rs`: run a due timer, by passing it to the subject that has set it.
@@ -140,7 +143,8 @@ impl From<(Slot, Priority)> for Wakeup {
 pub struct JobSchedule {
     /// When each slot must be read next, for each priority.
     times: BTreeMap<(Priority, Slot), TimestampMs>,
-    /// The entries of `times` in the order of their times, with one set for each priority.
+    /// The entries of `times` in the order of their times, with one set for each priority. The
+    /// priorities are numbered from 1, so the index is one less.
     queues: [BTreeSet<(TimestampMs, Slot)>; 6],
 }
 
@@ -172,6 +176,8 @@ impl JobSchedule {
 
     /// Removes the slot that has been due for the longest time. Drops those that are no longer
     /// among the shard's `slots`.
+    /// A slot leaves the shard in a split. The caller must note the returned slot again if it has
+    /// further jobs.
     pub fn take(&mut self, priority: Priority, slots: SlotRange, now: TimestampMs) -> Option<Slot> {
         while self.next_at(priority)? <= now {
             let (_, slot) = self.queues[priority as usize - 1].pop_first()?;

@@ -2,6 +2,10 @@
 //!
 //! A *job* is stored work that the shard's leader starts at a given time, such as notifying the members
 //! of a large group. Its key is in the state, so a new leader finds it, too.
+//!
+//! A large group writes its messages to no inbox, so a job tells its members, page by page. The
+//! group's *members marker* has the news and the last member who was told. The *fan-out* delivers
+//! entries to inboxes, and a *row* is a user's summary of a conversation.
 
 use std::collections::BinaryHeap;
 use std::ops::ControlFlow;
@@ -16,7 +20,7 @@ use crate::read::{message, outbox_marker};
 use crate::timeline::delivery::Mentions;
 use crate::view::ReadView;
 
-/// The number of members in a plan. A page of a group scans all its members.
+/// The number of members in a plan. Each page scans all members of the group, so pages are large.
 const MEMBERS_PAGE: usize = 8_192;
 
 /// The due jobs of one slot and priority.
@@ -100,6 +104,8 @@ pub fn job_plan(view: &impl ReadView, job: &DueJob) -> Option<JobPlan> {
                     // The news of a support conversation go to the members of its team.
                     let team = conversation.support_pair().map(|(team, _)| team);
                     let group = team.as_ref().unwrap_or(conversation);
+                    // In a group, news without messages and removals are only a request to join.
+                    // Only the members who can answer it are told.
                     let is_join_request =
                         team.is_none() && last.is_none() && announcement.removed.is_none();
                     let users;
@@ -148,6 +154,8 @@ fn next_members(
     };
 
     let ranked = |user: UserId| (user.slot().0.reverse_bits(), user);
+    // The members are stored by id, not in this order. So the heap keeps the smallest after
+    // `after`.
     let (after, mut page, mut has_more) = (after.cloned().map(ranked), BinaryHeap::new(), false);
     keys.members().all().for_each(view, |entry| {
         let member = ranked(entry.id());
@@ -170,7 +178,8 @@ fn next_members(
     (users, next)
 }
 
-/// Whether the fan-out has not reached an entry. The rows of members may then lack their joining.
+/// Whether the fan-out has not reached an entry. The rows of members may then lack their joining,
+/// and their shards would drop the news. So the job waits.
 fn is_undelivered(view: &impl ReadView, group: &ConversationId, seq: Seq) -> bool {
     outbox_marker(view, group).is_some_and(|delivered| delivered < seq)
 }

@@ -34,6 +34,7 @@ impl Expiry {
 }
 
 /// A timer.
+/// Its tag and its fields are part of a stored key, so the numbers below never change.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Decode, Encode)]
 pub enum Timer {
     /// Deletes an expired message.

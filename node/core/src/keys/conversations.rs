@@ -1,4 +1,11 @@
 //! The keys of a conversation.
+//!
+//! Each key is `slot ‖ kind ‖ conversation id ‖ 0 ‖ parameters ‖ id in the table`. A row below has
+//! the kind's stored number, which never changes, and the method that builds the key. `cached` lets
+//! the store cache the records. `erase` names the step of a user's erasure that clears them.
+//!
+//! A *block* is a bitmap of 1,024 positions of the timeline. The *info* has the name and the
+//! profile, and the *head* the counters and rules that each send needs.
 
 use bytes::Bytes;
 
@@ -122,6 +129,7 @@ impl<'a> ConversationKeys<'a> {
     }
 
     /// All reactions of each member to a message. They are [`REACTION`] keys with an empty reaction.
+    /// No real reaction is empty, so the keys cannot collide, and one range covers both.
     pub fn own_reactions(&self, seq: Seq) -> Table<UserId, OwnReactions> {
         let no_reaction: &[u8] = b"";
         let prefix = self.prefix(REACTION).with_inner(&seq);
@@ -199,6 +207,7 @@ impl Part for SupportState {
 impl Part for GroupText {
     fn write(&self, key: &mut RawKey) {
         match self {
+            // These tags are stored, and must match `parse` below.
             GroupText::Name => key.push(&[1]),
             GroupText::AvatarUrl => key.push(&[2]),
             GroupText::Announcement => key.push(&[3]),

@@ -1,4 +1,9 @@
 //! The parts of the keys about files.
+//!
+//! A *holder* is a conversation or a user that keeps an uploaded file, and a *use* is its record
+//! that names the file. Each value is a tag byte and its fields, and `parse` must invert `write`.
+//! Fields nest as `(a, (b, c))`, because only the last part of a pair may be a pair. These bytes
+//! are stored, so they never change.
 
 use super::{Key, ParsePart, Part, RawKey};
 use crate::files::{FileTimer, FileUse, Holder};

@@ -6,6 +6,9 @@
 //!
 //! Each kind is one row of [`kinds!`](crate::kinds), beside the other kinds of its owner:
 //! [`ConversationKeys`], [`UserKeys`] or [`SlotKeys`].
+//!
+//! A *slot* is the hash of the owner's id, and a shard owns a range of slots. The slot comes first,
+//! so a shard's state is one range of keys, which can be split or moved.
 
 mod conversations;
 mod files;
@@ -176,6 +179,7 @@ impl<'a, Owner> Keys<'a, Owner> {
     /// The records of one kind for all owners in a slot. `kind` is the method of its row, as in
     /// `UserKeys::in_slot(slot, UserKeys::user)`.
     pub fn in_slot<L: Layout>(slot: Slot, kind: fn(&Self) -> L) -> Table<(Owner, L::Id), L::Value> {
+        // The key of an empty owner is built only to learn the number of the method's kind.
         RawKey::new(slot, kind(&Self::of(slot, b"")).kind()).into()
     }
 
@@ -203,6 +207,7 @@ pub fn slot_of(key: &[u8]) -> Option<Slot> {
 /// The slot, the priority and the time in the key of a job.
 pub(crate) fn wakeup_of(key: &[u8]) -> Option<Wakeup> {
     let slot = slot_of(key)?;
+    // After the slot (2 bytes) and the kind (1) come the priority (1) and the time (8).
     let (number, at) = <(u8, TimestampMs)>::parse(key.get(3..12)?)?;
     let priority = Priority::all().find(|priority| *priority as u8 == number)?;
     let due = Due { priority, at };

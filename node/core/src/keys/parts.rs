@@ -1,4 +1,8 @@
 //! The parts of keys: how each type is written and parsed.
+//!
+//! The store sorts keys by their bytes, so numbers are big-endian. Ids vary in length and contain
+//! no zero byte, so a zero ends one that other parts follow. For example, `(user, seq)` is the id,
+//! a zero, and 8 bytes. These forms are stored, and never change.
 
 use bytes::Bytes;
 
@@ -54,6 +58,7 @@ impl RawKey {
     }
 }
 
+/// Each row has a type, the integer that it is stored as, and the conversions to and from that.
 macro_rules! numbers {
     ($($type:ty: $integer:ty, $to_integer:expr, $from_integer:expr;)*) => {$(
         impl Part for $type {
@@ -87,7 +92,7 @@ numbers! {
     TokenHash: u128, |hash| hash.0, TokenHash;
     SegmentId: u128, |segment| segment.0, SegmentId;
     MediaId: u128, |file| file.0, MediaId;
-    // A negative time would sort last.
+    // A negative time would sort last, so it is stored as 0.
     TimestampMs: i64, |at| at.0.max(0), TimestampMs;
 }
 
@@ -156,7 +161,8 @@ impl ParsePart for () {
     }
 }
 
-/// Two parts at the end of a key. Only the second one may be a pair itself.
+/// Two parts at the end of a key. Only the second one may be a pair itself. A pair may contain
+/// zeros and has no fixed length, so `parse` could not find its end.
 impl<A: Part, B: Part> Part for (A, B) {
     #[inline]
     fn write(&self, key: &mut RawKey) {

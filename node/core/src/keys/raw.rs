@@ -1,11 +1,15 @@
 //! The bytes of a key, mostly without an allocation.
+//!
+//! Each read and write of the state builds a key, so an allocation for each would be costly. A key
+//! begins with its slot (2 bytes), the hash that selects its shard, and its kind (1 byte).
 
 use std::ops::Deref;
 
 use crate::ids::{CONVERSATION_ID_BYTES_MAX, Slot, USER_ID_BYTES_MAX};
 use crate::timeline::annotations::REACTION_BYTES_MAX;
 
-/// The maximum length of a key, in bytes: that of a reaction.
+/// The maximum length of a key, in bytes: that of a reaction. It has the slot, the kind, the
+/// conversation and a zero, the position, the reaction and a zero, and the user.
 pub const KEY_BYTES_MAX: usize =
     2 + 1 + CONVERSATION_ID_BYTES_MAX + 1 + 8 + REACTION_BYTES_MAX + 1 + USER_ID_BYTES_MAX;
 
@@ -55,7 +59,8 @@ impl RawKey {
         }
     }
 
-    /// The end of the range of all keys that begin with this one.
+    /// The end of the range of all keys that begin with this one: the key plus 1, as a big-endian
+    /// number. The carry cannot pass the first byte, because no slot begins with 0xFF.
     pub(super) fn after_prefix(mut self) -> RawKey {
         let bytes = match &mut self.0 {
             KeyBytes::Inline { length, bytes } => &mut bytes[..usize::from(*length)],
@@ -92,6 +97,7 @@ impl Deref for RawKey {
 /// Joins the two parts of a key that is too long for [`KeyBytes::Inline`].
 #[cold]
 fn allocated(start: &[u8], rest: &[u8]) -> KeyBytes {
+    // One more byte is for the zero of `successor`.
     let mut bytes = Vec::with_capacity(KEY_BYTES_MAX + 1);
     bytes.extend_from_slice(start);
     bytes.extend_from_slice(rest);

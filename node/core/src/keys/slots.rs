@@ -1,5 +1,14 @@
 //! The keys that belong to a whole slot, or to the shard that begins with it. They have no owner's
 //! id.
+//!
+//! A *slot* is one hash value of ids, and a shard owns a range of them. Each key is `slot ‖ kind ‖
+//! parameters ‖ id in the table`. A row below has the kind's stored number, which never changes,
+//! and the method that builds the key. `erase` names the step of a user's erasure that clears the
+//! records.
+//!
+//! The rest of the file writes and parses the parts of these keys. A *job*, work that the leader
+//! starts at a given time, is stored wholly in its key. A *standby* is a cluster that replays the
+//! log of another one, its *source*.
 
 use bytes::{Bytes, BytesMut};
 use carillon_codec::Reader;
@@ -108,6 +117,7 @@ impl SlotKeys {
     }
 
     /// The first key and the end of the keys that only a standby has.
+    /// This needs the three kinds from [`SOURCE_ROLE`] to [`STAGED`] to have consecutive numbers.
     pub fn of_standby(&self) -> (RawKey, RawKey) {
         (self.prefix(SOURCE_ROLE), self.prefix(STAGED + 1))
     }
@@ -187,6 +197,7 @@ impl Part for Timer {
     fn write(&self, key: &mut RawKey) {
         match self {
             Timer::Expire(of, seq) => (Timer::EXPIRE, (of, seq)).write(key),
+            // `(of, ())` ends the id with a zero, as `ConversationKeys::trimming` writes it.
             Timer::Trim(of) => (Timer::TRIM, (of, ())).write(key),
             Timer::PurgeGroup(of) => (Timer::PURGE_GROUP, (of, ())).write(key),
             Timer::ExpireJoinRecord(of, user) => (Timer::EXPIRE_JOIN_RECORD, (of, user)).write(key),
@@ -234,6 +245,7 @@ impl ParsePart for Timer {
             Timer::PURGE_REACTIONS => {
                 ParsePart::parse(rest).map(|(of, seq)| Timer::PurgeReactions(of, seq))
             }
+            // No user is stored as an empty id, which does not parse as a user.
             Timer::CHECK_THREADS => match ParsePart::parse(rest) {
                 Some((of, (first, user))) => Some(Timer::CheckThreads(of, first, Some(user))),
                 None => ParsePart::parse(rest)
@@ -283,6 +295,7 @@ impl ParsePart for Slot {
 impl Part for UserList<'_> {
     fn write(&self, key: &mut RawKey) {
         match self {
+            // The tags are stored. They follow the order of the variants, on which searches rely.
             UserList::Accounts => key.push(&[1]),
             UserList::Searchable(tenant) => (2_u8, *tenant).write(key),
             UserList::Undecided(tenant) => (3_u8, *tenant).write(key),

@@ -2,6 +2,10 @@
 //!
 //! All reads panic when a key or a record does not decode. The state is then damaged, and nothing
 //! computed from it can be trusted.
+//!
+//! The state is one sorted map of bytes. A [`Table`] is a prefix in it, a [`Key`] one entry, and a
+//! [`KeyRange`] the bounds of a scan. Their types prevent reading a record as another type. For
+//! example, `keys.members().get(view, user)` returns a member's record.
 
 use std::borrow::Borrow;
 use std::marker::PhantomData;
@@ -22,6 +26,8 @@ impl<R: Stored> Key<R> {
     /// The record, if there is one.
     #[inline]
     pub fn get(&self, view: &(impl ReadView + ?Sized)) -> Option<R> {
+        // The strings of a record share the buffer that `get` returns. A plain record has none, so
+        // it is decoded in the store's memory without a copy.
         if !R::IS_PLAIN {
             return view.get(self).map(|value| intact(self, R::decode(&value)));
         }
@@ -121,6 +127,8 @@ impl<I: ParsePart, R> Table<I, R> {
         let mut from = self.prefix.clone();
         from.push(prefix);
         let to = from.clone().after_prefix();
+        // `last_key` is within the prefix, after all its keys, or before them. A search continues
+        // across many tables with one `last_key`.
         if let Some(rest) = last_key.strip_prefix(&*from) {
             from.push(rest);
             from = from.successor();
@@ -188,6 +196,7 @@ pub struct KeyRange<I, R> {
     pub from: RawKey,
     /// The end (exclusive).
     pub to: RawKey,
+    /// The length of the table's prefix, after which the id begins in each key.
     id_at: usize,
     is_reversed: bool,
     types: PhantomData<(I, R)>,
@@ -312,6 +321,8 @@ impl<I: ParsePart, R> KeyRange<I, R> {
                 return ControlFlow::Continue(());
             };
             bytes += value.len();
+            // The page ends only at an item that does not fit, so `next` is set only if more
+            // follow.
             if !page.items.is_empty() && (page.items.len() >= limit || bytes > bytes_max) {
                 let id = I::parse(&last_key[self.id_at..]);
                 page.next = Some(intact(&last_key, id.ok_or(INVALID_KEY)));

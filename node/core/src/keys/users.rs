@@ -1,4 +1,12 @@
 //! The keys of a user.
+//!
+//! Each key is `slot ‖ kind ‖ user id ‖ 0 ‖ parameters ‖ id in the table`. A row below has the
+//! kind's stored number, which never changes, and the method that builds the key. `cached` lets the
+//! store cache the records, and `erase` says what the erasure of the user does with them.
+//!
+//! A *block* of messages is a bitmap of 1,024 positions of a timeline; it has nothing to do with
+//! blocked users. Messages *in the timeline only* are those of large groups, which reach no inbox.
+//! The *ledger* lists erasures and bans outside of the cluster, so that a restore can repeat them.
 
 use bytes::Bytes;
 

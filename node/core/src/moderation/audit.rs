@@ -2,6 +2,9 @@
 //!
 //! A record stands for the equal calls that one node got within a window of time. It is in the slot
 //! of its target, and has no content of users.
+//!
+//! A *slot* is the hash of an id, and selects the shard. So the records about one user or
+//! conversation are together, and all others share slot 0.
 
 use std::fmt;
 
@@ -41,7 +44,7 @@ pub enum AuditTarget {
     /// A shard.
     #[codec(tag = 5)]
     Shard(ShardId),
-    /// The targets beyond a limit of records.
+    /// Stands for all further targets once the calls would need more records than a limit allows.
     #[codec(tag = 6)]
     Many,
 }
@@ -106,7 +109,7 @@ impl AuditedCall {
     /// Whether `name` is the actor, its name without the kind, or the person whom it has named.
     pub fn is_by(&self, name: &str) -> bool {
         let actor = self.actor.as_str();
-        // In the console, the kind of login follows.
+        // An actor is `KIND/NAME`, or for the web console `console/KIND/NAME`.
         let of_login = actor.strip_prefix("console/").unwrap_or(actor);
         let has_name = |text: &str| text.split_once('/').is_some_and(|(_, own)| own == name);
         actor == name || has_name(actor) || has_name(of_login) || self.on_behalf_of.as_str() == name

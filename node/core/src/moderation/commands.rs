@@ -1,4 +1,8 @@
 //! The commands about reports, filters and the audit log, and those of moderators.
+//!
+//! Users and *filters*, which match forbidden words or domains, create reports. A report copies its
+//! messages as evidence, and waits for a moderator's decision. An *audit record* counts equal calls
+//! of an API key or an operator, and is stored again as its counts grow.
 
 use carillon_codec::{Decode, Encode};
 

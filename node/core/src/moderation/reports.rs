@@ -2,6 +2,10 @@
 //!
 //! A report is one item of the moderators' queue. It is in the slot of its conversation, or else of
 //! its user. While it is open, further reporters of the same subject join it.
+//!
+//! A *filter* matches forbidden words or domains. A report copies its messages as evidence, and
+//! each reporter adds a *statement*. Large copies are charged to the reporter's daily budget of
+//! stored bytes. A *slot* is the hash of an id, and selects the shard.
 
 use std::fmt;
 
@@ -56,6 +60,7 @@ impl ReportId {
     pub fn parse(text: &str) -> Option<ReportId> {
         let (slot, number) = text.split_once('-')?;
         let id = ReportId::new(slot.parse().ok()?, MessageId(number.parse().ok()?))?;
+        // Each id has one spelling, although numbers also parse with `+` or leading zeros.
         (id.to_string() == text).then_some(id)
     }
 
@@ -149,7 +154,8 @@ impl ReportSubject {
         }
     }
 
-    /// The number under which its reports are indexed. Other subjects may have the same.
+    /// The number under which its reports are indexed. Other subjects may have the same. It is part
+    /// of stored keys, so neither the hash nor the encoding may change.
     pub(crate) fn fingerprint(&self) -> u64 {
         let mut encoded = BytesMut::new();
         self.write(&mut encoded);
@@ -201,6 +207,7 @@ pub struct Statement {
     pub comment: ReportComment,
     /// Texts of reported messages from the reporter's device, together at most
     /// [`UNVERIFIED_BYTES_MAX`].
+    /// The server cannot check that the messages had these texts.
     pub unverified_texts: Vec<(Seq, Text<UNVERIFIED_BYTES_MAX>)>,
 }
 

@@ -6,6 +6,10 @@
 //! from a delivery. So the command that changes a name or a membership changes the index, too, and no
 //! name is copied to another shard.
 //!
+//! A term is a word without case and accents. The lists are: all accounts, for the application
+//! backend; the searchable users of each *tenant*, a customer's range of ids; and the members of
+//! each large group. Small groups need no list, because a search reads their members.
+//!
 //! Invariant: [`crate::keys::USER_TERM`] has exactly the terms of each user in
 //! [`UserList::Accounts`], in the list of the user's setting, and in the list of each
 //! [`crate::keys::INDEXED_GROUP`].
@@ -27,6 +31,7 @@ pub(crate) fn user_changed(
     before: &UserRecord,
     after: &UserRecord,
 ) {
+    // This list also has the id and the attributes, so it may change although the name has not.
     let accounts = UserList::Accounts;
     let (old, new) = (accounts.terms(user, before), accounts.terms(user, after));
     replace(view, accounts, user, &old, &new);
@@ -66,7 +71,8 @@ pub(crate) fn settings_changed(
     }
 }
 
-/// Adds a user to the index of a large group, unless the user is in that of too many groups.
+/// Adds a user to the index of a large group, unless the user is in that of too many groups. The
+/// limit bounds the work of a rename. In further groups, the index does not find the user by name.
 pub(crate) fn add_member(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -78,6 +84,7 @@ pub(crate) fn add_member(
         keys.indexed_groups().key(group),
         indexed_groups(view, &keys),
     );
+    // Only groups have such a list. The marker exists if the user is in it already.
     if !group.is_group() || count >= INDEXED_GROUPS_MAX || view.get(&marker).is_some() {
         return;
     }
@@ -114,6 +121,7 @@ fn indexed_groups(view: &impl View, keys: &UserKeys<'_>) -> u32 {
     record.map_or(0, |record| record.count)
 }
 
+/// Changes a user's terms in one list, and writes only the keys that differ.
 fn replace(view: &mut impl View, list: UserList<'_>, user: &UserId, old: &Terms, new: &Terms) {
     let keys = SlotKeys(user.slot());
     let key = |term: &Term| keys.user_terms(list).key((term.clone(), user.clone()));

@@ -127,6 +127,8 @@ pub(crate) fn group_terms(info: &ConversationInfo) -> Terms {
 pub fn terms<'a>(texts: impl IntoIterator<Item = &'a str>, limit: usize) -> Terms {
     let mut terms = Terms::new();
     for text in texts {
+        // `joined` has the words with spaces between them. A term runs from one of the offsets in
+        // `starts` or `inner` to the next space.
         let words = words(text);
         let (mut joined, mut starts, mut inner) = (String::new(), Vec::new(), Vec::new());
         let mut previous = None::<char>;
@@ -139,6 +141,7 @@ pub fn terms<'a>(texts: impl IntoIterator<Item = &'a str>, limit: usize) -> Term
             starts.push(joined.len());
             previous = None;
             for letter in word.chars() {
+                // Within a word, a term starts at and after each letter of a script without spaces.
                 let follows = |previous| is_unspaced(previous) || is_unspaced(letter);
                 if previous.is_some_and(follows) && !is_attached(letter) {
                     inner.push(joined.len());
@@ -201,6 +204,7 @@ impl NameQuery {
     }
 
     /// Whether a word has two characters, or one of a script without spaces.
+    /// A shorter query matches a large part of all names, so searches for profiles do not run it.
     pub fn is_specific(&self) -> bool {
         let is_specific =
             |Term(word): &Term| word.chars().count() >= 2 || word.starts_with(is_unspaced);
@@ -225,7 +229,7 @@ impl NameQuery {
             return NameRank::Other;
         };
         let (of_name, terms) = (NameQuery::new(name).words, terms([name], usize::MAX));
-        // A search for whole names looks up a whole term.
+        // A search for whole names looks up a whole term, so only a query of terms gets that rank.
         let are_terms = self.words.iter().all(|word| terms.contains(word));
         if are_terms && of_name == self.words {
             NameRank::WholeName
@@ -251,6 +255,7 @@ impl NameQuery {
     pub(crate) fn key_prefix(&self) -> Vec<u8> {
         let mut prefix = self.longest().cloned().unwrap_or_default().0.into_bytes();
         if self.only_whole_names || self.is_empty() {
+            // In a key, a zero ends the term. So this prefix matches only the whole term.
             prefix.push(0);
         }
         prefix
@@ -269,6 +274,7 @@ impl NameQuery {
     }
 }
 
+/// The least of `terms` that starts with `prefix`.
 fn first_with<'a>(terms: &'a Terms, prefix: &Term) -> Option<&'a Term> {
     let first = terms.range::<Term, _>(prefix..).next();
     first.filter(|term| term.0.starts_with(&prefix.0))
@@ -300,7 +306,8 @@ fn normalized(character: char) -> Vec<char> {
 /// Whether the character is [`normalized`]. Unicode never changes the decomposition of a character
 /// that it has assigned, and a test has the checksum of all results.
 fn is_normalized(character: char) -> bool {
-    // A later version may assign these.
+    // These are unassigned within the ranges below. A later version of Unicode may assign them,
+    // which would change the terms.
     let is_gap = matches!(
         character,
         '\u{38B}'

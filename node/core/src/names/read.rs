@@ -2,6 +2,10 @@
 //!
 //! A search seeks at most once in each slot and list, and reads only the entries that start with
 //! its longest word. It checks each against the state. Results are in the order of their keys.
+//!
+//! The index has a key for each *term*, a word of a name, in the *slot* of its user or group. A
+//! slot is the hash of an id, so a search visits all slots of a shard. A *list* is a part of the
+//! index, such as the searchable users. The gateway merges and ranks the results.
 
 use std::ops::ControlFlow;
 
@@ -73,8 +77,8 @@ impl Searcher<'_> {
         (is_match && self.may_find(view, member, &record)).then_some(record)
     }
 
-    /// The record of a user who is in one of these lists. Each text is a possible id, so a user
-    /// without a profile and without a choice is in none.
+    /// The record of a user who is in one of these lists, for a search by exact id. Any text is a
+    /// possible id. So a user counts only with a stored record, or after choosing to be searchable.
     pub fn profile(
         &self,
         view: &impl ReadView,
@@ -107,6 +111,8 @@ pub fn search_users(
     scan(view, search, tables, |term, id: UserId| {
         let record = user(view, &id);
         let terms = list.terms(&id, &record);
+        // The key matches only one word of the query. This checks the others, and accepts a user
+        // under only one of their terms.
         let is_found = search.query.is_found_at(record.name.as_str(), &terms, term)
             && searcher.is_none_or(|searcher| searcher.may_find(view, &id, &record));
         is_found.then_some((id, record))
@@ -142,6 +148,8 @@ pub fn listed_member(
     member.filter(|member| member.is_current())
 }
 
+/// Passes the keys that start with the query's longest word to `check`, until a limit is reached.
+/// `tables` must be in the order of their keys.
 fn scan<I: ParsePart, T>(
     view: &impl ReadView,
     search: &NameSearch<'_>,

@@ -10,13 +10,16 @@ use crate::ids::{Seq, TimestampMs, UserId};
 /// How a job that tells members or releases a token has advanced.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub enum JobStep {
-    /// It must wait for the fan-out.
+    /// It must wait until the group's entries are delivered, so that the members' shards know of
+    /// their membership.
     #[codec(tag = 1)]
     Postpone,
     /// It is complete.
     #[codec(tag = 2)]
     Finish,
     /// A page of members was told.
+    /// `announcement` and `after` repeat what the leader has read, so that the shard can ignore a
+    /// late or repeated step.
     #[codec(tag = 3)]
     Page {
         /// What they were told.
@@ -60,7 +63,9 @@ impl Announcement {
         *self == Announcement::default()
     }
 
-    /// Adds later news.
+    /// Adds later news. Ranges grow to cover both, so they may include entries in between. Of two
+    /// waiting entries the later one stays, because a device shows one notification for a
+    /// conversation.
     pub(crate) fn merge(&mut self, later: Announcement) {
         let messages = self.messages.into_iter().chain(later.messages);
         self.messages = messages.reduce(|earlier, later| NewMessages {

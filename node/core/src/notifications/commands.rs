@@ -1,4 +1,13 @@
 //! The commands about push targets and notifications.
+//!
+//! A *target* is the push address of one device, in its user's shard. The *claim* of a token lists
+//! the targets that have it, in the shard of the token's hash. A registration sets the target,
+//! claims the token, revokes the earlier owners, and confirms the target. So a token serves one
+//! user.
+//!
+//! To send, the leader stores its *attempts* with [`BeginNotifications`], asks the provider, and
+//! stores the results with [`CompleteNotifications`]. A *job* is stored work of the leader, such as
+//! telling the members of a large group.
 
 use carillon_codec::{Decode, Encode};
 

@@ -3,6 +3,10 @@
 //! A *target* is a device with a push token. The leader decides on one step for each target that is due:
 //! it sends a notification or clears an old one (`Attempt`), waits (`Wait`), or finds that nothing is
 //! needed (`Settle`). This module only computes. A command stores the decision before the leader sends.
+//!
+//! The *candidate* is the newest entry that should notify. A target is *settled* on an entry when
+//! it has got that entry, or does not need it. A device is *active* while its app is in front and
+//! in use.
 
 use crate::ids::{DeviceId, NodeId, Seq, TimestampMs, UserId};
 use crate::notifications::push::PushResult;
@@ -126,6 +130,7 @@ impl Pending {
             seq: *seq,
             sender: None,
         });
+        // A custom notification has its content in the record, so no conversation was asked.
         let candidate = custom.or(found);
         let wanted = candidate.as_ref().map(|candidate| candidate.seq);
         let step = self.step(candidate, |progress| {
@@ -157,9 +162,11 @@ impl Pending {
             };
             let mut all = self.record.targets.iter();
             let progress = all.find(|progress| progress.device == *device)?;
+            // Nothing is skipped if the target had no news, or is settled on this entry already.
             if progress.waits_since.is_none() || (wanted.is_some() && progress.settled == wanted) {
                 return None;
             }
+            // An active device is the only other reason for which `target_step` settles.
             let skip = if self.target(device).is_none() {
                 Skip::NoTarget
             } else if self.is_paused {
@@ -184,6 +191,7 @@ impl Pending {
         }
     }
 
+    /// Builds a step in which `decide` has decided for each due target. Leaves out the others.
     fn step(
         &self,
         candidate: Option<Candidate>,
@@ -193,6 +201,7 @@ impl Pending {
         let targets = self.record.targets.iter().filter_map(|progress| {
             let step = match progress.next_check() {
                 Some(at) if at <= self.at => decide(progress),
+                // The target only waited for a read that clears it. That wait ends now.
                 None if is_past_retention => TargetStep::Settle(None),
                 _ => return None,
             };
@@ -225,6 +234,7 @@ impl Pending {
             return TargetStep::Settle(None);
         };
 
+        // A send is needed to show another entry, or to clear a notification that is now obsolete.
         let is_needed = match wanted {
             Some(_) => progress.settled != wanted,
             None => progress.is_shown && target.destination.address.can_clear(),
@@ -248,6 +258,7 @@ impl Pending {
             };
         }
 
+        // The delay gives the user time to read the message elsewhere, which cancels the send.
         let delay_ms = if active.is_empty() {
             delays.delay_ms
         } else {

@@ -11,6 +11,9 @@
 //!    former leader sends nothing that is read, and a later one knows what a device may show.
 //! 5. The leader sends, and [`crate::command::CompleteNotifications`] records the results.
 //!
+//! A *push target*, or target, is a device with a push token. A *clear* is an invisible push that
+//! removes a notification from the device.
+//!
 //! Invariant: each record has exactly one [`crate::jobs::Job`] in its slot.
 //!
 //! For example, Ann sends Bob three messages while he is offline, and before the first is due. He
@@ -98,7 +101,7 @@ pub struct MessageSpan {
     pub first: Seq,
     /// The last entry.
     pub last: Seq,
-    /// The level of this kind of conversation.
+    /// The level of notifications that this kind of conversation has unless the user chooses one.
     pub default_level: NotificationLevel,
 }
 

@@ -9,6 +9,10 @@
 //! 3. [`PushTargetChange::Revoke`] deletes the target of each of them.
 //! 4. [`PushTargetChange::Confirm`] lets the target get notifications, if it still exists.
 //!
+//! A token names an app on a device, not a user. If Bob signs in on Ann's phone, Ann's
+//! notifications must stop there. The two users and the claim may be in three shards, so no single
+//! command can do that.
+//!
 //! Invariant: a token has at most one confirmed target, wherever a registration stops. A target
 //! exists before its claim, so a later owner can always delete it. An owner stays in the claim
 //! until its target is deleted, so each later owner learns of it.
@@ -68,6 +72,8 @@ pub enum Address {
 impl Address {
     /// The hash under which the token is claimed. Each tenant has its own claims.
     pub fn token_hash(&self, tenant: Tenant<'_>) -> TokenHash {
+        // These numbers are part of the stored hash, and are not the codec's tags. Hexadecimal
+        // digits mean the same in both cases, so an APNs token must have one hash for both.
         let (transport, token) = match self {
             Address::Apns { token, .. } => (1, token.as_str().to_ascii_lowercase()),
             Address::FcmFid(token) | Address::FcmToken(token) => (2, token.as_str().to_owned()),

@@ -4,6 +4,10 @@
 //! numbers. So a slot needs only the last number of each router, and skips all commands up to it. The
 //! meta group does the same.
 //!
+//! A *router* is the part of a node that sends commands to the leaders of shards. A slot cannot
+//! keep all routers, so it evicts old ones, and keeps only the largest evicted number. A resent
+//! command at or below that number may have been applied, so the slot skips it.
+//!
 //! Invariant: a resent command is applied only if no earlier attempt was, whatever the clocks show.
 //! A wrong clock only makes a slot skip resent commands that it could have applied.
 
@@ -72,7 +76,8 @@ impl LastCommands {
     /// command must be skipped.
     ///
     /// An evicted number does not stop a first attempt, or a node with a late clock could not write.
-    /// Leader epochs and links keep that attempt from arriving after its resends.
+    /// That is safe only because a first attempt never reaches the log after its resends. The links
+    /// between nodes and the leaders ensure that order.
     #[must_use]
     pub fn admit(&mut self, attempt: CommandAttempt, now: TimestampMs) -> bool {
         let CommandId { router, number } = attempt.id;

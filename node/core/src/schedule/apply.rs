@@ -67,6 +67,8 @@ impl Apply for ChangeSchedule {
             }
         };
 
+        // Remove the old timer and the old uses of files first: the new record may set the same
+        // keys.
         if let Some(timer) = old_timer {
             view.delete(&timer);
         }
@@ -88,7 +90,9 @@ impl Apply for ChangeSchedule {
     }
 }
 
-/// Marks a due message as being sent, and returns it for the leader.
+/// Runs the timer of the time `at`: marks the message as being sent, and returns it for the leader.
+/// None if the message was cancelled, rejected or moved to another time. The timer stays until the
+/// result is recorded, so a new leader sends again.
 pub(crate) fn begin(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,

@@ -1,4 +1,8 @@
 //! The commands about a shard as a whole: checksums, splits, merges and roles.
+//!
+//! A shard owns a range of *slots*, the hash values of ids. Its *role* says whether it accepts
+//! writes. A *standby* is a cluster that copies another one, its *source*: it loads a base backup,
+//! and then replays the source's log.
 
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode};
@@ -12,7 +16,7 @@ use crate::records::{RoleEpoch, ShardClock, SourcePosition};
 pub struct RunRoleStep {
     /// The slots for which the step is meant.
     pub slots: SlotRange,
-    /// The epoch of the step.
+    /// Orders the changes of roles. A shard ignores a step whose epoch is older than its last one.
     pub epoch: RoleEpoch,
     /// The step.
     pub step: RoleStep,

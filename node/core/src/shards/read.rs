@@ -1,4 +1,7 @@
 //! Finds the slots that have keys. Each scan costs a seek, and most slots of a small cluster are empty.
+//!
+//! Each key begins with its slot. So one seek finds the next used slot, and skips all empty ones
+//! before it. Queries over all slots of a shard use this instead of a scan in each slot.
 
 use std::ops::ControlFlow;
 
@@ -17,10 +20,12 @@ pub fn used_slots(
     first: Slot,
 ) -> impl Iterator<Item = Slot> {
     let mut next = first.max(slots.first).0;
+    // Slots before this one are returned without a seek.
     let mut checked_from = next;
     std::iter::from_fn(move || {
         if (checked_from..=slots.last.0).contains(&next) {
             let found = first_used(view, Slot(next), slots.last)?.0;
+            // The seek has skipped nothing, so the following ones would probably not either.
             if found == next {
                 checked_from = next + UNCHECKED_SLOTS;
             }

@@ -24,7 +24,7 @@ pub enum ShardRole {
 /// The role of a shard, stored in its first slot. A shard without the record has the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct RoleRecord {
-    /// The epoch of the last step.
+    /// The epoch of the last step that set the role. The shard ignores steps with an older one.
     pub epoch: RoleEpoch,
     /// The role.
     pub role: ShardRole,

@@ -1,6 +1,10 @@
 //! Support conversations: customers wait in a team's queue, an agent accepts the conversation and
 //! closes it, and a new message reopens it.
 //!
+//! A *team* is a group whose members are the agents. It is in the same slot as its support
+//! conversations, so these commands read it directly. The *head* is a conversation's record with
+//! its last entry, rules and number of members.
+//!
 //! Invariants: the customer is always a member of the conversation, and the agent is one while they
 //! handle it; the team's queue contains each conversation once, under its state and the time since
 //! when it has this state. An agent who has left the team can no longer act here, and is removed
@@ -65,6 +69,7 @@ fn customer(view: &impl ReadView, conversation: &ConversationId) -> Result<UserI
     let keys = ConversationKeys::new(&team);
     let info = keys.info().get(view);
     let head = keys.head().get(view);
+    // A deleted group keeps its head, with no members.
     let is_there = head.is_some_and(|head| head.member_count > 0);
     if !is_there || info.is_none_or(|info| info.kind != ConversationKind::SupportTeam) {
         return Err(CommandError::ConversationNotFound);
@@ -220,6 +225,7 @@ impl Apply for ChangeSupport {
                 return Ok(Box::new(record));
             }
         }
+        // A repeated change appends no second system message.
         if (record.state, &record.agent) == (before.state, &before.agent) {
             return Ok(Box::new(record));
         }
@@ -251,7 +257,9 @@ fn change_state(
     Ok(())
 }
 
-/// The member record of an agent who joins the conversation with the next entry.
+/// The member record of an agent who joins the conversation with the next entry. A returning agent
+/// must still get the undelivered entries of earlier memberships. If there are too many of these,
+/// the caller retries after the delivery.
 fn arriving(
     view: &impl View,
     keys: &ConversationKeys<'_>,
@@ -282,6 +290,7 @@ fn append_support_change(
 ) -> MessageRecord {
     let keys = ConversationKeys::new(conversation);
     let delivered = delivered_through(view, &keys, head);
+    // Delete the records of former agents who have got all their entries.
     remove_departed(view, &keys, delivered, &members_all(view, conversation));
     let entry = NewEntry::system_message(actor, |actor| {
         system_message::support_changed(actor, record.state, record.agent.as_ref())
@@ -297,10 +306,12 @@ fn append_support_change(
     if let (Some(agent), Some(member)) = (&record.agent, new_agent) {
         cx.save(view, &keys.members().key(agent), &member);
     }
+    // The members are the customer and at most one agent.
     head.member_count = 1 + u32::from(record.agent.is_some());
 
     record.since = message.at;
     save(view, cx, conversation, Some(before), record);
+    // Notify the team of a waiting customer, or end that notification.
     if record.state == SupportState::Waiting {
         jobs::announce_waiting(view, cx, conversation, head.last_seq);
     } else if before.state == SupportState::Waiting {

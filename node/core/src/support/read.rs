@@ -1,4 +1,7 @@
 //! Queries on support conversations.
+//!
+//! Each customer has one conversation with a support team. The team has one queue of customers for
+//! each state, ordered by the time at which they got that state.
 
 use crate::ids::{ConversationId, TimestampMs, UserId};
 use crate::keys::ConversationKeys;

@@ -1,6 +1,9 @@
 //! The records that a conversation has of its threads.
 //!
 //! A thread has the replies to one message, its *root*. The root's conversation is the thread's *parent*.
+//!
+//! A *withheld* reply is from a sender with a shadow block, and only that sender sees it. A
+//! *trimmed* one was deleted by the retention.
 
 use carillon_codec::{Decode, Encode};
 

@@ -4,6 +4,13 @@
 //! there. [`Offload`] then replaces the range in the state with a record of its location. A command
 //! that must change such a message fails, until [`Rehydrate`] has put the range back.
 //!
+//! The *head* is a conversation's record with its last entry. An *offload timer* has the time of an
+//! entry: the leader looks at the conversation once that time is old enough. A *dedup record* lets
+//! a conversation recognise the retry of a send.
+//!
+//! The leader prepares these commands from an earlier state. So an outdated command does nothing
+//! and succeeds, and the leader finds the remaining work again.
+//!
 //! Invariants: a message is either in the state or in an offloaded range, never in both and never
 //! in neither; messages that a timer will change, or that could be sent again, are not offloaded;
 //! neither are messages that have changed since they were copied. A conversation has one offload
@@ -77,9 +84,12 @@ impl Apply for MoveOffloadTimer {
             .get(view)
             .filter(|head| head.offload_at.is_some())
         else {
+            // No head names the timer, so it is left over.
             view.delete(&timer_key(&self.conversation, self.kind, self.from));
             return Ok(());
         };
+        // An entry that came after the leader's read has relied on this timer, so the timer must
+        // stay.
         let misses_entries = self.to.is_none() && head.last_seq != self.last_seq;
         if head.offload_at == Some(self.from) && !misses_entries {
             set_timer(view, &keys, &mut head, self.to);
@@ -108,7 +118,8 @@ fn update_segment_use(
     }
 }
 
-/// Returns an error when the message is in the cold tier and must be rehydrated first.
+/// Returns an error when the message is in the cold tier and must be rehydrated first. A message
+/// that is in neither tier is no error here.
 pub(crate) fn check_not_offloaded(
     view: &impl View,
     keys: &ConversationKeys<'_>,
@@ -155,6 +166,7 @@ impl Apply for Offload {
             return Ok(());
         }
 
+        // Neither end may lie in a range that is offloaded already.
         let is_free = |seq| offloaded_range_at(view, &conversation, seq).is_none();
         if !is_free(first) || !is_free(last) {
             return Ok(());
@@ -289,8 +301,9 @@ impl Apply for Rehydrate {
         update_segment_use(view, cx, &conversation, &record, u64::saturating_sub);
 
         if let Some(mut head) = keys.head().get(view) {
-            // A negative time is due at once. It differs from all earlier ones, so that a late
-            // `MoveOffloadTimer` does nothing.
+            // The range must be offloaded again, so the timer gets a negative time, which is due at
+            // once. It is less than all earlier ones, so that a late `MoveOffloadTimer` does not
+            // match it.
             let at = head.offload_at.unwrap_or_default().0.min(-cx.at.0);
             set_timer(
                 view,

@@ -1,4 +1,9 @@
 //! The commands that move messages to the cold tier and back.
+//!
+//! The *cold tier* is an object store with old messages. The leader does the slow transfer first,
+//! and then proposes one of these commands, which checks that nothing has changed meanwhile. An
+//! *offload timer* has the time of an entry: the leader looks at the conversation once that time is
+//! old enough.
 
 use carillon_codec::{Decode, Encode};
 

@@ -1,5 +1,10 @@
 //! Queries on the cold tier: the messages that can be offloaded, the locations of offloaded ones,
 //! and [`TieredView`], a view that combines the state with rehydrated ranges.
+//!
+//! The *cold tier* is an object store. An *offloaded range* is a run of old messages that has moved
+//! there, into a file called a *segment*. The state keeps its location under the `seq` of its last
+//! entry. To *rehydrate* a range is to fetch it again. Entries are *trimmed* when the retention
+//! deletes them. Messages that will expire stay in the state, also inside a range.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -171,6 +176,8 @@ pub fn due_offload_timers(
 ) -> Vec<OffloadTimer> {
     let mut due = Vec::new();
     for slot in used_slots(view, slots, slots.first) {
+        // Timers are ordered by kind and then by time. So the first one that is not due ends its
+        // kind, and the scan continues after that kind's number. Kinds are numbered from 1.
         let mut after = Some(0);
         while let Some(done) = after.filter(|_| due.len() < limit) {
             after = SlotKeys(slot)
@@ -204,6 +211,7 @@ pub fn next_offload_timer(
     let head = keys.head().get(view).unwrap_or_default();
     let time = |seq: Seq| keys.messages().get(view, seq).map(|message| message.at);
     let processed = processed_through(view, &keys, &head, which.webhooks_enabled);
+    // Imported entries, or the next old entry, still wait for their delivery; or a range is ready.
     if processed < head.imported_through
         || time(processed.next()).is_some_and(|at| at < which.before)
         || next_offloadable(view, &timer.conversation, Seq(0), which).is_some()
@@ -211,6 +219,9 @@ pub fn next_offload_timer(
         return None;
     }
 
+    // The next range needs its own last entry to be old, and enough newer entries that stay. Wait
+    // for the first of these positions that exists and is still young. With none, the timer is
+    // deleted, and the next entry sets it again.
     let done = offloaded_through(view, &timer.conversation).max(head.trimmed_through);
     let whole = done.0 + which.range_entries_min;
     let awaited = [
@@ -243,6 +254,7 @@ pub fn next_offloadable(
     }
     let end = Seq(head.last_seq.0.saturating_sub(which.hot_entries_min));
     let processed = processed_through(view, &keys, &head, which.webhooks_enabled);
+    // A quiet conversation has only old messages, so waiting would not make its range longer.
     let is_quiet = head.last_message.at < which.before && processed >= head.last_message.seq;
     let end = end.min(processed);
     // Conversation lists show the last message, however many system messages follow it.
@@ -253,6 +265,7 @@ pub fn next_offloadable(
 
     let mut next = after.max(head.trimmed_through).next();
     loop {
+        // `is_whole` says that the run is long or large enough for a range.
         let run_in =
             |bounds: (Seq, Seq)| old_messages(view, &keys, bounds, which, head.imported_through);
         let (first, mut last, mut is_whole) = run_in((next, end))?;
@@ -263,6 +276,7 @@ pub fn next_offloadable(
                 continue;
             }
             Some(offloaded) if offloaded.first <= last => {
+                // The run reaches into an offloaded range, so it must end before that.
                 (_, last, is_whole) = run_in((first, offloaded.first.previous()))?;
             }
             _ => {}
@@ -288,6 +302,8 @@ fn old_messages(
     imported_through: Seq,
 ) -> Option<(Seq, Seq, bool)> {
     let mut found: Option<(Seq, Seq, bool)> = None;
+    // `full_at` is the entry with which the range has its usual size. The scan continues beyond it,
+    // so that a short rest joins this range.
     let (mut bytes, mut full_at) = (0, None::<Seq>);
     let range = keys.messages().between(from, end.max(from.previous()));
     range.scan(view, |entry| {
@@ -382,7 +398,8 @@ pub fn offloaded_range_at(
 const UNKNOWN_SENDER: &str = "unknown";
 
 /// A deleted message in place of the one that is `distance` entries before the end of a range. Its
-/// id and time keep it in order with the messages around the range.
+/// id and time keep it in order with the messages around the range. With `deleted_at` 0, it is a
+/// placeholder for one query.
 fn tombstone(range: &OffloadedRangeRecord, distance: u64, deleted_at: TimestampMs) -> Bytes {
     let record = MessageRecord {
         message_id: MessageId(range.last_id.0.saturating_sub(distance)),
@@ -426,7 +443,8 @@ pub fn tombstones(
     let mut values = Vec::new();
     for seq in (first.0..=lost.last.0).rev().map(Seq) {
         if let Some(kept) = keys.messages().get(view, seq) {
-            // Times never decrease.
+            // This message has stayed in the state. Times never decrease along a timeline, so the
+            // tombstones before it must not be later than it.
             record.last_at = kept.at;
             continue;
         }
@@ -559,6 +577,7 @@ impl<'a, V: ReadView> TieredView<'a, V> {
             self.used.borrow_mut().push(range);
         }
         move |seq, part| {
+            // The range is lost, or not fetched yet: return a placeholder.
             if values.is_empty() && part == 0 {
                 return Some(tombstone(&record, last.0 - seq.0, TimestampMs(0)));
             }
@@ -626,6 +645,8 @@ impl<'a, V: ReadView> TieredView<'a, V> {
         f: ScanCallback<'_>,
     ) -> ControlFlow<()> {
         let keys = ConversationKeys::new(conversation);
+        // `first..=last` is the part that remains. It shrinks from the end at which the scan
+        // begins.
         let mut last_empty_gap = None;
         while first <= last {
             // Pass on the messages in the state up to the first gap. `beyond` is the one after the gap.
@@ -666,6 +687,7 @@ impl<'a, V: ReadView> TieredView<'a, V> {
                 continue;
             }
 
+            // Continue after the gap. An open range ends at `u64::MAX`, which nothing follows.
             match (reverse, gap.1.0.checked_add(1)) {
                 (true, _) => last = gap.0.previous(),
                 (false, Some(next)) => first = Seq(next),
@@ -718,6 +740,7 @@ impl<V: ReadView> ReadView for TieredView<'_, V> {
     }
 
     fn scan_ranges(&self, ranges: &[(&[u8], &[u8])], f: ScanCallback<'_>) {
+        // The callers of `scan_ranges` must not ask for messages, so the state has all these keys.
         self.hot.scan_ranges(ranges, f);
     }
 

@@ -1,4 +1,8 @@
 //! The records of offloaded ranges.
+//!
+//! An *offloaded range* is a run of old messages that has moved to the *cold tier*, an object
+//! store. It lies in compressed *blocks* of a file called a *segment*, which it may share with
+//! other ranges.
 
 use carillon_codec::{Decode, Encode};
 

@@ -1,5 +1,8 @@
 //! Annotations of messages (reactions and pins), and the revisions that order all changes of
 //! messages.
+//!
+//! Annotations change a message without a timeline entry. So a device that was offline asks for all
+//! messages that have changed after the last revision that it knows.
 
 use std::fmt;
 

@@ -1,4 +1,8 @@
 //! Properties of timeline entries that matter for their delivery: mentions, deletions and others.
+//!
+//! The shard of an inbox does not have the message. So each delivery carries a [`DeliveryInfo`],
+//! from which that shard updates unread counts, mentions and lists. The core has no generated
+//! protobuf types, so it reads the two fields of mentions from the wire format itself.
 
 use bytes::Bytes;
 use carillon_codec::{Decode, DecodeError, Encode, Reader};
@@ -46,10 +50,12 @@ enum Field<'a> {
     Number(u64, u64),
 }
 
-/// The next field; none at the end.
+/// The next field that is a varint or has a length; none at the end. Skips fields of fixed size.
 fn next_field<'a>(reader: &mut Reader<'a>) -> Result<Option<Field<'a>>, DecodeError> {
     while reader.remaining() > 0 {
         let tag = reader.varint()?;
+        // A tag is the field number, and then 3 bits of wire type. 0 is a varint, 1 has 64 bits, 2
+        // has a length, and 5 has 32 bits.
         match tag & 7 {
             0 => return Ok(Some(Field::Number(tag >> 3, reader.varint()?))),
             1 => reader.take(8).map(drop)?,
@@ -79,6 +85,7 @@ impl Mentions {
         while let Some(field) = next_field(&mut reader)? {
             match field {
                 Field::Bytes(MENTIONED_USER_IDS, id) => {
+                    // An invalid id names no user, and is left out.
                     users.extend(UserId::from_stored(Bytes::copy_from_slice(id)));
                 }
                 Field::Number(MENTIONS_ALL, 1..) => return Ok(Mentions::Everyone),

@@ -1,4 +1,8 @@
 //! The users who may see a message while its sender still writes it.
+//!
+//! A bot streams such a *partial message* in *pieces*, which the cluster passes on and does not
+//! store. Each piece must pass the checks of a send. Under a shadow block the message would be
+//! *withheld*, so only its sender gets the pieces.
 
 use crate::apply::check_send;
 use crate::contacts::consent::Who;
@@ -32,6 +36,7 @@ impl<'a> PartialAudience<'a> {
         now: TimestampMs,
     ) -> Result<Option<Self>, CommandError> {
         let keys = ConversationKeys::new(conversation);
+        // The finished message has stored this record under the same id, so the piece is late.
         if keys.dedups(sender).key(id).get(view).is_some() {
             return Ok(None);
         }

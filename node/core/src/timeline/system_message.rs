@@ -4,6 +4,12 @@
 //!
 //! The generated types would bring gRPC into the core. So [`bodies`] has the few shapes that the
 //! kinds of system messages share.
+//!
+//! The encoded form is one field, whose number is the kind of change and whose value is the *body*.
+//! The field `size` may follow, if the group becomes large or small with this entry. A *large*
+//! group delivers its messages to no inbox. The *actor* is the user who made the change.
+//!
+//! The bytes are replicated state, so all releases must write the same ones for the same change.
 
 mod bodies;
 
@@ -21,7 +27,7 @@ use crate::timeline::system_message::bodies::{
     TextChange, Updated,
 };
 
-/// `SystemMessage.created` and the other kinds.
+/// The field numbers of `SystemMessage.created` and the other kinds.
 const CREATED: u8 = 1;
 const MEMBERS_ADDED: u8 = 2;
 const MEMBERS_REMOVED: u8 = 3;
@@ -59,6 +65,7 @@ impl<'a> Parts<'a> {
     fn of(content: &'a [u8]) -> Option<Parts<'a>> {
         let mut reader = Reader::borrowed("system message", content);
 
+        // A protobuf tag is the field number, and then 3 bits of wire type. That of `size` is 0.
         let change = u8::try_from(reader.varint().ok()? >> 3).ok()?;
         let length = reader.count().ok()?;
         let body = reader.take(length).ok()?;
@@ -137,6 +144,7 @@ pub(crate) fn without_texts(content: &[u8]) -> Option<Bytes> {
         }
         UPDATED => {
             let mut body = Updated::decode(body).ok()?;
+            // Both types decode the same bytes, and each skips the fields of the other.
             let mut settings = GroupSettings::decode(&body.update[..]).ok()?;
             let limits = GroupLimits::decode(&body.update[..]).ok()?;
             let mut had_text = !std::mem::take(&mut settings.attributes).is_empty();
@@ -233,6 +241,7 @@ pub(crate) fn names(content: &[u8], user: &UserId) -> bool {
 
 /// The users in field 2: the members that the change affects.
 fn named(body: &[u8]) -> Vec<UserId> {
+    // A body of another shape does not decode, and then names no user.
     let ids = Members::decode(body).unwrap_or_default().user_ids;
     let users = ids
         .into_iter()

@@ -1,4 +1,7 @@
 //! The daily budgets of a user. Each kind of [`Expense`] has its own budget.
+//!
+//! Budgets limit spam and abuse. The user's shard counts them, so they apply across all nodes. A
+//! budget stores its last expense, and the id in an expense tells a retry from a new one.
 
 use carillon_codec::{Decode, Encode};
 

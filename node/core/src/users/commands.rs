@@ -1,4 +1,8 @@
 //! The commands about profiles, accounts, devices, budgets and the [ledger](crate::ledger).
+//!
+//! The user's shard executes them. The ledger lists changes of accounts outside the cluster, so
+//! that a restore can apply them again. A user's *position* in it is the time of their last entry.
+//! A *job* is a key that makes the leader upload an entry.
 
 use carillon_codec::{Decode, Encode};
 
@@ -90,6 +94,6 @@ pub struct CountInvitations {
     pub user: UserId,
     /// The group.
     pub group: ConversationId,
-    /// The users whom the inviter may not add.
+    /// The users who get an invitation, because the inviter may not add them directly.
     pub invitees: Vec<UserId>,
 }

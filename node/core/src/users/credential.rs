@@ -38,6 +38,7 @@ pub enum Credential {
 impl Credential {
     /// Whether this is a token that `RevokeTokens` has revoked.
     pub fn is_revoked(self, tokens_revoked_before: Option<TimestampMs>) -> bool {
+        // `Some` is never less than `None`, so no token is revoked without such a time.
         matches!(self, Self::Token { issued_at, .. } if Some(issued_at) < tokens_revoked_before)
     }
 }

@@ -1,4 +1,18 @@
 //! Commands about standbys, promotions and demotions.
+//!
+//! A **standby** is a read-only cluster that replays the log archive of its **source**. A
+//! **checkpoint** in that archive has a log position for each shard. The standby loads a backup
+//! (`Clearing`, `Loading`). Then it alternates between `Staging`, which fetches entries, and
+//! `Replaying`, which applies them through its `position`.
+//!
+//! A **promotion** makes a standby accept writes. For a switchover, a **demotion** first stops the
+//! source's writes, and archives a **final checkpoint**. Only one cluster can **claim** that
+//! checkpoint, with a file in the archive's store, and continue after it. A failover does not wait
+//! for this, and may lose writes.
+//!
+//! The leader of the meta group does the work of each step, and then proposes the next one. The
+//! **role epoch** identifies the current step, so that late commands are rejected. It differs from
+//! the map's epoch (`next_epoch`), which rises when nodes must act on the change.
 
 use carillon_types::ids::{Slot, TimestampMs};
 use carillon_types::standby::RoleEpoch;
@@ -22,6 +36,7 @@ type Updated = Result<MetaStateUpdated, MetaCommandError>;
 
 /// The role of a cluster that starts from a backup; `None` if it is a primary at once.
 pub(super) fn new_standby(from: &RestoredFrom) -> Option<Standby> {
+    // The name of a backup is `CLUSTER/NAME`.
     let source = from.backup.split('/').next().unwrap_or_default();
     let standby = Standby {
         store: from.store.clone(),
@@ -37,6 +52,8 @@ pub(super) fn new_standby(from: &RestoredFrom) -> Option<Standby> {
     let Some(replaced) = from.replaces.clone() else {
         return from.is_standby.then_some(standby);
     };
+    // A restore that replaces a cluster must not accept writes before it has claimed that cluster's
+    // role. So it begins as a standby that replays nothing.
     Some(Standby {
         store: replaced.store,
         source_cluster_id: replaced.cluster_id,
@@ -88,9 +105,12 @@ fn may_advance(
     use StandbyStep::{AwaitingBackup, Claiming, Clearing, Loading, Promoting, Replaying, Staging};
     let is_failover = standby.promotion == Some(PromotionMode::Failover);
     match (&standby.step, step, position) {
+        // Only `finish_promotion` and `promote` end these steps.
         (Promoting { .. } | StandbyStep::Restored, ..) => false,
+        // Any other step may find that it cannot continue without a new backup.
         (_, AwaitingBackup { .. }, None) => true,
         (AwaitingBackup { .. } | Staging { .. }, Clearing { .. }, Some(_)) => true,
+        // Each shard of the backup must fit into one shard of the standby, so merges come first.
         (Clearing { .. }, Loading { .. }, None) => state.fits_source(),
         (Loading { parts, .. }, Loading { parts: now, .. }, None) => parts <= now,
         (Loading { .. }, Replaying, None) => true,
@@ -100,10 +120,13 @@ fn may_advance(
             let merged = standby.position.merged_at(next);
             !state.first_slots().any(|slot| merged.contains(&slot))
         }
+        // A promotion is requested, and the standby has reached a final checkpoint.
         (Staging { .. }, Claiming, None) => {
             standby.promotion.is_some() && standby.position.demotion.is_some()
         }
+        // A switchover needs a successful claim. A failover continues without it.
         (Claiming, Promoting { is_lossless }, None) => *is_lossless || is_failover,
+        // A failover needs only that all shards are at the same checkpoint.
         (AwaitingBackup { .. } | Staging { .. }, Promoting { is_lossless }, None) => {
             is_failover && !is_lossless && standby.replayed_through.is_some()
         }
@@ -124,6 +147,7 @@ pub(super) fn update_standby(state: &mut MetaState, command: UpdateStandby) -> U
         return Err(RoleError::OtherStep.into());
     }
 
+    // `replayed_through` is set while the shards have a consistent state that clients may read.
     let was_readable = standby.replayed_through.is_some();
     match (&standby.step, &step) {
         (_, Clearing { .. }) => {
@@ -138,7 +162,7 @@ pub(super) fn update_standby(state: &mut MetaState, command: UpdateStandby) -> U
         _ => {}
     }
 
-    // Other parts are being loaded with the same epoch.
+    // Progress within `Loading` keeps the epoch, because other parts are being loaded with it.
     if !matches!((&standby.step, &step), (Loading { .. }, Loading { .. })) {
         next_role_epoch(state, command.at);
     }
@@ -155,16 +179,19 @@ pub(super) fn update_standby(state: &mut MetaState, command: UpdateStandby) -> U
     Ok(state.updated(true))
 }
 
+/// Ends the standby, so that the cluster accepts writes.
 fn finish_promotion(state: &mut MetaState, standby: Standby, at: TimestampMs) -> Updated {
     let (StandbyStep::Promoting { is_lossless }, Some(replayed_through)) =
         (standby.step, standby.replayed_through)
     else {
         return Err(RoleError::OtherStep.into());
     };
+    // `rewound_at` changes with each recovery that may lose data, here since the backup was loaded.
     let is_lossless = is_lossless && standby.rewound_at == state.rewound_at;
     state.standby = None;
 
-    // A standby from before cluster version 2 has read no ledger's id. Its source writes its own.
+    // The ledger of erasures and bans is shared with the source. A standby from before cluster
+    // version 2 has not read its id. Its source then uses its own cluster id for the ledger.
     if state.cluster_version >= ClusterVersion::V2 && state.source_ledger.is_none() {
         state.source_ledger = Some(Box::new(SourceLedger {
             id: standby.source_cluster_id.clone(),
@@ -178,6 +205,7 @@ fn finish_promotion(state: &mut MetaState, standby: Standby, at: TimestampMs) ->
         store: standby.store,
         source_cluster_id: standby.source_cluster_id,
         replayed_through,
+        // Clients read everything again if the generation changes, so a lossless one keeps it.
         history_generation: is_lossless.then_some(standby.position.history_generation),
         rewound_at: state.rewound_at,
     });
@@ -187,8 +215,10 @@ fn finish_promotion(state: &mut MetaState, standby: Standby, at: TimestampMs) ->
     Ok(state.updated(true))
 }
 
+/// Requests a promotion, or cancels the request if there is no mode.
 pub(super) fn promote(state: &mut MetaState, Promote { mode, at }: Promote) -> Updated {
     let Some(standby) = &mut state.standby else {
+        // The promotion has finished, so this is a repeated command.
         if mode.is_some() && state.promotion.is_some() {
             return Ok(state.updated(false));
         }
@@ -231,6 +261,9 @@ pub(super) fn demote(state: &mut MetaState, Demote { at }: Demote) -> Updated {
     Ok(state.updated(true))
 }
 
+/// Lets a demoted cluster accept writes again. Usually it first claims its own final checkpoint
+/// (`Cancelling`), so that no standby can. `forced` ends that attempt without its result.
+/// `standby_deleted` skips it, because the operator says that no standby exists.
 pub(super) fn cancel_demotion(state: &mut MetaState, command: CancelDemotion) -> Updated {
     let CancelDemotion {
         forced,
@@ -239,7 +272,9 @@ pub(super) fn cancel_demotion(state: &mut MetaState, command: CancelDemotion) ->
     } = command;
     let forced = forced || standby_deleted;
     let step = match state.demotion.as_ref().map(|demotion| &demotion.step) {
-        // The new epoch ends the wait of nodes that cannot read the claim after their start.
+        // No demotion runs. But after its start, a node of a cluster that has had a standby waits
+        // until it has read the claim. The new role epoch ends that wait if the store is
+        // unreadable.
         None if forced && !state.is_standby() => {
             state.claims.has_had_standby &= !standby_deleted;
             state.record(at, ClusterEventKind::DemotionCancelled { forced });
@@ -282,6 +317,8 @@ pub(super) fn update_demotion(state: &mut MetaState, command: UpdateDemotion) ->
     Ok(set_demotion_step(state, command.step, command.at))
 }
 
+/// Records a file that the leader has found in an archive's store. If it names a successor, that
+/// cluster accepts writes already, so this one stops its own (`Fencing`).
 pub(super) fn record_claim(state: &mut MetaState, command: RecordClaim) -> Updated {
     let RecordClaim { epoch, claim, at } = command;
     if epoch != state.role_epoch {

@@ -1,5 +1,9 @@
 //! Applies the commands about merges. The left shard survives, and absorbs its right neighbour.
 //!
+//! These commands only record the step in the meta group. The controller does the work: it moves
+//! the right shard to the nodes of the left one, stops its writes, and joins their slots. Each
+//! change raises the map's **epoch**, which invalidates commands that were planned before.
+//!
 //! A merge passes the steps `Colocating`, `Preparing` and `Committing`. Until the last one it can be
 //! cancelled; a prepared shard then passes `RollingBack`.
 
@@ -30,6 +34,7 @@ pub(super) fn start(
         return Ok(state.updated(false));
     }
 
+    // An operator's request has no epoch, because it does not depend on a plan.
     if let Some(epoch) = command.epoch {
         state.check_epoch(epoch)?;
     }
@@ -37,7 +42,8 @@ pub(super) fn start(
         return Err(MetaCommandError::UnknownShard { shard_id });
     };
     if state.map.shard(absorbed_shard_id).is_none() && absorbed_shard_id < state.next_shard_id {
-        // The merge was finished before, and this is a repeated command.
+        // The id was assigned once and has left the map. So the merge has finished, and this is a
+        // repeated command.
         return Ok(state.updated(false));
     }
 
@@ -51,6 +57,7 @@ pub(super) fn start(
         .into());
     }
 
+    // A read-only cluster may merge only where its source, which it replicates, has merged.
     if let Some(absorbed) = state.map.shard(absorbed_shard_id) {
         check_boundary_change(state, absorbed.slots.first, Boundary::Removed)?;
     }
@@ -237,6 +244,9 @@ pub(super) fn finish(
         last: removed.slots.last,
     };
 
+    // A standby treats a merge of its source like a requested one, so that it lasts after a
+    // promotion. It does not if a manager, such as the Kubernetes operator, owns the number of
+    // shards.
     let is_adopted = merge.reason == MergeReason::Source && state.adopts_source_shards();
     if merge.reason == MergeReason::Requested || is_adopted {
         // Lower the minimum, so that the cluster does not split a shard to reach it again.
@@ -245,6 +255,7 @@ pub(super) fn finish(
     }
 
     state.merges.remove(&merge.shard_id);
+    // A merge also makes the observed loads outdated, so the next split for size or load waits.
     state.last_split_at = at;
     state.record(
         at,

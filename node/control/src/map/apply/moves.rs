@@ -1,5 +1,9 @@
 //! Applies the commands about moves. A move adds a replica to a shard, removes one, or does both.
 //!
+//! These commands only record the progress in the meta group; the controller changes the shard's
+//! Raft group. `config` identifies the members of that group by a log position. The map's **epoch**
+//! rises when a move starts or ends, and `start` rejects a move that was planned for another one.
+//!
 //! It passes the steps `CatchingUp` and `ChangingVoters`, and the map shows the new replicas only at its end.
 //! Only a move that is catching up can be cancelled. Each command is safe to repeat.
 
@@ -131,6 +135,9 @@ fn check_nodes(
 
     let replicas = shard.replicas.len() as u32;
     let expected = state.settings.replication_factor;
+    // A move may change the number of replicas only towards the replication factor. The exception
+    // is a standby, which may drop an unreachable replica for a merge that it needs to replay
+    // further.
     let possible = match (command.to, command.from) {
         (Some(_), Some(_)) => true,
         (Some(_), None) => replicas < expected,
@@ -157,6 +164,7 @@ fn check_limits(state: &MetaState, command: &StartMove) -> Result<(), MetaComman
     }
     let max = state.settings.concurrent_moves_per_node_max;
     for node_id in command.to.into_iter().chain(command.from) {
+        // A lost source does no work, so its limit must not slow the repair down.
         let works = state.node_state(node_id) != Some(NodeState::Lost);
         if works && state.moves_of(node_id) >= max {
             return Err(MetaCommandError::TooManyMovesOfNode { node_id, max });
@@ -169,6 +177,7 @@ fn check_limits(state: &MetaState, command: &StartMove) -> Result<(), MetaComman
 fn find(state: &MetaState, move_id: MoveId) -> Result<Option<Move>, MetaCommandError> {
     match state.running(move_id) {
         Some(running) => Ok(Some(*running)),
+        // Ids count from 1 and are never reused, so this one belongs to a move that has ended.
         None if move_id < state.next_move_id && move_id.0 > 0 => Ok(None),
         None => Err(MetaCommandError::UnknownMove { move_id }),
     }
@@ -181,6 +190,7 @@ fn wrong_step(running: &Move) -> MetaCommandError {
     }
 }
 
+/// Changes the step of a move. It keeps the epoch, because the map has the same replicas.
 fn put_step(state: &mut MetaState, running: &Move, step: MoveStep) -> MetaStateUpdated {
     state
         .moves
@@ -203,6 +213,8 @@ pub(super) fn begin_voter_change(
     }
 }
 
+/// Returns a move to `CatchingUp`. The controller has seen a newer configuration with the old
+/// voters, so no change from `config` can succeed now.
 pub(super) fn restart_voter_change(
     state: &mut MetaState,
     RestartVoterChange { move_id, config }: RestartVoterChange,
@@ -289,6 +301,7 @@ pub(super) fn finish_cancel(
     Ok(state.updated(true))
 }
 
+/// Sets all the leaders, or none: it checks the whole list first.
 pub(super) fn set_preferred_leaders(
     state: &mut MetaState,
     SetPreferredLeaders { leaders }: SetPreferredLeaders,

@@ -34,13 +34,17 @@ impl MetaState {
         );
         let committing = merge.filter(|merge| merge.step == MergeStep::Committing);
         let absorbed = committing.and_then(|merge| self.map.shard(merge.absorbed_shard_id));
-        // The map follows a running split or merge later.
+        // The survivor has applied a running split, or a merge that is being committed. The map
+        // follows when that finishes, so no shard is removed now.
         if split.is_some_and(|split| split.slot.0 - 1 == last.0)
             || absorbed.is_some_and(|absorbed| absorbed.slots.last == last)
         {
             return Some(Vec::new());
         }
 
+        // `inside[0]` is the shard itself, and the others were split from it. For example, the
+        // survivor has slots 0–99, and the map has shards with 0–49 and 50–99. The second one is
+        // removed.
         let is_inside =
             |of: &&ShardDescriptor| (shard.slots.first..=last).contains(&of.slots.first);
         let inside = Vec::from_iter(self.map.shards.iter().filter(is_inside));
@@ -87,6 +91,8 @@ pub(super) fn recover(
 ) -> Result<MetaStateUpdated, MetaCommandError> {
     let (shard_id, survivor) = (command.shard_id, command.survivor);
     if let Some(running) = state.recoveries.get(&shard_id) {
+        // The same survivor means a repeated command. Another one may take over only if the node of
+        // the running recovery is lost, too.
         if running.from.replica_id == survivor {
             return Ok(state.updated(false));
         }
@@ -102,8 +108,8 @@ pub(super) fn recover(
         return Err(MetaCommandError::UnknownShard { shard_id });
     };
     if let Some(merge) = state.merge_of(shard_id) {
-        // The merge of a prepared shard must first be rolled back or committed. The other shard can
-        // be recovered.
+        // A merge in `Preparing` must first be rolled back or committed. In `Committing`, the
+        // absorbed shard is about to disappear, so only the surviving one can be recovered.
         let must_wait = match merge.step {
             MergeStep::Preparing => true,
             MergeStep::Committing => merge.absorbed_shard_id == shard_id,
@@ -123,6 +129,7 @@ pub(super) fn recover(
         .partition(|replica| state.is_lost(replica.node_id));
     let mut found = living.iter();
     let from = found.find(|replica| replica.replica_id == survivor);
+    // `other_last_slot` is set if the survivor's slots end elsewhere than the map says.
     let missed = from.and_then(|from| match command.other_last_slot {
         Some(last) => state.missed_splits(shard, from.node_id, last),
         None => Some(Vec::new()),
@@ -144,6 +151,8 @@ pub(super) fn recover(
 }
 
 /// Replaces the replicas of a shard in the map by a new one, which gets the data of `from`.
+/// The new id keeps returning replicas of the old group from reaching it. The `others` are kept
+/// until the end, in case the recovery must be repeated from one of them.
 pub(super) fn begin(
     state: &mut MetaState,
     command: &RecoverShard,
@@ -178,6 +187,8 @@ pub(super) fn begin(
     state.rewound_at = command
         .at
         .max(TimestampMs(state.rewound_at.0.saturating_add(1)));
+    // The lost writes may include references to uploaded files. No file is deleted for lack of one
+    // until a pass over all slots has restored them.
     state.reference_rebuild = Some(Slot(0));
     state.record(
         command.at,
@@ -212,6 +223,9 @@ pub(super) fn finish(
     Ok(state.updated(true))
 }
 
+/// Records a rewind that a node has made itself: it has recovered the meta group without the `lost`
+/// nodes, or has accepted the loss of data. Its time identifies it, so a repetition changes
+/// nothing.
 pub(super) fn record_rewind(
     state: &mut MetaState,
     RecordRewind { node_id, lost, at }: RecordRewind,
@@ -222,6 +236,7 @@ pub(super) fn record_rewind(
     state.rewound_at = at;
     state.reference_rebuild = Some(Slot(0));
 
+    // These nodes may be a majority of the old meta group, so no node may talk to them again.
     for node in &mut state.map.nodes {
         if lost.contains(&node.node_id) {
             REVOKED_IDENTITY.clone_into(&mut node.identity);
@@ -232,13 +247,16 @@ pub(super) fn record_rewind(
             state.put_node_state(*node, NodeState::Lost, true, at);
         }
     }
+    // This must come last, because `put_node_state` removes a node from `left_out`.
     state.leave_out(lost.iter().copied());
     state.record(at, ClusterEventKind::HistoryRewound { node_id, lost });
     state.next_epoch();
     Ok(state.updated(true))
 }
 
-/// Keeps the epoch, because no plan depends on the rebuild.
+/// Stores the progress of the pass that restores the references to files; `next` is none at its
+/// end. A command for an earlier rewind or slot changes nothing. Keeps the epoch, because no plan
+/// depends on the rebuild.
 pub(super) fn advance_reference_rebuild(
     state: &mut MetaState,
     AdvanceReferenceRebuild { rewound_at, next }: AdvanceReferenceRebuild,

@@ -1,4 +1,8 @@
 //! Applies the commands that add, update and remove nodes, and that change their states.
+//!
+//! A node's **identity** is a random text on its disk, so a node with a new disk joins under a new
+//! id. The cluster rebuilds the replicas of a **lost** node elsewhere. A **decommissioning** node
+//! hands its replicas over before its removal. Each change of a node raises the map's epoch.
 
 use carillon_types::ids::{NodeId, TimestampMs};
 
@@ -14,6 +18,7 @@ use crate::placement::{NODES_MAX, WEIGHT_MAX};
 
 impl MetaState {
     /// Whether a node is reachable according to the stored events.
+    /// Old events are dropped, so a long outage may be recorded a second time.
     pub(crate) fn was_reachable(&self, node: NodeId) -> bool {
         let last = self.events.iter().rev().find_map(|event| match event.kind {
             ClusterEventKind::NodeUnreachable { node_id } if node_id == node => Some(false),
@@ -23,6 +28,7 @@ impl MetaState {
         last.unwrap_or(true)
     }
 
+    /// Sets the state of a node without any check. `forced` only goes into the event.
     pub(super) fn put_node_state(
         &mut self,
         node_id: NodeId,
@@ -31,6 +37,7 @@ impl MetaState {
         at: TimestampMs,
     ) {
         let from = self.node_states.insert(node_id, to).unwrap_or_default();
+        // `left_out` has lost nodes that keep their data after a recovery. A new state ends that.
         self.left_out.retain(|node| *node != node_id);
         match to {
             NodeState::Draining | NodeState::Decommissioning => {
@@ -114,6 +121,7 @@ pub(super) fn join(
         at,
     }: JoinNode,
 ) -> Result<NodeJoined, MetaCommandError> {
+    // An empty token means that no node may join, so two empty ones must not match.
     if token.0.is_empty() || token != state.join_token {
         return Err(MetaCommandError::WrongToken);
     }
@@ -182,6 +190,7 @@ pub(super) fn set_node_state(
     }
 
     let node = state.map.node(node_id).expect("a state has a node");
+    // A node cannot return once a newer one has joined at its address.
     if now == NodeState::Lost
         && let Some(successor) = state.successor_of(node)
     {
@@ -200,6 +209,7 @@ pub(super) fn set_node_state(
             });
         }
     }
+    // Each lost node with replicas causes a rebuild, and the settings limit how many run at once.
     if !forced && node_state == NodeState::Lost && state.replicas_on(node_id) > 0 {
         let lost = state.lost_nodes_with_replicas() as u32;
         let max = state.settings.lost_nodes_max;
@@ -250,6 +260,7 @@ pub(super) fn remove(
     Ok(state.updated(true))
 }
 
+/// Only adds an event for operators. It keeps the epoch, because no plan depends on it.
 pub(super) fn record_reachability(
     state: &mut MetaState,
     command: RecordReachability,

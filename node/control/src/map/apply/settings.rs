@@ -1,6 +1,10 @@
 //! The command that changes the cluster settings, the placement rules and their manager, all at
 //! once or not at all.
 //!
+//! A placement rule names a **slot**, the hash of a user's or conversation's id. It puts the shard
+//! of that slot on chosen nodes, or **isolates** the slot in a shard of its own. The nodes of an
+//! **exclusive** rule should hold no other shards.
+//!
 //! A **manager**, such as the Kubernetes operator, declares some settings and rules. Other callers cannot
 //! change these without `forced`.
 
@@ -28,6 +32,7 @@ pub(super) fn update(
     UpdateClusterSettings { change, at }: UpdateClusterSettings,
 ) -> Result<MetaStateUpdated, MetaCommandError> {
     check_request(&change)?;
+    // The checks run on a copy, so a rejected command changes nothing.
     let (settings, rules, manager) = after_change(state, &change);
 
     if !change.forced {
@@ -43,7 +48,8 @@ pub(super) fn update(
         return Ok(state.updated(false));
     }
     if settings.shards_min < state.settings.shards_min {
-        // An operator has asked for fewer shards, so merges do not wait.
+        // Merges pause for a while after this time. An operator has asked for fewer shards, so the
+        // pause ends.
         state.overfull_split_at = TimestampMs(0);
     }
     (state.settings, state.rules, state.manager) = (settings, rules, manager);
@@ -137,10 +143,12 @@ fn check_manager(
     settings: &ClusterSettings,
     rules: &PlacementRules,
 ) -> Result<(), MetaCommandError> {
+    // Without a manager, or for the manager itself, everything is allowed.
     let manager = state.manager.as_ref();
     let Some(manager) = manager.filter(|known| change.manager.as_ref() != Some(&known.name)) else {
         return Ok(());
     };
+    // Another caller may neither replace nor remove the manager.
     if change.manager.is_some() || change.removes_manager {
         return Err(manager.rejection("the cluster settings".to_owned()));
     }
@@ -179,6 +187,7 @@ fn check_replication_factor(
 ) -> Result<(), MetaCommandError> {
     let is_usable = |now: &&NodeState| matches!(now, NodeState::Active | NodeState::Draining);
     let usable = state.node_states.values().filter(is_usable).count() as u32;
+    // The current factor always passes, so that other settings can change during an outage.
     if replication_factor > state.settings.replication_factor.max(usable) {
         return Err(MetaCommandError::ReplicationFactorTooHigh {
             replication_factor,
@@ -215,6 +224,7 @@ fn check_rules(state: &MetaState, rules: &PlacementRules) -> Result<(), MetaComm
 
 /// Why no placement meets both rules; none if one does. Exclusive rules may share their nodes.
 fn conflict(rule: &PlacementRule, other: &PlacementRule) -> Option<String> {
+    // This also covers a rule that is compared with itself. An empty list allows any nodes.
     if rule.slot() == other.slot() {
         let differ = !rule.nodes.is_empty() && !other.nodes.is_empty() && rule.nodes != other.nodes;
         return differ.then(|| {
@@ -237,6 +247,7 @@ fn conflict(rule: &PlacementRule, other: &PlacementRule) -> Option<String> {
 
 /// Rejects a higher number of shards for which too few shard ids are left.
 fn check_shard_ids(state: &MetaState, shards_target: usize) -> Result<(), MetaCommandError> {
+    // Each split uses up an id. The current target always passes, even if it is out of reach.
     let possible = state.map.shards.len() + state.splits.len() + state.shard_ids_left();
     if shards_target > state.shards_target().max(possible) {
         return Err(SplitError::TooManyShards { max: SHARDS_MAX }.into());

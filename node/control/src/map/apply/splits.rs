@@ -1,5 +1,8 @@
 //! Applies the commands about splits.
 //!
+//! A shard has a range of **slots**, the hash values of ids. Between the two commands, the
+//! controller makes the shard's Raft group split. A started split is never cancelled.
+//!
 //! `start` assigns the ids of the new shard and of its replicas, which are on the nodes of the old shard.
 //! `finish` adds the new shard to the map, with the slots from the split's slot on.
 
@@ -30,6 +33,7 @@ pub(super) fn start(
     state.check_not_merging(shard_id)?;
     state.check_not_moving(shard_id)?;
     state.check_not_recovering(shard_id)?;
+    // The controller names the version of the map for which it has planned. An operator does not.
     if let Some(epoch) = command.epoch {
         state.check_epoch(epoch)?;
     }
@@ -45,6 +49,7 @@ pub(super) fn start(
         }
         .into());
     }
+    // A read-only cluster may split only where its source, which it replicates, has split.
     check_boundary_change(state, command.slot, Boundary::Added)?;
     if state.splits.len() >= SPLITS_MAX {
         return Err(SplitError::TooMany { max: SPLITS_MAX }.into());
@@ -93,6 +98,7 @@ pub(super) fn finish(
     FinishSplit { new_shard_id, at }: FinishSplit,
 ) -> Result<MetaStateUpdated, MetaCommandError> {
     let Some(split) = state.split_into(new_shard_id).cloned() else {
+        // If the map has the new shard, this is a repeated command.
         return match state.map.shard(new_shard_id) {
             Some(_) => Ok(state.updated(false)),
             None => Err(MetaCommandError::UnknownShard {
@@ -101,6 +107,8 @@ pub(super) fn finish(
         };
     };
 
+    // There is a survivor only if the old shard has lost its quorum and was recovered from one
+    // replica.
     let (shard_id, survivor) = (split.shard_id, state.survivor_of(&split));
     let shards = &mut state.map.shards;
     let index = shards.iter().position(|shard| shard.shard_id == shard_id);
@@ -114,6 +122,8 @@ pub(super) fn finish(
     shards.insert(index + 1, new.expect("as above"));
 
     match split.reason {
+        // A standby treats a split of its source like a requested one, unless a manager, such as
+        // the Kubernetes operator, owns the number of shards.
         SplitReason::Source if !state.adopts_source_shards() => {}
         // Raise the minimum, so that the requested shard is not merged again for being small.
         SplitReason::Requested | SplitReason::Source
@@ -123,6 +133,7 @@ pub(super) fn finish(
             settings.shards_min += 1;
             settings.shards_max = settings.shards_max.max(settings.shards_min);
         }
+        // Automatic merges pause for a while after this time.
         SplitReason::Size | SplitReason::Load => state.overfull_split_at = at,
         SplitReason::Requested
         | SplitReason::ShardsMin
@@ -145,6 +156,7 @@ pub(super) fn finish(
         let command = RecoverShard {
             shard_id: new_shard_id,
             survivor: from.replica_id,
+            // The end of the survivor's log is unknown here. Only the event shows it.
             last: Default::default(),
             other_last_slot: None,
             at,

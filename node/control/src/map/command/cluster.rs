@@ -1,4 +1,12 @@
 //! The commands about the cluster as a whole.
+//!
+//! They are entries in the log of the **meta group**, the Raft group with the shard map. Each
+//! carries the proposer's time, so that all replicas apply it alike.
+//!
+//! A **standby** is a read-only cluster that replays another one's logs until it is **promoted**.
+//! It then writes a **claim**, a file that tells the old cluster to stop. The **ledger** lists the
+//! erasures and bans that a restore must apply again. A **rewind** may lose acknowledged data, so
+//! it changes the **history generation**, which makes clients read everything again.
 
 use carillon_codec::{Decode, Encode, Record};
 use carillon_types::ids::{NodeId, TimestampMs};

@@ -1,4 +1,12 @@
 //! The commands about standbys, promotions and demotions.
+//!
+//! A **standby** replays the log archive of its **source**, and a **promotion** makes it accept
+//! writes. A **demotion** stops the source's writes first, and archives a **final checkpoint**. A
+//! **claim** is a file in the archive's store that names the one cluster that continues.
+//!
+//! Operators cause `Promote`, `Demote` and `CancelDemotion`. The leader of the meta group proposes
+//! the others as it works. These name the [`RoleEpoch`] of their step, so that a late one is
+//! rejected.
 
 use carillon_codec::{Decode, Encode};
 use carillon_types::ids::TimestampMs;
@@ -40,7 +48,8 @@ pub struct Demote {
 pub struct CancelDemotion {
     /// Ends an attempt to write the claim that has no result. Two clusters may then accept writes.
     pub forced: bool,
-    /// Ignores the claim, even a known one of a standby, and ends `has_had_standby`.
+    /// The operator says that the standby no longer exists. The cluster ignores the claim, even a
+    /// known one of a standby, and no longer expects that a standby may have taken over.
     pub standby_deleted: bool,
     /// The proposer's clock.
     pub at: TimestampMs,

@@ -1,4 +1,8 @@
 //! The commands about nodes.
+//!
+//! They are entries in the log of the **meta group**, the Raft group with the shard map. A node's
+//! **identity** is a random text on its disk, so a new disk means a new node. The cluster rebuilds
+//! the replicas of a **lost** node elsewhere.
 
 use carillon_codec::{Decode, Encode};
 use carillon_types::ids::{NodeId, TimestampMs};

@@ -1,4 +1,12 @@
 //! The commands about shards: moves of their replicas, splits, merges and recoveries.
+//!
+//! Each of these takes several steps, and a command records one step in the **meta group**, the
+//! Raft group with the shard map. The controller does the work between them, so a new leader can
+//! continue it.
+//!
+//! A shard has a range of **slots**, the hash values of ids; its right neighbour has the next
+//! range. The map's **epoch** grows with each change. A **configuration** identifies the members of
+//! a shard's Raft group by a log position. A **prepared** shard has stopped its writes for a merge.
 
 use carillon_codec::{Decode, Encode};
 use carillon_types::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, TimestampMs};

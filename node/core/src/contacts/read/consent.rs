@@ -1,5 +1,8 @@
 //! Queries on consent: whether a member may add a user to a group or only invite them, and who blocks a
 //! user.
+//!
+//! The gateway asks these before it sends a command to a group, because the group's shard does not
+//! have the records of users. Only [`needs_consent`] reads the group's shard.
 
 use crate::contacts::ContactState;
 use crate::contacts::consent::{Admission, Who};
@@ -25,6 +28,7 @@ pub fn admission(view: &impl ReadView, user: &UserId, actor: &UserId, default: W
         record.block_mode,
         can_add.includes(is_contact(record.state)),
     ) {
+        // The actor must not learn of the block, so it looks like an invitation.
         (Some(_), _) => Admission::Withhold,
         (None, true) => Admission::Add,
         (None, false) => Admission::Invite,
@@ -32,12 +36,14 @@ pub fn admission(view: &impl ReadView, user: &UserId, actor: &UserId, default: W
 }
 
 fn is_contact(state: ContactState) -> bool {
-    // The acceptance of a request reaches the record of its sender a little later.
+    // A user who has sent a request has consented, too. The other user may have accepted it
+    // already, because the acceptance reaches this record a little later.
     matches!(state, ContactState::Contact | ContactState::RequestSent)
 }
 
 /// The number of groups from which on `actor` only invites a user who may be in `max` groups.
 pub fn share_of_groups(view: &impl ReadView, user: &UserId, actor: &UserId, max: u32) -> u32 {
+    // Reads of a user's large groups fail beyond this number. Other users must not cause that.
     let max = max.min(LARGE_GROUPS_MAX);
     if is_contact(contact(view, user, actor).state) {
         max / CONTACTS_PART
@@ -63,6 +69,7 @@ pub fn needs_consent(view: &impl ReadView, group: &ConversationId, user: &UserId
     let keys = ConversationKeys::new(group);
     let member = keys.members().get(view, user);
     let request = || keys.join_requests().get(view, user);
+    // A record with `rejected_until` is no pending request, so it gives no consent.
     !member.is_some_and(|member| member.is_current())
         && request().is_none_or(|request| request.rejected_until.is_some())
 }

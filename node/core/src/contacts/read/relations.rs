@@ -1,4 +1,8 @@
 //! Queries on relations between users and on contact lists.
+//!
+//! The *relation* of two users is in the shard of their direct conversation, and decides which
+//! messages pass. A *contact record* is one user's own view of it, in that user's shard. It stays
+//! after a contact has ended, so even [`ContactFilter::All`] leaves out some records.
 
 use crate::contacts::ContactState;
 use crate::ids::{ConversationId, UserId};

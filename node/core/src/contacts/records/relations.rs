@@ -1,4 +1,8 @@
 //! Records of relations between users.
+//!
+//! The [`Relation`] is stored with the direct conversation, and decides which messages pass. Each
+//! user's shard has a [`ContactRecord`], a copy of what that user may know. Changes reach the copy
+//! by different paths and in any order, so each carries the relation's version.
 
 use carillon_codec::{Decode, Encode};
 
@@ -48,8 +52,8 @@ pub struct Relation {
     /// How the user blocks the other one.
     #[codec(default)]
     pub blocks: [Option<BlockMode>; 2],
-    /// A message was written that was not shadow-blocked, so new messages are no longer first
-    /// messages.
+    /// A message has reached its recipient. Until then each message is a *first message*, which the
+    /// recipient's setting must allow. A message that a shadow block has hidden does not count.
     pub is_open: bool,
     /// When the user last sent a contact request with a system message; none since an acceptance.
     #[codec(default)]
@@ -99,7 +103,8 @@ pub struct ContactRecord {
     pub state_version: MessageId,
     /// How the user blocks the other one; none: not blocked.
     pub block_mode: Option<BlockMode>,
-    /// The version of the block.
+    /// The version of the block. It is separate because the delivery of a request sets only the
+    /// state.
     pub block_version: MessageId,
     /// When the state or the block last changed.
     pub since: TimestampMs,

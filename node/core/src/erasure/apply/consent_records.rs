@@ -3,6 +3,10 @@
 //! *Consent records* are invitations, join requests, departures, follows, blocks, and the lists of
 //! contacted users.
 //!
+//! The erasure scans each slot for them, and sends one [`EraseConsentRecords`] for each find. A
+//! *departure* is a group's history with a user who is no member, the *outsider*. [`RecordErasure`]
+//! marks the end of an erasure for the backups.
+//!
 //! Invariant: afterwards [`crate::read::record_owners`] no longer finds these records, so that the
 //! erasure ends.
 
@@ -50,6 +54,7 @@ fn erase_in_group(
     outsider: &UserId,
     erased: &UserId,
 ) -> Result<(), CommandError> {
+    // Only the posts of a user have an author. Their members are the followers.
     if let Some(author) = group.author() {
         followers::erase(view, cx, &author, (erased, outsider));
         return Ok(());
@@ -58,6 +63,8 @@ fn erase_in_group(
     let keys = ConversationKeys::new(group);
     let mut head = OpenGroup::find(view, group)?.head;
     let invitation = keys.invitations().get(view, outsider);
+    // The invitation of the erased user ends. One that they have made ends only if it cannot stay
+    // without them; otherwise `keep_without` has stored it without their name.
     let has_ended = invitation.is_some_and(|invitation| {
         let former = std::slice::from_ref(erased);
         outsider == erased
@@ -69,6 +76,8 @@ fn erase_in_group(
         invitations::end(view, cx, &keys, &mut head, Author::User(erased), users);
     }
 
+    // The erased user's own departure and request go. Other departures only lose them as an
+    // inviter.
     let key = keys.departures().key(outsider);
     if outsider == erased {
         view.delete(&key);

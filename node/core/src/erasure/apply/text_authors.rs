@@ -1,5 +1,10 @@
 //! The texts that users write outside of messages: their authors, and their erasure.
 //!
+//! These are the name, avatar, announcement and attributes in a conversation's *info*, the comment
+//! of a support rating, and the texts in system messages. The info does not say who wrote a text,
+//! so each change records its author for a later erasure. An entry that is not `countable` is a
+//! system message.
+//!
 //! Invariants: only a text that is not empty has an author record; after [`EraseTexts`],
 //! [`read::messages_by_sender`] no longer finds its texts, so that the erasure ends.
 
@@ -72,6 +77,8 @@ impl Apply for EraseTexts {
             erase_from_info(view, cx, conversation, user);
             return Ok(());
         };
+        // An entry in the cold tier cannot change. After this error the node fetches it, and
+        // retries.
         offloading::check_not_offloaded(view, &keys, seq)?;
         let key = keys.messages().key(seq);
         if let Some(mut message) = key.get(view)
@@ -105,6 +112,7 @@ pub(crate) fn clear_request(
     Ok(())
 }
 
+/// Clears the user's texts in the info, with the name index and the file use that depend on them.
 fn erase_from_info(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -124,14 +132,16 @@ fn erase_from_info(
     change.apply_to(&mut info.name, &mut info.profile, &mut head.rules);
     let terms = public_group_terms(&info, &head);
     names::group_changed(view, cx, conversation, &old_terms, &terms);
+    // All texts of the change are empty, so this deletes their author records.
     record_author(view, cx, (&keys, &info), user, &change);
     let holder = Holder::Conversation(conversation.clone());
     file_uses::replace_avatar(view, cx, &holder, &old_avatar, &info.profile.avatar_url);
     cx.save(view, &keys.info(), &info);
 
-    // No entry may follow a group's deletion.
+    // A system message tells the members' devices. A group without members is deleted, and no entry
+    // may follow its deletion.
     if conversation.is_group() && head.member_count > 0 {
-        // The names of the attributes are texts of the user, too.
+        // The names of the attributes are texts of the user, too, so the entry omits them.
         change.attributes.clear();
         let entry =
             NewEntry::system_message(user.clone(), |user| system_message::updated(user, &change));

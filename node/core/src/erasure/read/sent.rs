@@ -1,5 +1,9 @@
 //! Finds all messages, reactions and texts of some users. There is no index, so it reads each
 //! timeline whose head says that one of them may have written there.
+//!
+//! The erasure of users calls this for each *slot*, the hash of a conversation's id, and removes
+//! each find with a command. Erased entries are not found again, so the erasure ends. The *head* is
+//! a conversation's summary record. An entry that is not `countable` is a system message.
 
 use std::ops::ControlFlow;
 
@@ -50,6 +54,7 @@ pub fn messages_by_sender(
         last: slot,
     };
     let resumed = from.map(|(conversation, _)| conversation);
+    // `others` begins after the resumed conversation, so the loop puts that one first.
     let others = conversations(view, slots, resumed, CONVERSATIONS_MAX);
     let is_all = others.len() < CONVERSATIONS_MAX;
 
@@ -71,11 +76,13 @@ pub fn messages_by_sender(
                 .extend(authors.map(|user| (user.clone(), (conversation.clone(), None))));
         }
 
+        // The head has a filter of all writers and reactors. It errs only by including too many.
         senders.retain(|user| head.may_have_writer(user));
         if !senders.is_empty() && next <= head.last_seq {
             let range = keys.messages().between(next, head.last_seq);
             let mut is_full = false;
             range.scan(view, |entry| {
+                // An exhausted view has read enough from the cold tier. One entry ensures progress.
                 is_full = page.entries >= ENTRIES_MAX
                     || bytes >= BYTES_MAX
                     || page.reacted.len() >= REACTED_MAX
@@ -106,6 +113,7 @@ pub fn messages_by_sender(
         last = Some((conversation, next));
     }
 
+    // If more conversations may follow, the next page resumes behind the last entry that was read.
     page.next = last.filter(|_| !is_all);
     page
 }

@@ -3,6 +3,10 @@
 //! These are the *consent records* of groups and of other users that name the user: requests, invitations,
 //! departures, follows, contacted users and blocks. They also are the user's texts in group profiles and
 //! in ratings.
+//!
+//! The erasure sends a command for each find, and repeats the query until it finds nothing. So a
+//! limit here only postpones records to the next round. A *departure* is a group's history with a
+//! user who is no member, the *outsider*.
 
 use crate::contacts::consent::RecordOwner;
 use crate::feeds::ERASED_FOLLOWERS_MAX;
@@ -25,6 +29,8 @@ pub fn record_owners(
     users: &[UserId],
     limit: usize,
 ) -> Vec<(UserId, RecordOwner)> {
+    // A group's record names a user as its outsider, or as one of its inviters. Further users in
+    // the same record are found in a later round.
     let in_group = |(group, outsider): (ConversationId, UserId),
                     invites: &dyn Fn(&UserId) -> bool| {
         let user = users
@@ -53,6 +59,8 @@ pub fn record_owners(
         })
     }));
 
+    // A follower is a member of the author's posts. One look-up for each author saves a scan of all
+    // followers.
     let heads = ConversationKeys::in_slot(slot, ConversationKeys::head).all();
     owners.extend(heads.select(view, limit - owners.len(), |entry| {
         let group = Some(entry.id().0).filter(ConversationId::is_posts)?;
@@ -60,6 +68,7 @@ pub fn record_owners(
         let outsider = users.iter().find(follows)?.clone();
         Some((outsider.clone(), RecordOwner::Group { group, outsider }))
     }));
+    // An erased author also loses all followers. The posts are in the author's own slot.
     for user in users.iter().filter(|user| user.slot() == slot) {
         let batches = follower_batches(view, user).into_iter();
         let batches = batches.map(|batch| (user.clone(), batch));
@@ -73,7 +82,8 @@ pub fn record_owners(
     owners
 }
 
-/// The first user of each batch of an author's followers and requests.
+/// The first user of each batch of an author's followers and requests. One command removes
+/// [`ERASED_FOLLOWERS_MAX`] users from there on.
 fn follower_batches(view: &impl ReadView, author: &UserId) -> Vec<RecordOwner> {
     let posts = ConversationId::posts(author);
     let keys = ConversationKeys::new(&posts);
@@ -90,7 +100,7 @@ fn follower_batches(view: &impl ReadView, author: &UserId) -> Vec<RecordOwner> {
         .collect()
 }
 
-/// The user who has last written a text of a conversation.
+/// The user who has last written a text of a conversation. Texts of the creator have no record.
 pub(crate) fn author(
     view: &impl ReadView,
     keys: &ConversationKeys<'_>,

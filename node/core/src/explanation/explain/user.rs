@@ -1,4 +1,12 @@
 //! The steps of an [`Explanation`] that the user's shard knows.
+//!
+//! An administrator asks why a user did not get a message. The conversation's shard has found the
+//! message and its [`Way`] to the user. This file follows it further, and stops at the first stage
+//! that it has not passed.
+//!
+//! The *row* is the user's summary of the conversation. A *cursor* is the last inbox entry that a
+//! device has acknowledged, and a *target* is a device's push address. A step with `.today()`
+//! follows from the present settings, and is no stored fact.
 
 use crate::apply::{InboxPlace, inbox_place};
 use crate::explanation::{Cause, Explanation, Outcome, Question, Stage, Step, StoredMessage, Way};
@@ -26,6 +34,7 @@ pub fn explain_for_user(
 
     // The user's tags decide which broadcasts are for them. Only this shard knows the tags.
     let account = read::user(view, user);
+    // `None` stands for the broadcast to all users.
     let mut tags = account.tags.iter().map(Some).chain([None]);
     if conversation.is_broadcast()
         && !tags.any(|tag| ConversationId::broadcast(tag) == *conversation)
@@ -46,6 +55,8 @@ pub fn explain_for_user(
         row,
     };
     if delivery.message.way == Way::Outside {
+        // The user is no recipient by today's members. An expired inbox leaves open whether they
+        // were.
         let InboxPlace::At(_) = delivery.place else {
             steps.extend((delivery.place == InboxPlace::Expired).then(|| delivery.inbox()));
             return explanation;
@@ -86,6 +97,7 @@ struct Delivery<'a> {
 }
 
 impl Delivery<'_> {
+    /// Whether the message is in the user's inbox, and why not.
     fn inbox(&self) -> Step {
         let (stage, user, message) = (Stage::Inbox, &self.question.user, &self.message);
         let is_awaited = message.is_in_outbox && self.row.last_delivered < self.seq;
@@ -103,6 +115,8 @@ impl Delivery<'_> {
                 let text = format!("The message is in flight to the inbox of {user}.");
                 Step::new(stage, Outcome::Pending, Some(Cause::InOutbox), text)
             }
+            // If the group has changed its size since, it may have been large then. A large group
+            // writes to no inbox, so the last arm applies.
             (_, Way::Inbox) if !message.was_resized => {
                 let text = format!(
                     "The inbox of {user} lacks the message, as after an erasure or the recovery \
@@ -121,6 +135,7 @@ impl Delivery<'_> {
         }
     }
 
+    /// A step for each device: whether its cursor has passed the message.
     fn devices(&self, view: &impl ReadView, online: &[DeviceId]) -> Vec<Step> {
         let (stage, user) = (Stage::Device, &self.question.user);
         let mut steps = Vec::new();
@@ -164,6 +179,7 @@ impl Delivery<'_> {
         steps
     }
 
+    /// Whether the settings allow a notification, and what each target has got.
     fn notifications(&self, view: &impl ReadView, is_timeline_only: bool) -> Vec<Step> {
         let (stage, user, message) = (Stage::Notified, &self.question.user, &self.message);
         let skipped = |text: &str| vec![Step::new(stage, Outcome::Skipped, None, text.to_owned())];
@@ -197,6 +213,7 @@ impl Delivery<'_> {
         let progress = record.map(|record| record.targets).unwrap_or_default();
         for (device, target) in &targets {
             let progress = progress.iter().find(|one| one.device == *device);
+            // Stored progress is a fact, even if today's settings forbid the notification.
             if is_allowed || progress.is_some() {
                 steps.push(self.target(device, target, progress).on(device));
             }
@@ -230,6 +247,7 @@ impl Delivery<'_> {
                 NotificationLevel::Mentions => {
                     format!("whose level for {conversation} is MENTIONS")
                 }
+                // At this level, only the archive can make `wants` false.
                 NotificationLevel::All => format!("who has archived {conversation}"),
             };
             (Cause::Muted, why)
@@ -262,6 +280,7 @@ impl Delivery<'_> {
             );
             return Step::unknown(stage, Cause::NoRecord, text);
         };
+        // `settled` is the last entry that the target got or did not need.
         let is_settled = progress.settled >= Some(self.seq);
         if is_settled && progress.is_shown && failure.is_none() {
             let text = format!("A notification of this or a later message was sent to {device}.");

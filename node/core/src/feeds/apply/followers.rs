@@ -5,6 +5,10 @@
 //! Each change is an unlisted system message, whose delivery updates the followers' shards. Unlike in
 //! a group, a departure deletes the member's record at once: a former follower needs no earlier entry.
 //!
+//! The *head* is the conversation's summary record. *Unlisted* entries are left out of pages. The
+//! posts are in the author's shard, so this file can read the author's account and blocks. Comments
+//! are threads of posts: `access_changed` makes them check again who may read.
+//!
 //! Invariants: `head.member_count` is the number of followers plus the author; `head.join_requests` is
 //! the number of pending requests; no follower has a request.
 
@@ -68,6 +72,7 @@ impl Apply for ChangeFollowers {
                 Vec::new()
             }
             FollowersChange::Account => {
+                // Without a post, a ban or its end changes no feed.
                 if posts.head.last_message.seq > Seq(0) {
                     if read::user(view, &author).account.check(cx.at).is_err() {
                         thread_triggers::access_changed(view, cx, &posts.id, &mut posts.head, None);
@@ -129,6 +134,7 @@ pub(crate) fn erase(
         vec![erased.clone()]
     };
     Posts::open(view, author).remove(view, cx, erased, users.clone());
+    // Rejections name the users, too, including those that a removal by the author has just stored.
     for user in &users {
         delete_join_record(view, &keys, user);
     }
@@ -179,9 +185,11 @@ impl<'a> Posts<'a> {
         if matches!(account, Account::Deleted { .. }) {
             return Err(CommandError::NotAMember);
         }
+        // The errors are from the view of `user`, the caller. Here the caller blocks the author.
         if read::is_blocked_by(view, self.author, &user) {
             return Err(CommandError::RecipientBlocked);
         }
+        // A shadow block must not be noticed, so only an open one rejects.
         if read::contact(view, self.author, &user).block_mode == Some(BlockMode::Reject) {
             return Err(CommandError::BlockedByRecipient);
         }
@@ -229,6 +237,7 @@ impl<'a> Posts<'a> {
             return Ok(users);
         }
         let member_count = self.head.member_count.saturating_add(count(users.len()));
+        // The author is a member, but no follower.
         within_limit(member_count - 1, FOLLOWERS_MAX)?;
         self.head.member_count = member_count;
         let record = MemberRecord::joined(Role::Member, self.head.last_seq.next());
@@ -263,6 +272,7 @@ impl<'a> Posts<'a> {
                 FollowState::Following => {
                     view.delete(&keys.members().key(&user));
                     self.head.member_count -= 1;
+                    // A former follower can still read public posts, and keeps their threads.
                     if self.head.rules.join_rule != JoinRule::Public {
                         let head = &mut self.head;
                         thread_triggers::access_changed(view, cx, &self.id, head, Some(&user));
@@ -287,11 +297,13 @@ impl<'a> Posts<'a> {
         cx: &mut ApplyContext<'_>,
         change: SettingsChange,
     ) {
+        // Posts have rules, but no name or profile. These only fill the parameters.
         let (mut name, mut profile) = (ConversationName::default(), Profile::default());
         let change = change.differing(&name, &profile, self.head.rules);
         if change == SettingsChange::default() {
             return;
         }
+        // The posts stop being public, so users who do not follow lose their threads.
         if change.join_rule.is_some() && self.head.rules.join_rule == JoinRule::Public {
             thread_triggers::access_changed(view, cx, &self.id, &mut self.head, None);
         }
@@ -309,7 +321,9 @@ impl<'a> Posts<'a> {
         content: &Bytes,
     ) {
         let keys = ConversationKeys::new(&self.id);
-        // The deliveries of posts depend only on the present size, so a change waits for none.
+        // An author with many followers is *large*, and their posts are not delivered. A group must
+        // deliver its last change of size before the next one. The deliveries of posts depend only
+        // on the present size, so `u64::MAX` skips that wait.
         let size = large_groups::resize(&mut self.head, Seq(u64::MAX));
         let entry =
             NewEntry::system_message(actor.clone(), |_| system_message::with_size(content, size));

@@ -6,6 +6,10 @@
 //! A delivery can be repeated, and [`UpdateFollow`] overtakes deliveries. So a state applies only if
 //! its version is newer, and the newest post only grows.
 //!
+//! A *delivery* brings an entry of the author's conversation to the shards of its recipients. A
+//! *popular* author has many followers, so their posts are not delivered. The gateway sends
+//! [`UpdateFollow`] after a user's own change, so that the user sees it at once.
+//!
 //! Invariants for each author whom a user follows: the index of newest posts has exactly the
 //! `newest_post` of the record, if there is one; the table of popular authors has the author exactly
 //! if the record says so. Neither has other authors.
@@ -22,6 +26,8 @@ use crate::view::View;
 impl Apply for UpdateFollow {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         set_state(view, cx, &self.user, &self.author, self.record);
+        // Report even if the record is unchanged. After a block, the gateway sends an empty record
+        // only to make the user's devices read the feed again.
         let known = UserKeys::new(&self.user).follows().get(view, &self.author);
         if known.is_some() {
             report(cx, vec![self.user]);
@@ -38,6 +44,7 @@ pub(crate) fn deliver(
     entry: Deliver,
 ) {
     let mut users = entry.users;
+    // Apply the entry, and keep the users whose feeds it changes.
     users.retain(|user| match entry.delivery_info.feed {
         Some(FeedDelivery::Post(post)) => {
             add_post(view, cx, user, author, post);
@@ -93,7 +100,8 @@ fn set_state(
     let keys = UserKeys::new(user);
     let before = match keys.follows().get(view, author) {
         Some(before) if before.version >= record.version => return false,
-        // The user is erased, or the deliveries of the follow and of its end both come later.
+        // Without a record there is nothing to end. The user is erased and must get no new record,
+        // or the deliveries of the follow and of its end both come later.
         None if record.state == FollowState::NotFollowing => return false,
         before => before.unwrap_or_default(),
     };
@@ -122,6 +130,7 @@ fn replace(
         cx.save(view, &keys.follow_counts(), &counts);
     }
 
+    // What the two indexes must have for a record: its newest post, and whether it is popular.
     let indexed = |record: FollowRecord| {
         let is_following = record.state == FollowState::Following;
         let has_post = is_following && record.newest_post > MessageId(0);

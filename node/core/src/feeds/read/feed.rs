@@ -4,6 +4,10 @@
 //! ([`feed`]). Posts and the messages of channels have an index by id, so a page reads only those
 //! that it shows, also in the cold tier. Other large groups have a bitmap block for each part of
 //! their timeline that has messages, and each reads one message more than it shows.
+//!
+//! The gateway merges the pages of these shards. A *popular* author has many followers. Their posts
+//! are not delivered, so the reader's index does not know their newest post. The *floor* is the id
+//! below which the named conversations may not have all posts of the feed.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -43,11 +47,14 @@ pub fn feed_sources(
     authors.push(user.clone());
     let (mut floor, mut left) = (MessageId(0), limit);
     if limit > 0 {
-        // An author with a post on an earlier page may have older ones on this page.
+        // The index has each author once, under their newest post. An author with a post on an
+        // earlier page may have older ones on this page, so they are included without counting.
+        // Each other author adds at least one post, so `limit` of them fill the page.
         let newest_first = keys.newest_posts().all().reversed(true);
         newest_first.scan(view, |entry| {
             let (post, author) = entry.id();
             if left == 0 {
+                // This author is left out, so the sources are complete only above this post.
                 floor = MessageId(post.0 + 1);
                 return ControlFlow::Break(());
             }
@@ -121,6 +128,7 @@ impl Newest {
         if self.oldest_first.len() > self.limit
             && let Some(Reverse((dropped, ..))) = self.oldest_first.pop()
         {
+            // Enough newer candidates exist, so later sources can stop here.
             self.floor = dropped;
         }
         ControlFlow::Continue(())
@@ -144,6 +152,8 @@ pub fn feed(view: &impl ReadView, sources: &[ConversationId], query: &FeedQuery<
         let Some(head) = head.filter(|head| head.last_message_id >= newest.floor) else {
             continue;
         };
+        // Without `channels_only`, a channel counts like any group: only with the messages that are
+        // in no inbox. Rooms have no bitmaps of these.
         let is_indexed = id.is_posts() || (query.channels_only && head.is_channel);
         if !is_indexed && (query.channels_only || head.is_room) {
             continue;
@@ -159,20 +169,24 @@ pub fn feed(view: &impl ReadView, sources: &[ConversationId], query: &FeedQuery<
     // Read these messages, newest first.
     let (mut page, mut bytes) = (FeedPage::default(), 0);
     let candidates = newest.oldest_first.into_sorted_vec().into_iter();
-    // A shorter page would not save the reads of the merge.
+    // An exhausted view has read enough from the cold tier for one page. If the merge has caused
+    // that, the page continues, because a shorter one would not save those reads.
     let was_exhausted = view.is_exhausted();
     for (position, Reverse((message_id, index, seq))) in candidates.enumerate() {
         let is_exhausted = !was_exhausted && view.is_exhausted();
         if is_exhausted || position >= query.limit || bytes >= query.bytes_max {
+            // The bound is exclusive, and the next page must begin with this message.
             page.rest_before = Some(MessageId(message_id.0 + 1));
             break;
         }
-        // It may have been deleted since the index was read.
+        // It may have been deleted since the index was read. A *placeholder*, for a message that
+        // the cold tier cannot return, only looks deleted and is shown.
         let found = message(view, &sources[index], seq);
         let is_shown =
             |one: &MessageRecord| one.changes().deleted.is_none() || one.is_unavailable();
         if let Some(mut record) = found.filter(is_shown) {
-            // The id of a placeholder is only an estimate.
+            // The id of a placeholder is only an estimate, so use the one that has ordered the
+            // page.
             record.message_id = message_id;
             bytes += record.content.len();
             page.messages.push((sources[index].clone(), seq, record));

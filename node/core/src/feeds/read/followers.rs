@@ -1,4 +1,10 @@
 //! Queries on followers and followed users, and what the entries of an author deliver to them.
+//!
+//! The posts of an author are a conversation. Its members are the author, as the owner, and the
+//! followers. A *popular* author has many followers, so the conversation is large, and its posts
+//! are not delivered. An entry that is not `countable` is a system message.
+//!
+//! Commands may be applied between two reads of a query, so the order of the reads matters.
 
 use crate::feeds::{FeedDelivery, imported_feed_id};
 use crate::groups::settings::Role;
@@ -18,7 +24,8 @@ pub fn posts_head(view: &impl ReadView, posts: &ConversationId) -> ConversationH
 /// Whether a user follows the author of a conversation. Reads the author's slot.
 pub fn follow_state(view: &impl ReadView, posts: &ConversationId, user: &UserId) -> FollowState {
     let keys = ConversationKeys::new(posts);
-    // An approval between the two reads must not look like neither.
+    // An approval deletes the request and adds the member. The request is read first, so an
+    // approval between the two reads does not look like neither.
     let request = keys.join_requests().get(view, user);
     match keys.members().get(view, user) {
         Some(member) if member.role == Role::Member => FollowState::Following,
@@ -76,6 +83,7 @@ pub fn is_blocked_by(view: &impl ReadView, user: &UserId, other: &UserId) -> boo
 /// They depend on the present state. A user who has left since needs no earlier entry, and one who has
 /// joined since gets the newest post with that entry. If the author is popular by now, a later entry
 /// tells that to all followers.
+/// Each recipient comes with whether the entry ends their follow or request.
 pub(crate) fn recipients(
     view: &impl ReadView,
     posts: &ConversationId,
@@ -103,6 +111,7 @@ pub(crate) fn recipients(
     let is_resizing = system_message::size(&entry.content).is_some();
     let mut all = if is_resizing { followers() } else { Vec::new() };
     match system_message::affected_users(&entry.content) {
+        // After a change of size, `all` has the new followers already.
         AffectedUsers::Users(users) if !is_resizing => {
             all.extend(users.into_iter().map(|user| (user, false)));
         }
@@ -119,6 +128,8 @@ pub fn changes_posts(entry: &MessageRecord) -> bool {
         || (!entry.countable && entry.content == system_message::account_changed(&entry.sender))
 }
 
+/// Whether the entry is a request to follow. `without_request_text` is none for all other entries
+/// here.
 fn is_request(entry: &MessageRecord) -> bool {
     system_message::without_request_text(&entry.content).is_some()
 }
@@ -135,8 +146,9 @@ pub fn feed_delivery(
         return (!entry.countable && head()?.is_channel).then_some(FeedDelivery::Channel);
     }
     Some(if entry.countable {
-        // The entry of an imported post reads through itself. Cluster version 1 has indexed it
-        // under its own id.
+        // Only an imported post has `reads`, which is its own position. It is indexed under an id
+        // of its original time. Cluster version 1 has used its own id, so that key wins if it
+        // exists.
         let seq = entry.reads.unwrap_or_default();
         let own = ConversationKeys::new(conversation).feed_messages();
         let own = own.key((entry.message_id, seq));

@@ -66,7 +66,7 @@ impl Apply for ChangeFile {
         };
 
         match change {
-            // A repetition.
+            // The file exists, so this is a repeated command.
             FileChange::Create { .. } => return Ok(()),
             FileChange::Refer { holder, by, name } => file.refer(view, cx, &holder, &by, name)?,
             FileChange::Recheck(holder) => file.recheck(view, cx, &holder),
@@ -91,6 +91,7 @@ impl Apply for ChangeFile {
                 }
             }
             FileChange::Postpone { delay_ms } => {
+                // Without a timer, the file has got a reference meanwhile and must stay.
                 if file.record.delete_at.is_some() {
                     let at = later(cx, delay_ms);
                     file.set_timer(view, cx, Some(at));
@@ -147,11 +148,13 @@ pub(crate) fn run_timer(
     timer: FileTimer,
 ) {
     let key = timer.clone().key(at);
+    // The timer has run already, or was moved.
     if view.get(&key).is_none() {
         return;
     }
 
     match timer {
+        // The leader has sent `Recheck` to the file's shard, so only the key remains.
         FileTimer::ReportUse(..) => view.delete(&key),
         FileTimer::ReleaseAll(group) => {
             view.delete(&key);
@@ -198,11 +201,13 @@ impl OpenFile {
             return Err(not_found);
         };
         let is_uploader = info.uploader == *by;
-        // Otherwise a recipient could bring back the file of a message that has expired.
+        // All references of a used file are released, so only its uploader may revive it. Otherwise
+        // a recipient could bring back the file of a message that has expired.
         if was_used && !is_readable && !is_uploader {
             return Err(not_found);
         }
 
+        // The name is fixed with the first use. Until then, only the uploader replaces one.
         if !was_used && !name.is_empty() && (is_uploader || info.name.is_empty()) {
             info.name = name;
         }
@@ -232,6 +237,7 @@ impl OpenFile {
 
         self.record.was_used = true;
         self.set_timer(view, cx, None);
+        // A released reference gives no access until a check has found a use.
         let state = if reference.is_released {
             ReferenceState::Released { check_in_ms: 0 }
         } else {
@@ -262,7 +268,8 @@ impl OpenFile {
         };
         self.set_reference(view, cx, holder, state);
 
-        // Only the timer deletes, because its leader knows whether a rewind has lost references.
+        // Only the timer deletes the file. A recovery with data loss may have lost references, and
+        // only the leader that runs the timer knows of that and can postpone it.
         if self.record.references == 0 && self.record.is_stored() {
             let at = cx.at;
             self.set_timer(view, cx, Some(at));

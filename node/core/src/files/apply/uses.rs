@@ -3,6 +3,10 @@
 //! These *uses* are stored with their *holder*, a conversation or a user. The file may be in another
 //! shard. A timer tells it when a holder gets its first use or loses its last one.
 //!
+//! The *audience* says how widely a holder shows the file, and is none without a use. The file's
+//! shard keeps it, to ask the most likely holders first at a download. *Offloaded* messages are in
+//! the cold tier, an object store.
+//!
 //! Invariant: the command that stores or deletes a record with a file also does so with its use.
 //! Uses stay in the state when their messages are offloaded.
 
@@ -47,7 +51,8 @@ pub(crate) fn set(
     }
 }
 
-/// The files that a content holds.
+/// The files that a content holds. Gateways reject a content with more than the limit. The cut only
+/// bounds the work, and takes the same files for storing and for removing.
 fn files_of(content: &[u8]) -> impl Iterator<Item = MediaId> + use<> {
     named_files(content).into_keys().take(CONTENT_FILES_MAX)
 }
@@ -67,7 +72,8 @@ pub(crate) fn set_content(
     }
 }
 
-/// Removes the uses of a message. Call it while its former contents exist.
+/// Removes the uses of a message. Call it while its former contents exist, because they name the
+/// files of its earlier edits.
 pub(crate) fn release_message(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -150,6 +156,7 @@ pub(crate) fn set_reported_message(
     let mut held = BTreeSet::new();
     let former = copy.edits.iter().map(|edit| &edit.content);
     for content in former.chain([&copy.message.content]) {
+        // A copy that is not `countable` is a system message, which holds no file.
         for file in files_of(content).filter(|_| copy.message.countable) {
             if held.len() < CONTENT_FILES_MAX && held.insert(file) {
                 let record = FileUse::Report(id.number, seq);
@@ -167,6 +174,7 @@ pub(crate) fn set_reported_avatar(
     is_used: bool,
 ) {
     if let Some(file) = report.profile.as_ref().and_then(ProfileCopy::avatar) {
+        // No message has the position 0, so it stands for the profile.
         let record = FileUse::Report(id.number, Seq(0));
         set(view, cx, &report.subject.holder(), (file, record), is_used);
     }

@@ -2,6 +2,12 @@
 //!
 //! Each change appends one system message to the timeline, after another one if it ends invitations.
 //! A change that has no effect appends none. Invariant: a group with members has exactly one owner.
+//!
+//! This file also creates groups. The *info* has a group's name and profile, and the *head* its
+//! rules and counters. A *large* group has more members than its threshold, and its messages go to
+//! no inbox. A *room* admits all users as *visitors*, who have a record only while muted or banned.
+//!
+//! A rejected command is not rolled back, so each function checks before its first write.
 
 use super::invitations::{self, Invitees};
 use super::members::{distinct, remove_departed, within_limit};
@@ -67,6 +73,7 @@ impl Apply for CreateGroup {
         let mut members = distinct(members);
         within_limit(count(members.len()), MEMBERS_CHANGED_MAX)?;
         let by = (&conversation, &creator);
+        // Users whose consent is missing leave `members`, and get an invitation at the end.
         let invitees = Invitees::take_from(&mut members, view, by, consent.as_ref(), cx.at)?;
 
         let mut head = ConversationHead {
@@ -224,6 +231,7 @@ pub(crate) fn settings(
     if changes_retention {
         trim_timers::changed(view, cx, &keys, head);
     }
+    // Members may lose sight of messages, and with them of their threads.
     if changes_retention || change.history_visibility == Some(HistoryVisibility::FromJoin) {
         thread_triggers::access_changed(view, cx, &conversation, head, None);
     }
@@ -234,6 +242,7 @@ pub(crate) fn settings(
         invitations::end(view, cx, &keys, head, Author::User(&actor), &ended);
     }
 
+    // The threshold may have changed. The system message then also announces the new size.
     let size = group.resize();
     let author = group.author(&actor);
     let entry = author
@@ -279,6 +288,7 @@ fn change_role(
         return Ok(group.unchanged(&conversation));
     }
     group.allows(Action::ChangeRoles)?;
+    // Only the owner gets here, and must not leave the group without one.
     if user == actor {
         return Err(CommandError::OwnerRequired);
     }
@@ -290,6 +300,7 @@ fn change_role(
     }
     save_role(view, cx, &keys, (&user, member), role);
     if role == Role::Member {
+        // A former admin may have invitations or an invite code that a member could not make.
         let ended = grants::end_without_right(view, cx, &keys, &group.head);
         let author = Author::User(&actor);
         invitations::end(view, cx, &keys, &mut group.head, author, &ended);
@@ -333,6 +344,7 @@ pub(crate) fn mute(
         }
         Err(_) if group.head.is_room => {
             let visitor = group.head.find_member(key.get(view));
+            // The user is banned from the room. A mute would replace the ban, and so lift it.
             if visitor.is_none() && until.is_some() {
                 return Err(CommandError::UserNotAMember);
             }
@@ -406,6 +418,8 @@ pub(crate) fn delete_group(
     } else {
         members_all(view, &conversation)
     };
+    // Former members whose departure is delivered need no record. Current ones keep theirs, so that
+    // the delivery of the deletion finds them.
     remove_departed(view, &keys, group.delivered_through, &members);
 
     let invited = invitations::pending(view, &conversation);

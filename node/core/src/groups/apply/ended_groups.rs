@@ -1,5 +1,9 @@
 //! Deletes the records of a group or thread that has lost its last member. No user can join it again.
 //!
+//! Inboxes hold only references to messages, so the records must outlive the inbox entries. The
+//! *head* is the group's summary record, and a thread's *root* is the message that it replies to. A
+//! *kind* is one table of a conversation's keys.
+//!
 //! Invariant: the records stay while an inbox may refer to a message of the group. The info and the
 //! head stay permanently, so the id stays taken. Those of a thread go, too: its root is gone.
 
@@ -15,7 +19,8 @@ use crate::view::View;
 const KEPT_MS_MIN: i64 = 30 * DAY_MS;
 /// The maximum number of records that one timer deletes.
 const PURGED_MAX: usize = 1_024;
-/// The kinds that describe the group, and those that other commands delete.
+/// The kinds that describe the group (the first four), and the markers and queues of pending work,
+/// which the commands of that work delete.
 const KEPT_KINDS: [u8; 8] = [
     keys::CONVERSATION_INFO,
     keys::CONVERSATION_HEAD,
@@ -44,6 +49,7 @@ pub(crate) fn purge(
 ) {
     let keys = ConversationKeys::new(group);
     let timer = |at| Timer::PurgeGroup(group.clone()).key(at);
+    // Without the timer's key, this is a repeated command.
     let head = view.get(&timer(at)).and_then(|_| keys.head().get(view));
     view.delete(&timer(at));
     let Some(mut head) = head.filter(|head| head.member_count == 0) else {
@@ -51,7 +57,8 @@ pub(crate) fn purge(
     };
 
     if head.trimmed_through < head.last_seq {
-        // Trimming waits for deliveries and webhooks, and also reaches the cold tier.
+        // The shortest retention makes the usual trimming delete all entries. Unlike a deletion
+        // here, it waits for deliveries and webhooks, and also reaches the cold tier.
         head.rules.retention.days = 1;
         trim_timers::changed(view, cx, &keys, &mut head);
         cx.save(view, &keys.head(), &head);
@@ -64,9 +71,11 @@ pub(crate) fn purge(
     for kind in kinds.filter(|kind| !KEPT_KINDS.contains(kind)) {
         left -= keys.all_of(kind).delete(view, left);
     }
+    // The limit is used up, so records may remain. The next timer continues at once.
     if left == 0 {
         cx.set_job(view, &timer(cx.at.later(1)));
     } else if group.is_thread() {
+        // The head locates the timers and the key in the index of activity, so these go before it.
         offloading::set_timer(view, &keys, &mut head, None);
         view.delete(&keys.trimming(head.trim_at));
         let active = SlotKeys(group.slot()).active();

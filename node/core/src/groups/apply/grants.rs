@@ -2,6 +2,10 @@
 //! with the member's right to make them. Scheduled messages and the assignments of support agents
 //! are checked when they are used.
 //!
+//! The *grantor* is the member who has made a grant. An invitation may have several inviters, and
+//! its *offer* names the one whom the invited user sees. An inviter was *withheld* if that user
+//! blocked them.
+//!
 //! Invariant: each inviter is a member who may add the invited user, and the creator of the invite
 //! code is the owner or an admin. The group does not know of bans: see [`EndGrants`].
 //!
@@ -49,6 +53,7 @@ pub(crate) fn end_without_right<V: View>(
 ) -> Vec<UserId> {
     end_where(view, cx, keys, |view: &V, grantor, invitee| {
         let action = match invitee {
+            // The invite code needs the same right as its creation.
             None => Action::ChangeSettings,
             Some(invitee) if is_removed(view, keys, invitee) => Action::AddRemoved,
             Some(_) => Action::Add,
@@ -102,6 +107,7 @@ pub(crate) fn keep_without(
     if let Some(offer) = offer
         && former.contains(&offer.inviter)
     {
+        // The user must not see an inviter whom they block. If only those remain, the offer ends.
         let Some(next) = inviters.iter().find(|inviter| !inviter.was_withheld) else {
             return false;
         };
@@ -122,10 +128,12 @@ impl Apply for EndGrants {
         if let Some(invitee) = only
             && let Some(mut departure) = keys.departures().get(view, invitee)
         {
-            // The member may repeat an honest invitation at once.
+            // Only the credential of this invitation has ended, and the member is not banned. So
+            // the weekly limit must not stop them from inviting the user again.
             departure.inviters.retain(|one| one.user != self.grantor);
             cx.save(view, &keys.departures().key(invitee), &departure);
         }
+        // The grantor did not act, so the system message shows no actor.
         let author = Author::Cluster(&self.grantor);
         invitations::end(view, cx, &keys, &mut head, author, &ended);
         Ok(())

@@ -2,6 +2,10 @@
 //!
 //! The count grows only when the user's shard gets the delivery of a joining. So a call first *reserves*
 //! the membership. Otherwise concurrent calls could all pass the limit.
+//!
+//! The reservations are one record: the count that the user will reach (`spent`), and the time of
+//! the last one. It is not lowered when a call fails, but expires. A *row* is the user's summary of
+//! a conversation, which the deliveries update.
 
 use crate::apply::{Apply, ApplyContext};
 use crate::command::ReserveMembership;
@@ -30,7 +34,9 @@ impl Apply for ReserveMembership {
             .get(view)
             .filter(|known| cx.at < known.since.later(RESERVATION_MS));
         let delivered = keys.group_count().get(view).unwrap_or_default().count;
+        // `spent` includes the groups that were delivered before it, so the two are not added.
         let groups = u64::from(delivered).max(reserved.map_or(0, |known| known.spent));
+        // Contacts and strangers may fill only a part of the limit. Beyond it they can only invite.
         let share = read::share_of_groups(view, &self.user, &self.actor, self.groups_max);
         let has_room = groups < u64::from(share);
         if has_room {

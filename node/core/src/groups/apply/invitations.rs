@@ -3,6 +3,11 @@
 //! An invitation is a record beside the group and a system message, which the invited user gets,
 //! too. If the user blocks the inviter, the members see the same, but the user gets nothing.
 //!
+//! Such an invitation is *withheld*. Several members may invite the same user; the *offer* is the
+//! one invitation that the user has got and can accept. The *departure record* is the group's
+//! history with a user who is no member. It outlasts an invitation, and lists the week's inviters
+//! for the limits.
+//!
 //! Invariants: a group has at most [`INVITATIONS_MAX`] invitations, and none without members; no
 //! member has an invitation or a departure record; an invitation reaches its user once, and a
 //! member invites a user who does not join at most once a week.
@@ -71,22 +76,27 @@ impl NewInvitation {
         let mut departure = departure(view, keys, user);
         let inviters = &mut departure.inviters;
         inviters.retain(|inviter| is_recent(inviter.at, now));
+        // `own` is this member's invitation of this week. `inviters` keeps those of the others.
         let own = inviters.iter().position(|inviter| inviter.user == *actor);
         let own = own.map(|index| inviters.remove(index));
 
-        // A user who has unblocked the inviter since gets the invitation now.
+        // The user gets the invitation unless they block the member, have an offer, or got this
+        // member's one this week. So a user who has unblocked the inviter since gets it now.
         let is_offered = !is_withheld
             && known.as_ref().is_none_or(|known| known.offer.is_none())
             && own.as_ref().is_none_or(|own| own.was_withheld);
         match (&known, own) {
             // The member's invitation of this week has ended, and the user has not joined.
             (None, Some(own)) => return Err(too_often(1, own.at)),
+            // A repetition: the member has invited this week or is the last inviter, and the user
+            // would get nothing new.
             (Some(known), own) if !is_offered && (own.is_some() || known.last().user == *actor) => {
                 return Ok(None);
             }
             _ => {}
         }
         if count(inviters.len()) >= RECENT_INVITERS_MAX {
+            // The list is oldest first, so its first inviter tells when a place becomes free.
             return Err(too_often(RECENT_INVITERS_MAX, inviters[0].at));
         }
 
@@ -118,7 +128,7 @@ impl NewInvitation {
         }
         inviters.retain(|inviter| inviter.user != *actor);
         if count(inviters.len()) >= RECENT_INVITERS_MAX {
-            // The oldest inviter makes room, unless the user sees that one.
+            // Drop the oldest inviter, or the second oldest if the offer names the oldest.
             let oldest = &inviters[0].user;
             let is_seen = offer.as_ref().is_some_and(|offer| offer.inviter == *oldest);
             inviters.remove(usize::from(is_seen));
@@ -138,6 +148,7 @@ impl Invitees {
         now: TimestampMs,
     ) -> Result<Invitees, CommandError> {
         let mut invitees = Invitees::default();
+        // Only the application backend sends no answers, and it may add all users.
         let Some(consent) = consent else {
             return Ok(invitees);
         };
@@ -200,6 +211,7 @@ impl Invitees {
             return self.all;
         }
 
+        // The caller has saved the head with its own entry, so this system message follows that.
         let mut head = keys.head().get(view).unwrap_or_default();
         let users: Vec<UserId> = self.new.iter().map(|new| new.user.clone()).collect();
         announce(
@@ -286,6 +298,7 @@ pub(crate) fn decline(
 impl Apply for DeclineInvitation {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let offer = read::offer(view, &self.conversation, &self.user);
+        // Otherwise the user has joined or declined meanwhile, or sees another inviter now.
         if offer.is_some_and(|offer| offer.inviter == self.inviter) {
             decline(view, cx, &self.conversation, &self.user)?;
         }

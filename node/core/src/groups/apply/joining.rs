@@ -3,6 +3,10 @@
 //! A request is a timeline entry, so every member's device sees it. A member who may add members
 //! then adds the user or rejects the request. Invariant: `head.join_requests` is the number of
 //! pending requests.
+//!
+//! The *head* is the group's summary record. A user's join record is a pending request, or with
+//! `rejected_until` a rejection that keeps the user out. Both end by a timer. A *departure record*
+//! is the group's history with a user who is no member.
 
 use super::invitations;
 use super::members::{
@@ -43,6 +47,7 @@ impl Apply for JoinGroup {
         if let Some(thread) = Thread::of(&conversation) {
             return thread.join(view, cx, user).map(Some);
         }
+        // Users follow the posts of an author with another command.
         if conversation.is_posts() {
             return Err(CommandError::NotAGroup);
         }
@@ -72,7 +77,8 @@ impl Apply for JoinGroup {
         } else {
             group.head.rules.join_rule
         };
-        // Only a group that users can join shows outsiders that it exists.
+        // Only a group that users can join shows outsiders that it exists. Users enter a room
+        // without joining, and a group without members is deleted.
         if group.head.is_room || join_rule == JoinRule::Invite || group.head.member_count == 0 {
             return Err(CommandError::NotAMember);
         }
@@ -126,8 +132,8 @@ fn request(
     cx.report_stored(conversation, head.last_seq, message);
 }
 
-/// Keeps a record of a user whose request ends. A later ban, and a deletion of the request's text,
-/// must still find the user.
+/// Stores a departure record, which may be empty, for a user whose request ends. A later ban, and a
+/// deletion of the request's text, must still find the user.
 fn keep_departure(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -155,6 +161,7 @@ pub(crate) fn expire(
     if record.rejected_until.is_some() {
         delete_join_record(view, &keys, &user);
     } else if let Some(author) = of.author() {
+        // A request to follow has a copy in the user's shard, which must learn of the end.
         followers::withdraw(view, cx, &author, &user);
     } else if let Some(mut head) = keys.head().get(view) {
         remove_request(view, cx, &keys, &mut head, &user);
@@ -194,6 +201,7 @@ impl Apply for RejectJoinRequests {
 
         group.head.join_requests -= rejected.len() as u32;
         cx.save(view, &keys.head(), &group.head);
+        // A rejection appends no entry. It only clears the members' notifications of the request.
         jobs::announce_answer(view, cx, &conversation);
         Ok(GroupChanged {
             changed: rejected,

@@ -8,6 +8,9 @@
 //! [`crate::read::large_group_summary`] counts them. Messages in inboxes are counted there. The two
 //! counts add up, however often a group has changed its size.
 //!
+//! The *outbox* is the part of the timeline that is not delivered yet. *Trimming* deletes the
+//! oldest entries for the retention. An entry that is not `countable` is a system message.
+//!
 //! Invariants: a group changes its size with one system message, which all members get, and only
 //! after the previous such message was delivered. So an outbox contains at most two ways of
 //! delivery.
@@ -27,7 +30,9 @@ const SMALL_AGAIN_PART: u32 = 10;
 /// The maximum number of old blocks that a new block deletes.
 const TRIMMED_BLOCKS_MAX: usize = 16;
 
-/// The group's new size, if it changes with the next entry.
+/// The group's new size, if it changes with the next entry. Stores that size in `head`, so the
+/// caller must append this entry. While the last change is after `delivered_through`, the size
+/// stays, and a later call changes it.
 pub(crate) fn resize(head: &mut ConversationHead, delivered_through: Seq) -> Option<GroupSize> {
     // A room with members is always large.
     let threshold = if head.is_room {
@@ -93,6 +98,7 @@ pub(crate) fn delete_trimmed_blocks(
     next: &Key<SeqBlock>,
 ) {
     let first_kept = SeqBlock::of(head.trimmed_through.next());
+    // `next` is missing only before the first entry of its block, so this scan is rare.
     if first_kept > 0 && view.get(next).is_none() {
         blocks.range(0, first_kept).delete(view, TRIMMED_BLOCKS_MAX);
     }
@@ -106,6 +112,7 @@ pub(crate) fn add(view: &mut impl View, cx: &mut ApplyContext<'_>, key: &Key<Seq
 }
 
 /// Stops counting a message as unread. False when it is in inboxes, which must then be updated.
+/// The blocks of its sender and its mentions stay, because counts use them only within this one.
 pub(crate) fn unindex(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -141,6 +148,8 @@ pub(crate) fn trim(
 ) {
     let block = SeqBlock::of(seq);
     let sent = keys.timeline_only_sent(&message.sender).key(block);
+    // The sender's block still has a deleted message, so it tells whether this one was ever
+    // indexed.
     if !remove(view, cx, &sent, seq) {
         return;
     }

@@ -4,6 +4,14 @@
 //! membership period. The record of a member who left stays until this system message is delivered.
 //! The next change of members then deletes it. No function here scans all members of a large group.
 //!
+//! Deliveries run later, and find their recipients in these records. So a user who joins again
+//! keeps the earlier periods that are not delivered. The *head* is the group's summary record, and
+//! a *departure record* its history with a user who is no member.
+//!
+//! A *large* group delivers no messages to inboxes. A *room* admits all users as *visitors*; its
+//! members are its moderators, and a *ban* is a member record that keeps a visitor out. A rejected
+//! command is not rolled back, so each function checks before its first write.
+//!
 //! Invariants: `head.member_count` is the number of records without `left_seq`, at most
 //! `MEMBERS_MAX`, or 0 when a large group was deleted; a group with members has exactly one owner;
 //! `head.bans` is the number of records that are bans.
@@ -97,6 +105,7 @@ impl Apply for AddMembers {
                 return Err(CommandError::UserRemoved { user: user.clone() });
             }
         }
+        // Users whose consent is missing leave `members`, and get an invitation afterwards.
         let invitees = Invitees::take_from(&mut members, view, by, self.consent.as_ref(), cx.at)?;
         let mut reply = add_users(
             view,
@@ -127,7 +136,7 @@ pub(crate) fn add_users(
     for user in distinct(members) {
         let mut record = MemberRecord::joined(Role::Member, joined_seq);
         let before = keys.members().get(view, &user);
-        // Only a moderator ends a mute early.
+        // A mute continues after leaving and returning. Only a moderator ends it early.
         record.muted_until = if group.head.is_room {
             before.as_ref().and_then(|before| before.muted_until)
         } else {
@@ -148,6 +157,8 @@ pub(crate) fn add_users(
 
     let member_count = group.head.member_count.saturating_add(count(added.len()));
     within_limit(member_count, MEMBERS_MAX)?;
+    // A user who leaves and joins faster than the deliveries must not grow the record without
+    // limit.
     let too_often = |record: &MemberRecord| record.earlier.len() > EARLIER_PERIODS_MAX;
     if records.iter().any(too_often) {
         return Err(CommandError::NotDeliveredYet);
@@ -233,6 +244,7 @@ pub(crate) fn remove_users(
         mut uninvited,
         departed,
     } = Removal::plan(view, &keys, &group, acting_user, users, is_ban)?;
+    // A ban only lengthens the usual wait after a removal. `None` is less than any time.
     let banned_until = banned_until.max(removed_until(group.head.rules, cx.at));
 
     // No user leaves, so the timeline gets no system message about a removal.
@@ -377,6 +389,8 @@ impl Removal {
                 removal.uninvited.push(user.clone());
                 // A moderator also bans an invited visitor of a room, below.
                 let is_moderator = group.allows(Action::Remove(Role::Member)).is_ok();
+                // An ordinary member may withdraw an invitation of which they are the only inviter.
+                // Any other one needs the permission that is checked below.
                 let mut inviters = invitation.inviters.iter();
                 if !is_moderator && inviters.all(|inviter| actor == Some(&inviter.user)) {
                     continue;
@@ -389,6 +403,7 @@ impl Removal {
             group.allows(Action::Remove(role))?;
             match member {
                 Ok(member) => removal.removed.push((user, member)),
+                // Unlike `group.member`, this also accepts the visitors of a room.
                 Err(_) if current_member(view, keys, &group.head, &user).is_ok() => {
                     removal.visitors.push(user);
                 }
@@ -406,7 +421,8 @@ impl Removal {
             }
         }
 
-        // Members can always be removed, although that bans them, too.
+        // The limit applies only to visitors. Members can always be removed, although that bans
+        // them, too.
         let bans = count(removal.visitors.len());
         if bans > 0 && group.head.bans + bans > BANS_MAX {
             return Err(CommandError::BansLimit { max: BANS_MAX });
@@ -553,6 +569,7 @@ pub(crate) fn remove_request(
     let record = delete_join_record(view, keys, user);
     if record.is_some_and(|record| record.rejected_until.is_none()) {
         head.join_requests -= 1;
+        // Requests to follow an author notify only from cluster version 2 on.
         if !keys.is_posts() || cx.cluster_version() >= ClusterVersion::V2 {
             jobs::announce_answer(view, cx, &keys.conversation());
         }

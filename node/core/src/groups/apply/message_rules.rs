@@ -2,6 +2,9 @@
 //!
 //! Slow mode keeps its time in the reader's record, which stays when a member leaves and returns. A
 //! group and its threads share one pause.
+//!
+//! In *slow mode*, an ordinary member must pause between two messages. The *reader's record* is a
+//! user's state in the conversation, apart from their membership. So leaving does not end a pause.
 
 use crate::apply::ApplyContext;
 use crate::error::CommandError;
@@ -47,6 +50,7 @@ pub(crate) fn admit_message(
     Ok(())
 }
 
+/// The record with the sender's pause. For a thread it is that of the parent, in the same slot.
 fn pause_key(keys: &ConversationKeys<'_>, sender: &UserId) -> Key<ReaderRecord> {
     let group = keys.conversation().parent_or_self();
     ConversationKeys::new(&group).readers().key(sender)

@@ -1,6 +1,9 @@
 //! The steps that all changes of a group share: reading it, checking the actor's role, and saving it.
 //!
 //! A command begins with [`OpenGroup::open`], and ends with [`changed`] or [`OpenGroup::unchanged`].
+//!
+//! *Open* means read into memory, as for a file. The *info* has a group's name and profile, and the
+//! *head* its rules and counters. A *large* group delivers no messages to inboxes.
 
 use bytes::Bytes;
 
@@ -51,6 +54,7 @@ pub(crate) struct OpenGroup {
     /// The application's moderators make the change. They may do everything, and the actor is only
     /// a user whom it affects.
     pub is_moderation: bool,
+    /// All entries through this one have reached the inboxes of their recipients.
     pub delivered_through: Seq,
 }
 
@@ -86,6 +90,7 @@ impl OpenGroup {
             delivered_through: delivered_through(view, &keys, &head),
             info,
             head,
+            // The weakest role, until `open` sets the real one.
             actor_role: Role::Member,
             is_moderation: false,
         })
@@ -108,6 +113,7 @@ impl OpenGroup {
         user: &UserId,
     ) -> Result<MemberRecord, CommandError> {
         let member = keys.members().get(view, user);
+        // A deleted large group keeps its member records, so the count decides, too.
         let member = member.filter(|member| member.is_current() && self.head.member_count > 0);
         member.ok_or(CommandError::UserNotAMember)
     }
@@ -128,6 +134,7 @@ impl OpenGroup {
 
     /// Ends a membership with the last entry. The record stays while entries from the time when the
     /// group was small are undelivered. Otherwise it is deleted.
+    /// The delivery of those entries finds its recipients in the member records.
     pub fn remove_member(
         &self,
         view: &mut impl View,
@@ -166,6 +173,8 @@ pub(crate) fn changed(
     let keys = ConversationKeys::new(&conversation);
     // A group ends with its last member.
     if group.head.member_count == 0 {
+        // Its threads lose their members, a timer deletes its records later, and its files and its
+        // name in the search go now.
         crate::threads::apply::triggers::access_changed(
             view,
             cx,

@@ -1,4 +1,7 @@
 //! Queries on invitations and invite codes.
+//!
+//! An invitation lists all members who have invited a user. Its *offer* is what the user has got,
+//! and is missing if the user blocks them all. A *grant* is an invitation or an invite code.
 
 use crate::ids::{ConversationId, UserId};
 use crate::keys::ConversationKeys;
@@ -31,6 +34,8 @@ pub fn invite_code(view: &impl ReadView, group: &ConversationId) -> Option<Invit
 
 /// The members on whose right a user with this code would join a group, in byte order: the user's
 /// inviters, and the creator of the code. Each comes with the credential of the grant.
+/// The group's shard does not know of bans or revoked credentials. So the gateway checks these
+/// members before a join, and ends their invalid grants.
 pub fn grantors(
     view: &impl ReadView,
     group: &ConversationId,

@@ -1,5 +1,10 @@
 //! The recipients of timeline entries, and the summary of a large group for one member. Messages of
 //! large groups are in no inbox.
+//!
+//! The fan-out, which copies entries to inboxes, asks [`recipients`] for each entry. A member's
+//! *row*, their summary of a conversation, counts only the messages in their inbox. So a
+//! conversation list adds a [`LargeGroupSummary`] from the group's shard to it. That counts in
+//! *blocks*, bitmaps of 1,024 positions. An entry that is not `countable` is a system message.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +56,9 @@ pub fn recipients(
     let invitations = system_message.and_then(|entry| system_message::invitations(&entry.content));
     let mut recipients = receiving_members(view, conversation, seq, entry);
     if let Some((change, mut users)) = invitations {
-        // The shard of a user who never got an invitation ignores its end.
+        // Only users whose offer is this entry get a new invitation; the others block the inviter
+        // or have an earlier offer. An end goes to all, and the shard of a user who never got the
+        // invitation ignores it.
         if change == InvitationChange::Begin {
             users.retain(|user| {
                 offer(view, conversation, user).is_some_and(|offer| offer.seq == seq)
@@ -71,7 +78,8 @@ pub fn delivery_info(
 ) -> DeliveryInfo {
     let mut info = DeliveryInfo::of(entry);
     info.feed = followers::feed_delivery(view, conversation, entry);
-    // Of all system messages of a thread, only a join gives its users a row.
+    // Of all system messages of a thread, only a join gives its users a row. Their shards recognize
+    // it by this mention.
     if !entry.countable
         && conversation.is_thread()
         && let AffectedUsers::Users(users) = system_message::affected_users(&entry.content)
@@ -90,6 +98,7 @@ fn receiving_members(
 ) -> Vec<(UserId, bool)> {
     let keys = ConversationKeys::new(conversation);
     let head = keys.head().get(view).unwrap_or_default();
+    // The recipient has a shadow block on the sender, who must not notice it.
     if let Some(entry) = entry.as_ref().filter(|entry| entry.is_withheld) {
         return vec![(entry.sender.clone(), false)];
     }
@@ -110,8 +119,9 @@ fn receiving_members(
     let Some(system_message) = entry.filter(|entry| !entry.countable) else {
         return Vec::new();
     };
-    // Members who got the deleted messages in their inboxes may count them as unread. Members who
-    // joined after this system message do not.
+    // `reads` marks trimmed or imported messages as read, and `deletes` names a deleted one.
+    // Members who got these in their inboxes, while the group was small, may count them as unread.
+    // Members who joined after this system message do not.
     let counted = |member: &MemberRecord| member.is_current() && member.receives(seq);
     if system_message.reads.is_some() {
         return select_members(view, conversation, |member| {
@@ -198,6 +208,8 @@ pub fn large_group_summary(
         ..LargeGroupSummary::default()
     };
 
+    // Messages count only if they are unread, from after the joining, and not hidden, trimmed or
+    // imported.
     let reader = keys.readers().get(view, user).unwrap_or_default();
     let read = read_seq.max(member.joined_seq).max(reader.hidden_through);
     let read = read.max(head.trimmed_through).max(head.imported_through);
@@ -210,6 +222,7 @@ pub fn large_group_summary(
         for excluded in [own, hidden.flatten()].into_iter().flatten() {
             unread.subtract(&excluded);
         }
+        // Only the first block is counted in part. `Seq(0)` stands for the start of any block.
         let from = if number == SeqBlock::of(first) {
             first
         } else {
@@ -218,6 +231,7 @@ pub fn large_group_summary(
         large_group_summary.unread += unread.count_from(from);
 
         let mut named = SeqBlock::default();
+        // `None` is the key for mentions of all members.
         for user in [Some(user), None] {
             if let Some(naming) = keys.timeline_only_mentions(user).get(view, number) {
                 named.unite(&naming);

@@ -1,4 +1,8 @@
 //! The records of invitations, invite codes and departures.
+//!
+//! They are stored with the group. A member must not learn that a user blocks them. So each
+//! invitation is recorded for the members, but only its [`Offer`] reaches the user. A *credential*
+//! identifies the token or key of a call; an invitation or a code ends with it.
 
 use carillon_codec::{Decode, Encode};
 

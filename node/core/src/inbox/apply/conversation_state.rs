@@ -3,6 +3,10 @@
 //! Each change appends an entry to the user's inbox. So all devices of the user converge, including
 //! those that were offline. A change that has no effect appends none.
 //!
+//! The *row* is the user's summary of one conversation. A *broadcast* has no members and reaches no
+//! inbox, so no delivery creates its row. Like a large group it is *timeline only*: its messages
+//! are counted in its own shard, and the user's `large` keys list such conversations.
+//!
 //! Invariant: a draft exists exactly when the row says so.
 
 use super::entries::append_state_entry;
@@ -62,6 +66,7 @@ impl Apply for UpdateConversationState {
         let keys = UserKeys::new(&user);
         let before = row_of(view, &keys, &conversation)?;
         if let Some(read) = change.read {
+            // A position beyond the timeline would mark future messages as read.
             check_position(&before, read.seq, read.verified_end)?;
         }
 
@@ -110,6 +115,7 @@ impl Apply for UpdateConversationState {
         let entry = InboxEntry::ConversationState(conversation.clone());
         let inbox_seq = append_state_entry(view, cx, &keys, &entry);
         row.changed = inbox_seq;
+        // The row of a thread expires when it is quiet, so it needs a timer.
         plan_row(view, cx, &user, &conversation, &mut row);
         cx.save(view, &keys.rows().key(&conversation), &row);
         if row.read_seq > before.read_seq {
@@ -173,6 +179,7 @@ impl Apply for MarkRead {
         view: &mut impl View,
         cx: &mut ApplyContext<'_>,
     ) -> Result<ReadMarked, CommandError> {
+        // The gateway needs these two to decide on the read receipt. The reply saves it a query.
         let hides_receipts = read::user_settings(view, &self.user).hides_receipts;
         let blocked = UserKeys::new(&self.user).blocked().get(view);
         let update = UpdateConversationState {
@@ -205,6 +212,7 @@ impl Apply for NotifyHidden {
         } = self;
         let keys = UserKeys::new(&user);
         let mut row = row_of(view, &keys, &conversation)?;
+        // Messages that are in the timeline only never arrive here, so they need no wait.
         let last_known = row.last_delivered.max(row.timeline_only_through);
         if seqs.iter().any(|seq| *seq > last_known) {
             // The message would count as unread when it arrives.

@@ -1,5 +1,10 @@
 //! Deliveries of timeline entries to inboxes.
 //!
+//! A leader repeats a delivery until it is confirmed, so the row also detects repetitions. A
+//! `countable` entry is a message; all others are system messages. A *run* is consecutive plain
+//! messages for the same users, which [`DeliverRun`] applies with fewer writes. A *large* group
+//! delivers only some system messages. The inbox's *head* has its last position.
+//!
 //! Invariants for each user and conversation: an entry is delivered once, in the order of `seq`
 //! (`row.last_delivered` grows, unless the conversation has lost entries: see [`super::rewind`]). A
 //! user's own messages are in their inbox for their other devices. They neither count as unread nor
@@ -35,7 +40,8 @@ use crate::users::settings::NotificationLevel;
 use crate::view::View;
 use crate::webhooks::apply::positions as webhooks;
 
-/// The part of a notification's delay that may have passed before its run is applied, in milliseconds.
+/// The part of a notification's delay that may have passed before its run is applied, in
+/// milliseconds. A leader collects a run for up to this time, which must not add to the delay.
 const RUN_AGE_MS_MAX: i64 = 1_000;
 
 impl Apply for Deliver {
@@ -179,7 +185,10 @@ impl IncomingEntry {
             row_key,
             row,
             membership,
+            // Invited users are listed as leaving, because they are no members afterwards. For the
+            // members, the same entry is an ordinary system message.
             invitation: self.info.invitation.filter(|_| is_leaving),
+            // The system message of a join names the new members as its mentions.
             joins_thread: self.is_thread
                 && !self.record.countable
                 && self.info.mentions.include(user),
@@ -191,7 +200,9 @@ impl IncomingEntry {
     #[inline]
     fn concerns(&self, view: &impl View, recipient: &Recipient<'_>) -> bool {
         if self.is_thread {
-            // A member may have no row. A departure leaves one, which rejects late deliveries.
+            // The row of a quiet thread expires, so a member may have none, and then looks like one
+            // who begins. Only a reply or a join creates the row. A departure leaves one, which
+            // rejects late deliveries.
             if recipient.membership != Membership::Begins {
                 return true;
             }
@@ -231,6 +242,7 @@ impl IncomingEntry {
         self.update_contact(view, cx, recipient);
         self.discount_earlier_messages(view, cx, recipient);
 
+        // The row of a thread expires when it is quiet, so it needs a timer.
         plan_row(
             view,
             cx,
@@ -243,6 +255,7 @@ impl IncomingEntry {
         if cx.batch.push_delay_ms.is_some() && head.has_push_targets {
             self.notify(view, cx, recipient);
         }
+        // The webhook for missed messages must examine the inbox after its former end.
         if self.record.counts() && cx.batch.webhooks.missed {
             webhooks::mark_pending(view, cx, &recipient.keys.webhook(), head.last.0);
         }
@@ -289,6 +302,8 @@ impl IncomingEntry {
         let was_in_large = row.is_large() && !row.left;
 
         if let Some(size) = self.info.size {
+            // Messages through this position may be in no inbox. The `large` key makes conversation
+            // lists ask the group for them, until the user has read them all.
             row.timeline_only_through = match size {
                 GroupSize::Large => ALL_TIMELINE_ONLY,
                 GroupSize::Small => self.record.seq,
@@ -396,6 +411,7 @@ impl IncomingEntry {
     }
 
     /// Updates the user's push notifications for the entry.
+    /// It needs the row as it is after the entry.
     fn notify(&self, view: &mut impl View, cx: &mut ApplyContext<'_>, recipient: &Recipient<'_>) {
         let delivered = Delivered {
             entry: &self.record,
@@ -420,6 +436,7 @@ impl Apply for DeliverRun {
             let keys = UserKeys::new(user);
             let row_key = keys.rows().key(&self.conversation);
             let mut row = row_key.get(view).unwrap_or_default();
+            // The fast path needs a member (`last_delivered` is not 0) who has none of the run yet.
             if row.left || !(Seq(1)..self.first).contains(&row.last_delivered) {
                 others.push(user.clone());
                 continue;
@@ -461,6 +478,7 @@ impl Apply for DeliverRun {
                 self.notify(view, cx, user, &row);
             }
             if let Some(first) = first_received.filter(|_| cx.batch.webhooks.missed) {
+                // The marker has the last entry that needs no event.
                 webhooks::mark_pending(view, cx, &keys.webhook(), first.0 - 1);
             }
         }
@@ -555,6 +573,8 @@ fn unlinked(conversation: ConversationId, seq: Seq, countable: bool) -> InboxRec
 }
 
 /// Links an inbox entry to the earlier ones of its conversation, and makes it the last of the row.
+/// The links let a read find an entry without a scan. Every n-th entry, for each n of
+/// [`SKIP_STRIDES`], also links to the previous such entry.
 #[inline]
 fn link(record: &mut InboxRecord, row: &mut ConversationRow, inbox_seq: InboxSeq, at: TimestampMs) {
     record.previous = row.last_inbox_seq;

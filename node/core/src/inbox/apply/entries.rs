@@ -3,6 +3,10 @@
 //! An inbox is the list of all that a user's devices must learn, stored in pages of [`PAGE_ENTRIES`]
 //! entries. A device's *cursor* is the last entry that it has acknowledged.
 //!
+//! The *head* is the inbox's summary record. Entries expire after the *TTL*, by timers: one for
+//! each [`EXPIRED_TOGETHER`] entries, and one for the rest if no other timer is pending.
+//! `cx.scratch` is a buffer that all commands reuse.
+//!
 //! Invariant: `inbox_seq` has no gaps.
 
 use crate::apply::{Apply, ApplyContext};
@@ -57,6 +61,7 @@ pub(crate) fn append_encoded(
     head: &mut InboxHead,
     last: InboxSeq,
 ) {
+    // The last page is full, or all entries have expired and it is deleted.
     let opens_page = head.last.0.is_multiple_of(PAGE_ENTRIES) || head.last == head.expired_through;
     head.last = last;
     let (key, before) = (keys.inbox().key(page_of(last)), *head);
@@ -67,6 +72,8 @@ pub(crate) fn append_encoded(
         view.append(&key, &cx.scratch);
     }
 
+    // `expires_at` is when even the newest entry may go. It keeps its value while that is late
+    // enough, and otherwise jumps ahead, so that the head stays unchanged for many entries.
     let due = cx.batch.expires(cx.at);
     head.expires_at = due.map(|due| {
         let latest = due.later(TTL_PART_MIN_MS.max((due.0 - cx.at.0) / TTL_PARTS));
@@ -93,6 +100,8 @@ pub(crate) fn ensure_timer(
     keys: &UserKeys<'_>,
     head: &mut InboxHead,
 ) {
+    // All entries with a timer have expired (`timed_through <= expired_through`), and others
+    // remain.
     if (head.timed_through..head.last).contains(&head.expired_through)
         && let Some(at) = head.expires_at
     {
@@ -119,7 +128,8 @@ pub(crate) fn rewrite_page(
     view.put(&keys.inbox().key(page), &cx.scratch);
 }
 
-/// Keeps [`InboxHead::has_push_targets`] current.
+/// Keeps [`InboxHead::has_push_targets`] current. Each delivery reads the head anyway, so users
+/// without push targets cost it no further read.
 pub(crate) fn set_has_push_targets(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -134,6 +144,8 @@ pub(crate) fn set_has_push_targets(
 impl Apply for AckCursor {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let keys = UserKeys::new(&self.user);
+        // A cursor beyond the end would acknowledge future entries, so it is cut. It only moves
+        // forward, so a late or repeated command is harmless.
         let moved = CursorRecord {
             inbox_seq: self.inbox_seq.min(pages::head(view, &keys).last),
         };

@@ -6,6 +6,10 @@
 //! slowly has one timer, which sets the next one for all entries that remain. So an entry stays for
 //! about two TTLs at most, and a quiet inbox is empty about one TTL after its last entry.
 //!
+//! The *TTL* is the retention of inbox entries. A *row* is the user's summary of one conversation,
+//! and the *head* that of the inbox. Unread counts are computed from inbox entries, so an expired
+//! one must leave a mark.
+//!
 //! Invariants: entries expire in order. Unread messages among the expired entries stay marked in
 //! [`BlockKind::ExpiredUnread`], so the unread counts stay exact.
 
@@ -47,11 +51,13 @@ pub(crate) fn expire(
         .flatten()
         .map_or(end, |known| end.min(known.sent_through));
 
+    // One command stops at the next multiple of `EXPIRED_TOGETHER`, which bounds its work.
     let first = head.expired_through.next();
     let last = InboxSeq(sent_end.min(first.0.next_multiple_of(EXPIRED_TOGETHER)));
     if first <= last {
         mark_unread(view, cx, &keys, first, last);
         for page in page_of(first)..=page_of(last) {
+            // Only the page that also has the first remaining entry is kept, without its start.
             if last < head.last && page == page_of(last.next()) {
                 let rest = |at, entry| (at > last).then_some(entry);
                 rewrite_page(view, cx, &keys, page, rest);
@@ -66,6 +72,7 @@ pub(crate) fn expire(
 
     // Set this timer again if some of its entries remain. Later entries have their own timer.
     if head.expired_through.next() < before.min(head.last.next()) {
+        // Continue at once if only the bound of one command has stopped. Otherwise the webhook has.
         let wait_ms = if last.0 < sent_end {
             0
         } else {

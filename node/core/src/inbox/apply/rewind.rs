@@ -4,6 +4,10 @@
 //! get the `seq` of lost ones. A read that notices this first sends [`RewindInbox`]. A delivery
 //! notices it by its date.
 //!
+//! An *unsafe recovery* restarts a shard from a replica that lacks the last committed entries. The
+//! *row* is the user's summary of the conversation, and its *version* the inbox entry of its last
+//! change. *Blocks* are bitmaps of positions, such as those of unread mentions.
+//!
 //! Invariant: the inbox stays dense, and the row's counts match its entries. The effects of lost
 //! deletions and departures stay, because no entry records them.
 
@@ -24,6 +28,8 @@ use crate::view::View;
 impl Apply for RewindInbox {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let key = UserKeys::new(&self.user).rows().key(&self.conversation);
+        // Rewind only a row that is beyond the timeline, and has not changed since `end` was read.
+        // A changed row may have new entries that are not lost.
         let row = key.get(view).filter(|row| {
             row.version() <= self.inbox_head && row.last_delivered.max(row.read_seq) > self.end
         });
@@ -88,12 +94,14 @@ pub(crate) fn rewind(
     row.active_seq = row.active_seq.min(end);
     row.preferences.hidden_through = row.preferences.hidden_through.min(end);
     if !row.is_large() {
+        // 0 would mean that the row has no key among the large groups, so it stays above that.
         row.timeline_only_through = row.timeline_only_through.min(end.max(Seq(1)));
     }
+    // This recounts the unread messages, so it must follow the repair of the links and the blocks.
     read_through(view, &keys, conversation, row, row.read_seq.min(end));
 
     if first_lost.is_some() && row.last_inbox_seq == InboxSeq(0) {
-        // The user's joining is lost, too.
+        // No entry of the conversation remains, so the user's joining is lost, too.
         (row.left, row.is_invited) = (true, false);
         leave(view, &keys, conversation, row);
         names::remove_member(view, cx, conversation, user);

@@ -5,6 +5,12 @@
 //! bitmaps of positions ([`BlockKind`]): unread messages that were deleted or hidden (*discounted*),
 //! that mention the user, or whose inbox entries have expired.
 //!
+//! A *row* is the user's summary of one conversation, and a message *counts* if another user sent
+//! it. For example, 10 messages have counted, and the user reads through the 7th. One of the last
+//! three was deleted, so 10 - 7 - 1 = 2 are unread.
+//!
+//! A large group puts its messages into no inbox. They are *timeline only*, and not counted here.
+//!
 //! Invariant: `row.unread` and `row.mentions` are exact (see [`ConversationRow`]).
 
 use std::ops::Range;
@@ -57,6 +63,7 @@ pub(crate) fn leave(
     conversation: &ConversationId,
     row: &mut ConversationRow,
 ) {
+    // Earlier blocks were deleted when the read position passed them.
     let all = SeqBlock::of(row.read_seq.next())..SeqBlock::of(row.last_delivered) + 1;
     delete_blocks(view, keys, conversation, row, all);
     row.read_seq = row.read_seq.max(row.last_delivered);
@@ -190,6 +197,7 @@ pub(crate) fn read_through(
     }
 
     let count_after = |kind| -> u32 {
+        // Only the first block is counted in part. `Seq(0)` stands for the start of any block.
         let from = |number| if number == first { seq.next() } else { Seq(0) };
         let unread = blocks(view, keys, kind, conversation, first..end).into_iter();
         unread.map(|(at, block)| block.count_from(from(at))).sum()
@@ -199,6 +207,7 @@ pub(crate) fn read_through(
     let counted_before = match last_through(view, keys, row, seq) {
         Position::At(_, entry) => entry.counted,
         Position::BeforeAll { counted } => {
+            // `counted` includes all expired messages. Those after `seq` are still unread.
             let expired = count_after(BlockKind::ExpiredUnread);
             counted - u64::from(expired)
         }
@@ -211,7 +220,8 @@ pub(crate) fn read_through(
     }
 }
 
-/// Returns an error unless the timeline has an entry at this read position.
+/// Returns an error unless the timeline has an entry at this read position. This shard knows only
+/// the delivered entries, so the gateway supplies `verified_end` from the conversation's shard.
 pub(crate) fn check_position(
     row: &ConversationRow,
     seq: Seq,
@@ -300,6 +310,7 @@ fn last_through(
         return Position::At(row.last_inbox_seq, after);
     }
 
+    // `after` is always the oldest known entry after `seq`.
     let mut skips = row.skips;
     for level in (0..SKIP_STRIDES.len()).rev() {
         while let Some(earlier) = entry(skips[level]).filter(|earlier| earlier.seq > seq) {

@@ -1,4 +1,9 @@
 //! Queries on a user's conversation list: pages, changes and totals.
+//!
+//! A *row* is the user's summary of one conversation. Rows are stored by id, without an index by
+//! time, so each page reads them all and sorts in memory. A *large* group writes its messages to no
+//! inbox, so the caller fetches a *summary* with its counts from the group's shard. A *version* is
+//! a position in the user's inbox.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -114,6 +119,7 @@ pub(crate) fn completed<'a>(
 ) -> (Cow<'a, ConversationRow>, NotificationLevel, bool) {
     let mut row = Cow::Borrowed(row);
     let (mut notifies_all, mut has_news) = (false, false);
+    // The group is large, or the user has not read all messages from the time when it was.
     if row.timeline_only_through != Seq(0)
         && let Some(summary) = summaries.get(conversation)
     {
@@ -179,6 +185,8 @@ pub fn row_ids(view: &impl ReadView, user: &UserId, limit: usize) -> Vec<Convers
     if ids.len() <= limit {
         return ids;
     }
+    // The heap drops its largest rank: rows that the user has left, then never read ones, then old
+    // ones.
     let mut first = BinaryHeap::new();
     rows.for_each(view, |entry| {
         let row = entry.record();
@@ -308,6 +316,8 @@ pub fn next_mention(
 }
 
 /// The last entry of a conversation that a device of the user has acknowledged in the inbox.
+/// The inbox entries of one conversation link backward: each to the previous one, and some far back
+/// (`skips`). The *cursor* is the furthest inbox position that any device has acknowledged.
 pub fn delivered_through(
     view: &impl ReadView,
     user: &UserId,
@@ -334,7 +344,8 @@ pub fn delivered_through(
         };
         (at, through) = (unacknowledged.previous, unacknowledged.seq.previous());
     }
-    // The entries in between were not for this user.
+    // `at` is now the newest acknowledged entry. Its position may be below `through`, because the
+    // entries in between were not for this user. `through` serves only if it has expired.
     match at {
         InboxSeq(0) => Seq(0),
         at => entry(at).map_or(through, |acknowledged| acknowledged.seq),

@@ -1,4 +1,8 @@
 //! Queries on a user's inbox, the cursors of their devices, and single conversation rows.
+//!
+//! An *inbox* is the ordered list of all that a user's devices must learn. A device syncs by
+//! reading it after its *cursor*, the last entry that it has acknowledged. Old entries expire from
+//! the start. A *row* is the user's summary of one conversation.
 
 use crate::ids::{ConversationId, DeviceId, InboxSeq, UserId};
 use crate::inbox::pages::{self, InboxReader};
@@ -30,7 +34,9 @@ pub fn inbox_page(view: &impl ReadView, user: &UserId, after: InboxSeq, limit: u
     for at in before.take(limit).map(|before| InboxSeq(before + 1)) {
         match reader.entry(view, at) {
             Some(entry) => page.entries.push((at, entry)),
-            // The entry has expired during this query.
+            // The entry has expired during this query, because commands may be applied between two
+            // reads. A page must have no gap, so it skips such entries at its start, and otherwise
+            // ends.
             None if page.entries.is_empty() => page.expired_through = at,
             None => break,
         }

@@ -3,6 +3,9 @@
 //! A client that reads a conversation list soon reads it again: the next page, or after a change.
 //! Reading 1,000 rows takes milliseconds, applying changes only microseconds.
 //!
+//! A *row* is the user's summary of one conversation. The *inbox* is the ordered list of the user's
+//! changes, so it tells which rows to read again.
+//!
 //! Invariant: every change of a row appends an inbox entry that names the conversation.
 //! [`RowFilter::ChangedAfter`](crate::read::RowFilter) relies on this, too.
 
@@ -29,6 +32,8 @@ pub struct UserRows {
 impl UserRows {
     /// Reads all rows.
     pub fn read(view: &impl ReadView, user: &UserId) -> Self {
+        // Read the version first. A change between the two reads is then read again, and not
+        // missed.
         let version = inbox_head(view, user);
         let rows = UserKeys::new(user).rows().all().records(view, usize::MAX);
         UserRows { version, rows }
@@ -40,6 +45,7 @@ impl UserRows {
         let since = inbox_page(view, user, self.version, ENTRIES_SINCE_MAX);
         // More entries may have arrived during the read.
         let last = since.entries.last().map_or(self.version, |(seq, _)| *seq);
+        // An inbox never shrinks, unless its state was replaced, as by a recovery.
         let is_other = since.head < self.version;
         // Read all rows again if the inbox is another one, has too many new entries, or has already
         // expired some of them.

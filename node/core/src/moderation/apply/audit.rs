@@ -1,5 +1,9 @@
 //! Stores and expires the records of the audit log.
 //!
+//! A record counts the equal calls that one node got within a window of time. The node sends the
+//! whole record again when calls begin or end, and its *version* grows with each. The retention
+//! counts from the first store.
+//!
 //! Invariants: each record has one timer, and only that timer deletes it; the version of a record
 //! never falls.
 

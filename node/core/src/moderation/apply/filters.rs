@@ -1,5 +1,9 @@
 //! Stores the content filters of the cluster, which are one record in a fixed slot.
 //!
+//! A *filter* is a word or a domain with an action, such as rejecting a message. The proposer reads
+//! all filters, changes them, and sends the result with the version that it has read. If another
+//! change came first, the reply is false and nothing is stored.
+//!
 //! Invariant: their version only grows, and no change overwrites one that its proposer has not read.
 
 use crate::apply::{Apply, ApplyContext};

@@ -1,5 +1,9 @@
 //! Changes of a group by the application's moderators. They take the same paths as those of members,
 //! without the checks of a role.
+//!
+//! A moderator is no user, but each system message needs a sender. So the shared functions get the
+//! affected member, or else the owner, as their actor. `is_moderation` hides that actor from
+//! clients.
 
 use crate::apply::{Apply, ApplyContext};
 use crate::command::ModerateGroup;
@@ -86,6 +90,7 @@ fn replace_owner(
     };
     let (first, second) = (entry(&owner, Role::Admin), entry(&user, Role::Owner));
     let message = append(view, cx, &keys, &mut group.head, first);
+    // `changed` reports only the second entry, and saves the head after both.
     cx.report_stored(conversation.clone(), group.head.last_seq, message);
     let message = append(view, cx, &keys, &mut group.head, second);
     Ok(changed(view, cx, conversation, group, vec![user], message))

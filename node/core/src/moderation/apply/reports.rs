@@ -5,6 +5,10 @@
 //! of the same subject join its open report, each with a *statement*. A filter is no reporter, and its
 //! statement quotes the text that it has found.
 //!
+//! A report is in the shard of its subject, so the same command can read the messages and copy
+//! them. The copies also keep their uploaded files from being deleted. `reporter` is none for a
+//! filter.
+//!
 //! Invariants: a report is either open or resolved, and a resolved one has a timer; its first
 //! decision stays; each reporter counts once; a copied content stays until the report is deleted or
 //! its sender is erased, and so does the quote of a filter; `senders` names the senders of all
@@ -42,11 +46,12 @@ impl Apply for CreateReport {
             && let Some(known) = keys.reporters(id.number).get(view, &reporter.user)
             && known.request_id == reporter.request_id
         {
-            // A retry.
+            // The newest report has this request of the reporter, so the command is a retry.
             return Ok(());
         }
 
         let messages = reported_messages(view, &subject, reporter, cx.at)?;
+        // A quote that does not fit begins a new report, because it may be the only evidence.
         let open = newest.filter(|(id, report)| {
             is_joinable(report, profile.as_ref())
                 && (reporter.is_some() || takes_quote(&*view, *id, &self.statement))
@@ -107,6 +112,8 @@ impl Apply for CreateReport {
     }
 }
 
+/// The subject's newest report, open or resolved. The index has only hashes of subjects. After a
+/// collision this returns none, which at worst costs a second report.
 fn newest_report(view: &impl View, subject: &ReportSubject) -> Option<(ReportId, ReportRecord)> {
     let slot = subject.slot();
     let reports = SlotKeys(slot).reports_about(subject.fingerprint());
@@ -144,6 +151,8 @@ fn reported_messages(
     };
     let received = reporter.and_then(|reporter| reporter.received.as_deref());
     let reader = reporter.map(|reporter| Reader::new(view, conversation, &reporter.user, now));
+    // The first position that the reporter may read. A filter reads all. A former member has none,
+    // and may report only the messages in `received`, which their own inbox proves.
     let visible_from = match reader.as_ref().map(Reader::access_despite_blocks) {
         None => Some(Seq(1)),
         Some(Err(CommandError::NotAMember)) if received.is_some() => None,
@@ -164,6 +173,7 @@ fn reported_messages(
         }
         offloading::check_not_offloaded(view, &keys, seq)?;
         let message = keys.messages().get(view, seq).filter(|message| {
+            // A copy names its sender, so the reporter must be able to see that sender on a page.
             !message.is_unlisted
                 && reader
                     .as_ref()
@@ -220,7 +230,8 @@ fn new_copies(
         let known = copies.iter().find(|(other, _)| *other == seq);
         let known = known.map(|(_, copy)| copy);
         let mut edits = known.map(|copy| copy.edits.clone()).unwrap_or_default();
-        // A deleted message has no former contents.
+        // Copy the former contents that the report lacks, while they fit. A deleted message has
+        // none.
         for number in count(edits.len())..message.changes().edits {
             let edit = keys.edit_records().get(view, (seq, number));
             let Some(edit) = edit.filter(|edit| edit.content.len() <= free_bytes) else {
@@ -229,7 +240,8 @@ fn new_copies(
             free_bytes -= edit.content.len();
             edits.push(edit);
         }
-        // The content of the known copy must be among the former contents of the new one.
+        // Replace a known copy only if its content is among the former contents of the new one.
+        // Otherwise the evidence would be lost.
         if known.is_none_or(|copy| count(edits.len()) > copy.message.changes().edits) {
             new.push((seq, ReportedMessageRecord { message, edits }));
         }
@@ -371,6 +383,8 @@ impl Apply for EraseFromReport {
             if author == Some(&user) {
                 view.delete(&key);
             } else {
+                // Other reporters may have attached the texts of the erased messages from their
+                // devices.
                 let texts = &mut stored.statement.unverified_texts;
                 texts.retain(|(seq, _)| !erased.contains(seq));
                 cx.save(view, &key, &stored);

@@ -1,4 +1,8 @@
 //! Queries on the audit log.
+//!
+//! Each *slot*, one hash value of ids, has its own records in the order of their first calls. A
+//! page merges the slots of a shard, newest first. No index by actor exists, so it filters while it
+//! reads, and stops after [`AUDIT_SCANNED_MAX`] records.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +48,7 @@ pub fn audit_records(
     slots: SlotRange,
     query: &AuditQuery<'_>,
 ) -> Page<(AuditId, AuditRecord), AuditId> {
-    // A record that began before `since` may have later calls.
+    // A record that began before `since` may have later calls, but only within one window.
     let oldest: AuditId = (query.since.later(-WINDOW_MS_MAX), 0);
     let newest_before = |slot: Slot, before: AuditId| {
         let range = SlotKeys(slot).audit_records().range(oldest, before);

@@ -6,6 +6,10 @@
 //! conversations with undelivered entries.
 //!
 //! Read the rows last: a conversation whose entries were delivered meanwhile has its row by then.
+//!
+//! Moderators use these queries to delete all that a user, such as a spammer, has recently written.
+//! A *row* is the user's summary of a conversation, which the first delivery creates. The *head* is
+//! the conversation's own summary. An entry that is not `countable` is a system message.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -61,7 +65,8 @@ pub fn conversations_without_row(
         let pair = conversation.direct_pair();
         let is_group = conversation.is_group();
         let may_write = pair.is_none_or(|(one, other)| one == *user || other == *user);
-        // Reactions do not move `last_at`.
+        // Reactions do not move `last_at`, so a conversation with any revision may have a recent
+        // one.
         let is_active = head.last_at >= since || head.revision > Revision(0);
         // A rejected request leaves only a departure. A user who has left has a row.
         let may_have_asked = || {
@@ -73,6 +78,8 @@ pub fn conversations_without_row(
                         .get(view, user)
                         .is_some_and(|it| !it.has_left))
         };
+        // The cases of the module's list, in which writing leaves no row. `is_open` means a room or
+        // a broadcast, and the outbox marker exists while entries are undelivered.
         if may_write
             && is_active
             && (head.is_open()
@@ -100,6 +107,7 @@ pub fn conversations_with_row(
 ) -> Page<ConversationId, ConversationId> {
     let keys = UserKeys::new(user);
     let mut conversations = keys.rows().after(after).ids(view, CONVERSATIONS_MAX + 1);
+    // Followers have no row of an author's posts, but may have reacted to them.
     let follows = keys.follows().all();
     conversations.extend(follows.select(view, CONVERSATIONS_MAX + 1, |entry| {
         let posts = ConversationId::posts(&entry.id());
@@ -148,11 +156,13 @@ pub fn sent_since(
             if record.at < since {
                 return ControlFlow::Break(());
             }
+            // An exhausted view has read enough from the cold tier. One entry ensures progress.
             if entries >= ENTRIES_MAX
                 || bytes >= BYTES_MAX
                 || (entries > 0 && view.is_exhausted())
                 || found.len() + changed.len() >= FOUND_MAX
             {
+                // `before` is exclusive, and the next page must begin with this entry.
                 next = seq.next();
                 return ControlFlow::Break(());
             }
@@ -178,6 +188,8 @@ pub fn sent_since(
 
 /// Scans the annotated messages backward from before `before`, for those to which a user has reacted
 /// since a time. Also returns the start of the next page; 0 at the end.
+/// A message is *annotated* if it has a reaction or a pin. An old one may have a new reaction, so
+/// this scan cannot stop at `since`.
 pub fn reacted_since(
     view: &impl ReadView,
     conversation: &ConversationId,

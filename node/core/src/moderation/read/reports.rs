@@ -1,4 +1,8 @@
 //! Queries on reports.
+//!
+//! A report has copies of the reported messages, and a *statement* from each reporter or content
+//! filter. Its key includes its state, so a resolution moves it. Its *number* grows with time, and
+//! its *slot*, the hash of its subject, selects the shard.
 
 use crate::ids::{MessageId, Seq, Slot, SlotRange, UserId};
 use crate::keys::SlotKeys;
@@ -7,7 +11,8 @@ use crate::read::used_slots;
 use crate::records::{ReportRecord, ReportedMessageRecord, StatementRecord};
 use crate::view::ReadView;
 
-/// In this order, reads find a report that is resolved between them.
+/// Commands may be applied between two reads. In this order, they still find a report that is
+/// resolved meanwhile.
 const STATES: [ReportState; 2] = [ReportState::Open, ReportState::Resolved];
 
 /// A report, open or resolved.
@@ -55,6 +60,7 @@ pub fn report_ids(
 
 /// At most `limit` reports of a slot that have something that `user` has written. There is no index,
 /// so it reads all reports of the slot.
+/// The erasure of the user clears each find, and asks again until none remains.
 pub fn reports_with(
     view: &impl ReadView,
     slot: Slot,

@@ -1,4 +1,7 @@
 //! The records of the audit log.
+//!
+//! Each node counts its audited calls in memory, and stores the whole record again when the counts
+//! change. A call that has begun but has no result is still running, or its node has failed.
 
 use carillon_codec::{Decode, Encode};
 
@@ -24,7 +27,8 @@ impl AuditRecord {
         self.call.target.slot()
     }
 
-    /// A number that grows whenever a call begins or ends.
+    /// A number that grows whenever a call begins or ends. The shard keeps the larger one, so a
+    /// late command cannot replace a newer record.
     pub fn version(&self) -> u64 {
         let ended = self.results.iter().map(|(_, calls)| *calls);
         ended.fold(self.calls, u64::saturating_add)

@@ -1,4 +1,9 @@
 //! The records of reports.
+//!
+//! A report is an item of the moderators' queue. Users make one, and so do *filters*, which match
+//! forbidden words or domains. It copies its messages and the profile, so that an edit or a
+//! deletion cannot destroy the evidence. Further reporters of the same subject join the open
+//! report.
 
 use carillon_codec::{Decode, Encode};
 

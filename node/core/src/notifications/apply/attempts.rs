@@ -7,6 +7,11 @@
 //! the leader decides again. Its attempts begin if the rules still allow them, so that a busy
 //! conversation is not starved.
 //!
+//! A *subject* is a conversation or a custom notification, and has one record for each user. An
+//! attempt sends an entry (`id.seq`), or without one a `clear`, which removes a shown notification.
+//! A target's `settled` is the last entry that it got or did not need. `check_at` is when the
+//! leader decides next, and no attempt begins before `retry_at`.
+//!
 //! Invariants: a target has at most one attempt in flight for a subject; a device that may show a
 //! notification is recorded before the notification is sent.
 
@@ -47,6 +52,7 @@ impl Apply for BeginNotifications {
                     save(view, cx, &step.user, &step.subject, record);
                 }
             }
+            // The reply needs an item for each attempt, also for those of a step that was skipped.
             accepted.resize(end, false);
         }
         Ok(ItemsAccepted { accepted })
@@ -62,6 +68,7 @@ fn record_after(
     accepted: &mut Vec<bool>,
 ) -> NotificationRecord {
     let keys = UserKeys::new(&step.user);
+    // An attempt needs a decision that is recent, and that the user's present state still allows.
     let holds = step.attempts() > 0
         && cx.at < step.at.later(ATTEMPT_MS)
         && crate::notifications::read::pending::holds(view, step, before, cx.at);
@@ -103,7 +110,8 @@ impl StepContext<'_> {
     fn run(&self, cx: &ApplyContext<'_>, step: TargetStep, progress: &mut TargetProgress) -> bool {
         let (id, now) = (self.step.attempt_id(), cx.at);
         if now < progress.retry_at {
-            // A router repeats a command whose reply was lost.
+            // An attempt is in flight, or the target waits after a failure. But a router repeats a
+            // command whose reply was lost, and the same attempt must then be allowed again.
             let is_repeated = progress.attempt.is_some_and(|attempt| attempt.id == id);
             return is_repeated && self.can_clear.is_some();
         }
@@ -113,9 +121,12 @@ impl StepContext<'_> {
             progress.check_at = Some(now);
         }
 
+        // An old decision may send only an entry after the target's last one, and never a `clear`.
         let may_be_newest = self.is_current || progress.settled < id.seq;
         match (step, self.can_clear) {
             (TargetStep::Attempt(_), Some(can_clear)) if may_be_newest => {
+                // Until the result arrives, it is unknown what the device shows. The attempt keeps
+                // the former values for a failure.
                 progress.attempt = Some(Attempt {
                     id,
                     settled: progress.settled.take(),
@@ -123,16 +134,19 @@ impl StepContext<'_> {
                 });
                 progress.is_shown |= can_clear && id.seq.is_some();
                 progress.retry_at = now.later(ATTEMPT_MS);
+                // After an old decision, the news that it missed begin a new delay.
                 progress.waits_since = (!self.is_current).then_some(now);
                 progress.check_at = progress.waits_since.map(|at| cx.batch.push_due(at));
                 return true;
             }
             _ if !self.is_current => {
+                // Decide again, but not at once: a busy record would otherwise cause a tight loop.
                 let soon = now.later(RETRY_MS_MIN);
                 progress.check_at = progress
                     .check_at
                     .map(|at| if at <= now { soon } else { at });
             }
+            // The rules forbid the attempt, or the device has another registration now.
             (TargetStep::Attempt(_), _) => back_off(progress, now, 0),
             (TargetStep::Wait(until), _) => progress.check_at = Some(until),
             (TargetStep::Settle(settled), _) => {
@@ -149,6 +163,7 @@ impl StepContext<'_> {
 
 /// Plans the next attempt after a failure.
 fn back_off(progress: &mut TargetProgress, now: TimestampMs, retry_after_ms: u32) {
+    // The delay doubles with each failure. 16 only keeps the shift from overflowing.
     let delay_ms = (RETRY_MS_MIN << progress.failures.min(16)).min(RETRY_MS_MAX);
     let asked_ms = i64::from(retry_after_ms).min(RETRY_AFTER_MS_MAX);
     progress.failures = progress.failures.saturating_add(1);
@@ -194,7 +209,8 @@ fn complete(
     };
 
     let result = &report.result;
-    // Without a response, the provider may have accepted the notification.
+    // Without a response (status 0), the provider may have accepted the notification. Only a
+    // certain failure restores what the device showed before.
     let is_uncertain = matches!(result.outcome, Outcome::Unavailable { .. }) && result.status == 0;
     if result.outcome != Outcome::Accepted && !is_uncertain {
         (progress.settled, progress.is_shown) = (attempt.settled, attempt.was_shown);
@@ -212,6 +228,7 @@ fn complete(
         | Outcome::Rejected
         | Outcome::Untrusted
         | Outcome::Unregistered { .. } => {
+            // A final rejection settles the entry, too, because a retry would fail again.
             progress.settled = id.seq;
             progress.is_shown &= id.seq.is_some();
             (progress.retry_at, progress.failures) = (TimestampMs(0), 0);

@@ -4,6 +4,10 @@
 //! A *pass* tells all members of such news, one page of members after the other. The conversation's
 //! [`MembersMarker`] has the news of the running pass, its position, and the news for the next pass.
 //!
+//! A *job* is a key that tells the shard's leader when to do some work. The leader reports each
+//! step with [`AdvanceJob`]. The *fan-out* delivers entries to inboxes; a job waits for it, so that
+//! the members' shards know of their membership.
+//!
 //! Invariant: a [`MembersMarker`] has exactly one job. A pass over the members of a large group
 //! begins at least a minute after the previous one.
 
@@ -55,10 +59,13 @@ pub(crate) fn announce_message(
     (message, mentions): (&MessageRecord, &Mentions),
 ) {
     let is_imported = message.reads.is_some();
+    // Without a delay, the cluster sends no notifications. Rooms and broadcasts (`is_open`) have no
+    // members to tell.
     if cx.batch.push_delay_ms.is_none() || head.is_open() || is_imported {
         return;
     }
     let (conversation, seq) = (keys.conversation(), head.last_seq);
+    // Users who are mentioned by name get their own job, and do not wait for a pass.
     if matches!(mentions, Mentions::Users(_)) {
         let due = Due {
             priority: Priority::Direct,
@@ -153,7 +160,8 @@ fn announce(
         }
     });
 
-    // A pass whose news kept changing would never get beyond its first page.
+    // A pass whose news kept changing would never get beyond its first page. Once its job is due,
+    // the leader may have read them, so further news wait for the next pass.
     if marker.current.is_empty() || (!marker.has_begun && cx.at < marker.due.at) {
         marker.current.merge(news);
     } else {
@@ -165,6 +173,7 @@ fn announce(
 impl Apply for AdvanceJob {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let DueJob { slot, due, job } = self.job;
+        // The job has moved or ended, so the command is late or repeated.
         if view.get(&SlotKeys(slot).job(due, &job)).is_none() {
             return Ok(());
         }
@@ -176,6 +185,7 @@ impl Apply for AdvanceJob {
             (Job::Members(conversation), step) => {
                 advance_marker(view, cx, conversation, step, postponed)
             }
+            // Other commands end these two kinds, and only `Members` has pages.
             (Job::Notify(..) | Job::Timer(_), _) | (_, JobStep::Page { .. }) => return Ok(()),
             (_, JobStep::Postpone) => Some(postponed),
             (_, JobStep::Finish) => None,

@@ -5,6 +5,11 @@
 //! *target* (a device with a push token) what to send or to clear. A [`Change`], such as a read, makes
 //! it decide again. [`super::attempts`] stores its decisions.
 //!
+//! The record is no queue: it has a range of messages, and what each target got last (`settled`). A
+//! *row* is the user's summary of a conversation. Without `push_delay_ms`, the cluster sends no
+//! notifications. An *announcement* brings news that reach no inbox, such as the messages of a
+//! large group.
+//!
 //! Invariant: a user without push targets causes no write, and a delivery to that user no read.
 
 use crate::apply::{Apply, ApplyContext};
@@ -54,7 +59,8 @@ pub(crate) fn save(
     subject: &Subject,
     mut record: NotificationRecord,
 ) {
-    // Nothing clears or replaces a custom notification that was sent.
+    // A target stays while it needs a decision, or has got something that may be cleared or
+    // replaced. Nothing clears or replaces a custom notification that was sent.
     let may_change = record.custom.is_none();
     record.targets.retain(|target| {
         let has_got = target.settled.is_some() || target.is_shown;
@@ -87,6 +93,7 @@ fn add(
     let stored = UserKeys::new(user).notifications().get(view, subject);
     let mut record = stored.unwrap_or_default();
     let is_waiting = |target: &TargetProgress| target.next_check().is_some();
+    // The smaller priority is the more urgent one. It lasts only while its news wait.
     record.priority = if record.targets.iter().any(is_waiting) {
         record.priority.min(priority)
     } else {
@@ -104,6 +111,7 @@ fn add(
             });
         }
         News::Request(request) => record.request = Some(request),
+        // A custom notification has no position, so a growing number stands in for one.
         News::Custom(content) => record.custom = Some((Seq(cx.version().0), content)),
     }
 
@@ -152,6 +160,7 @@ pub(crate) fn changed(
     match change {
         Change::Removed(first, last) => {
             let overlaps = |span: MessageSpan| first <= span.last && span.first <= last;
+            // A request is always decided again, because its answer arrives as a removal, too.
             if record.request.is_none() && !record.messages.is_some_and(overlaps) {
                 return;
             }
@@ -163,6 +172,7 @@ pub(crate) fn changed(
                 span.last = span.last.min(end);
             }
             for target in &mut record.targets {
+                // New entries reuse the lost positions, and must not count as sent.
                 target.settled.take_if(|seq| *seq > end);
                 target.attempt = None;
             }
@@ -285,6 +295,7 @@ impl Apply for NotifyMembers {
     ) -> Result<ItemsAccepted, CommandError> {
         let mut accepted = Vec::with_capacity(self.users.len());
         for user in &self.users {
+            // Since a split, another shard may have the user. The reply tells the sender.
             let is_here = cx.slots.contains(user.slot());
             if is_here {
                 notify_member(view, cx, &self, user);
@@ -336,7 +347,8 @@ fn notify_member(
     });
 
     let subject = Subject::Conversation(conversation.clone());
-    // A removal may be the answer to the request that the user was told of.
+    // A further join request does not notify while a device shows a recent one. But a removal may
+    // be the answer to that one, so the new request then notifies.
     let is_told = announcement.waiting.is_some()
         && announcement.removed.is_none()
         && keys
@@ -357,6 +369,7 @@ fn notify_member(
         )
     });
 
+    // A pass over a large group may arrive late, and then drops the news that have expired.
     for (news, at, default_level, is_personal) in messages.into_iter().chain(request) {
         if recipient.wants(view, default_level, is_personal, cx.at) && cx.at < at.later(EXPIRY_MS) {
             let when = (command.priority, at);
@@ -383,7 +396,8 @@ impl Apply for SendNotification {
             return Ok(());
         };
 
-        // Custom subjects sort last.
+        // At the limit, the oldest custom notification goes. Custom subjects sort last, so a
+        // reverse scan finds them all without reading those of conversations.
         let last = keys.notifications().all().reversed(true);
         let mut others = last.records(view, CUSTOM_NOTIFICATIONS_MAX);
         others.retain(|(other, record)| *other != subject && record.custom.is_some());

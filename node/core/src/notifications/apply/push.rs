@@ -3,6 +3,10 @@
 //! A *target* is the push address of one device, and is stored with its user. A *claim* lists the
 //! registrations of one token, in the token's slot. It finds the earlier owner when a phone changes hands.
 //!
+//! A *registration* stores the target, appends it to the claim, revokes the earlier owners, and
+//! confirms the target. Only a confirmed target gets notifications, so a token never serves two
+//! users. A result is `Untrusted` if the credential that has set the target has ended.
+//!
 //! Invariant: [`crate::records::PushDevices`] names exactly the devices with a target, and each of
 //! them has a device record.
 
@@ -51,6 +55,7 @@ impl Apply for SetPushTarget {
         let record = match key.get(view).filter(has_token) {
             Some(known) => PushTargetRecord {
                 registered_at: known.registered_at.max(cx.at),
+                // The result is void for another destination, and `Untrusted` for a new credential.
                 last_result: known.last_result.filter(|last| {
                     known.destination == destination && last.outcome != Outcome::Untrusted
                 }),
@@ -124,6 +129,7 @@ pub(crate) fn store_result(
         let last = target.last_result.as_ref();
         last.is_none_or(|last| last.at <= result.at)
     };
+    // A device that has registered the token again since then keeps its target.
     if let Outcome::Unregistered { since } = result.outcome
         && target.registered_at <= since.unwrap_or(result.at)
     {
@@ -149,6 +155,7 @@ impl Apply for ChangePushTarget {
             return Ok(());
         };
         match self.change {
+            // The device has registered again, so the change is about a former target.
             PushTargetChange::Revoke(id) | PushTargetChange::Confirm(id)
                 if id != target.registration => {}
             PushTargetChange::Delete | PushTargetChange::Revoke(_) => {
@@ -171,6 +178,8 @@ impl Apply for ClaimPushToken {
     ) -> Result<TokenClaimed, CommandError> {
         let key = SlotKeys(self.token.slot()).token_owners().key(self.token);
         let mut claim = key.get(view).unwrap_or_default();
+        // A repeated claim finds itself in the list, and gets the same earlier owners. A full list
+        // takes no new owner until releases have shortened it.
         let owners = claim.owners.iter();
         let earlier = Vec::from_iter(owners.take_while(|owner| **owner != self.owner).cloned());
         let is_claimed = earlier.len() < TOKEN_OWNERS_MAX;

@@ -2,6 +2,10 @@
 //!
 //! The target's token also has a claim, which may be in another shard. A job releases that later.
 //!
+//! A *claim* lists the registrations of one token, so that a new owner of a phone can delete the
+//! earlier targets. A target is *confirmed* once its claim is stored and those targets are deleted.
+//! A *job* is a key that tells the shard's leader when to do some work.
+//!
 //! Invariant: each deleted target leaves a job that releases its token.
 
 use crate::apply::ApplyContext;
@@ -11,7 +15,8 @@ use crate::jobs::{Due, Job, Priority};
 use crate::keys::UserKeys;
 use crate::view::View;
 
-/// How long the release of an unconfirmed target waits, in milliseconds. Its claim may be in flight.
+/// How long the release of an unconfirmed target waits, in milliseconds. Its claim may be in
+/// flight, and would stay permanently if it arrived after the release.
 const UNCONFIRMED_RELEASE_MS: i64 = 60_000;
 
 /// Deletes the target of a device, if it has one.
@@ -32,6 +37,7 @@ pub(crate) fn delete_target(
     listed.devices.retain(|other| other != device);
     if listed.devices.is_empty() {
         view.delete(&keys.push_devices());
+        // Deliveries read this flag to skip the work for notifications.
         set_has_push_targets(view, cx, &keys, false);
     } else {
         cx.save(view, &keys.push_devices(), &listed);

@@ -2,6 +2,11 @@
 //!
 //! It knows the user's *targets* (devices with a push token), read positions, settings and blocks, and
 //! computes the badge. It does not have the messages: a [`SourceQuery`] asks the conversation's shard.
+//!
+//! A *row* is the user's record of one conversation, with read position and unread count. A
+//! *request* is an entry that waits for the user's answer, such as an invitation. The *badge* is
+//! the unread number on the app's icon. A *large group* delivers to no inbox, so only its own shard
+//! can count its unread messages; its answer is a *summary*.
 
 use super::sources::newest_in_blocks;
 use crate::contacts::ContactState;
@@ -38,8 +43,9 @@ impl Recipient<'_> {
         !self.row.left && seq > self.row.read_seq
     }
 
-    /// Whether the user's level includes an entry, as it does for the badge. Mentions and requests
-    /// are personal.
+    /// Whether the user's level of notifications includes an entry, as it does for the badge.
+    /// Mentions and requests are personal: they notify at the level `Mentions`, and in an archived
+    /// conversation.
     pub fn wants(
         &self,
         view: &impl ReadView,
@@ -92,6 +98,7 @@ impl Recipient<'_> {
     ) -> Option<SourceQuery> {
         let keys = UserKeys::new(self.user);
         let request = self.request(view, record, now);
+        // Ask as for a mention, because the range may have one. `only_mentions` below narrows it.
         let span = record.messages.filter(|span| {
             self.is_unread(span.last) && self.wants(view, span.default_level, true, now)
         });
@@ -135,7 +142,8 @@ pub fn is_blocked(view: &impl ReadView, user: &UserId, sender: &UserId) -> bool 
     }
 }
 
-/// Whether the rules of the user's shard allow the attempts of a decision now.
+/// Whether the rules of the user's shard allow the attempts of a decision now. The command that
+/// begins them checks this, because the user may have read or blocked since the leader decided.
 pub(crate) fn holds(
     view: &impl ReadView,
     step: &NotificationStep,
@@ -152,6 +160,7 @@ pub(crate) fn holds(
     };
     let seq = candidate.seq;
     let Subject::Conversation(conversation) = &step.subject else {
+        // A custom notification holds while the record has this content or a newer one.
         let number = record.custom.as_ref().map(|(number, _)| *number);
         return number.is_some_and(|number| number >= seq);
     };
@@ -161,6 +170,7 @@ pub(crate) fn holds(
         conversation,
         row: &keys.rows().get(view, conversation).unwrap_or_default(),
     };
+    // A mention in a post is stored as a request, and not in the range of messages.
     let is_of_post = |request: Request| request.kind == RequestKind::Mention && request.seq == seq;
     let notifies = match candidate.kind {
         NotificationKind::Mention if record.request.is_some_and(is_of_post) => {
@@ -168,6 +178,7 @@ pub(crate) fn holds(
         }
         NotificationKind::Message | NotificationKind::Mention => {
             let is_mention = candidate.kind == NotificationKind::Mention;
+            // A discounted message was deleted or hidden after it had been counted as unread.
             let discounted = keys.discounted(conversation).get(view, SeqBlock::of(seq));
             recipient.is_unread(seq)
                 && !discounted.is_some_and(|block| block.contains(seq))
@@ -179,6 +190,7 @@ pub(crate) fn holds(
             let request = recipient.request(view, record, now);
             request.is_some_and(|request| request.seq == seq)
         }
+        // The subject is a conversation here, which has no custom notification.
         NotificationKind::Custom => false,
     };
 
@@ -221,6 +233,7 @@ pub fn pending_notification(
         _ => None,
     };
 
+    // Node 0 in a device's record means that the device is offline.
     let nodes = devices(view, user).into_iter();
     let nodes = nodes.map(|(device, record)| (device, record.node));
     Some(Pending {
@@ -263,6 +276,7 @@ impl UnreadRows {
         user: &UserId,
         all: impl Iterator<Item = &'a (ConversationId, ConversationRow)>,
     ) -> Self {
+        // `timeline_only_through` is not 0 if the group is large, or has been.
         let may_count = |row: &ConversationRow| {
             let has_news = row.unread > 0 || row.mentions > 0 || row.preferences.marked_unread;
             // A new message of a large group lists a hidden row again. Only the summary shows that.

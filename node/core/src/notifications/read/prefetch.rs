@@ -2,6 +2,10 @@
 //!
 //! A leader fetches them for many users at once, on a blocking thread. Its commands then find them
 //! in the cache, and delay no send. They are only hints: a missing key costs one more read.
+//!
+//! Each function mirrors the reads of the function that its comment names, and must follow its
+//! changes. A *block* is a bitmap of consecutive entries. Only the newest block is fetched, because
+//! a notification shows the newest entry.
 
 use crate::ids::{ConversationId, UserId};
 use crate::keys::{ConversationKeys, KeyRange, UserKeys};
@@ -71,6 +75,7 @@ pub fn summary(view: &impl ReadView, query: &SummaryQuery) -> Vec<Vec<u8>> {
     all
 }
 
+/// The keys of one member in a conversation: membership, hidden messages, and mentions in `block`.
 fn reader(keys: &ConversationKeys<'_>, user: &UserId, block: u64) -> Vec<Vec<u8>> {
     vec![
         keys.members().key(user).to_vec(),

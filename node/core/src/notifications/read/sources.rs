@@ -2,6 +2,10 @@
 //!
 //! The user's shard sends a [`SourceQuery`] with the unread range, the open request and the blocked users.
 //! The answer is the newest entry that may notify the user: the *candidate*.
+//!
+//! A *request* is an entry that waits for the user's answer, such as an invitation. A *large group*
+//! delivers to no inbox, so it indexes mentions itself, in bitmaps called *blocks*.
+//! `timeline_only_mentions(None)` has those of all members.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -63,6 +67,7 @@ fn newest_message(reader: &Reader<'_, impl ReadView>, query: &SourceQuery) -> Op
     let (user, conversation) = (&query.user, &query.conversation);
     let keys = ConversationKeys::new(conversation);
     let access = reader.access().ok()?;
+    // Messages from before the user joined may be readable, but do not notify.
     let range = (first.max(access.member.joined_seq), last);
     let mut timeline = reader.timeline_with(access);
 
@@ -103,6 +108,7 @@ fn newest_message(reader: &Reader<'_, impl ReadView>, query: &SourceQuery) -> Op
             seq,
             sender: Some(sender.clone()),
         };
+        // A mention of all by an ordinary member is in `seqs`, but counts as a plain message.
         (is_mention || !query.only_mentions).then_some((candidate, Some(message)))
     })
 }
@@ -117,6 +123,7 @@ fn open_request(reader: &mut Reader<'_, impl ReadView>, query: &SourceQuery) -> 
             let found = reader.delivered(seq);
             let (message, visibility) = found.filter(|(entry, _)| !entry.is_unavailable())?;
             let sender = message.sender.clone();
+            // A request that the user has hidden still notifies, but without its text.
             let shown = (visibility == Visibility::Whole).then_some(message);
             (NotificationKind::Request, sender, shown)
         }
@@ -134,6 +141,7 @@ fn open_request(reader: &mut Reader<'_, impl ReadView>, query: &SourceQuery) -> 
             (NotificationKind::Support, customer, message)
         }
         RequestKind::Mention => {
+            // The conversation is the thread of a post. The notification shows the post, its root.
             let (posts, root) = conversation.root()?;
             let post = reader.beside(&posts).message(root).ok();
             let post = post.filter(|post| post.changes().deleted.is_none())?;

@@ -2,6 +2,9 @@
 //!
 //! A *target* is a device with a push token. *News* are unread messages, a request, or a custom
 //! notification. [`crate::notifications`] has the steps of a send.
+//!
+//! A *job* is a key that tells the shard's leader when to decide on a record. A *large group*
+//! delivers to no inbox, so its leader tells the members of news in *passes* over the member list.
 
 use carillon_codec::{Decode, Encode};
 
@@ -92,7 +95,9 @@ impl NotificationRecord {
             <= now
     }
 
-    /// When the leader must decide next.
+    /// When the leader must decide next. If no target needs a decision, that is the end of the
+    /// record's retention. Targets that fail often get the lowest priority, so that they delay no
+    /// others.
     pub(crate) fn next_due(&self) -> Due {
         let is_healthy = |target: &TargetProgress| {
             target.next_check().is_some() && target.failures < BULK_FAILURES
@@ -127,6 +132,7 @@ impl TargetProgress {
     /// When the leader must decide for this target; none: only after a change.
     pub(crate) fn next_check(&self) -> Option<TimestampMs> {
         match self.attempt {
+            // During an attempt, `retry_at` is the time at which its result counts as lost.
             Some(_) => Some(self.retry_at),
             None => self.check_at.map(|at| at.max(self.retry_at)),
         }

@@ -1,4 +1,8 @@
 //! The records of push targets, and of the claims of their tokens.
+//!
+//! A *push target* says where the notifications of one device go. A *claim* lists the targets that
+//! have registered one token. A new target is confirmed only after the earlier ones are deleted, so
+//! a shared phone gets the notifications of one user only.
 
 use carillon_codec::{Decode, Encode};
 

@@ -5,6 +5,10 @@
 //!
 //! The steps are in the slot, so they follow its data through splits, merges, snapshots and backups.
 //!
+//! A key is *closed* when a node has rejected its call without a command, for example because of a
+//! ban. The slot then stores that rejection under `Step::CLOSED`, so that a late attempt cannot
+//! succeed after the ban.
+//!
 //! Invariant: each step has a timer that is due soon after its key expires.
 
 use crate::apply::{Apply, ApplyContext, Effects, apply};
@@ -37,6 +41,7 @@ pub(crate) fn apply_step(
         return Effects::reply(Reply::Rejected(expired));
     }
     let stored = |id| SlotKeys(slot).step(Step { id, ..step }).get(view);
+    // The step's own reply goes first. A closed key rejects only steps that have none.
     if let Some(earlier) = stored(step.id).or_else(|| stored(Step::CLOSED)) {
         return Effects::reply(earlier.reply);
     }
@@ -74,6 +79,8 @@ impl Apply for CloseIdempotencyKey {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let CloseIdempotencyKey { slot, key } = self;
         check(view, cx, slot, key)?;
+        // A call that has taken effect must not be reported as rejected. A stored `AlreadyApplied`
+        // stands for a success: see `later_reply`.
         let applied = SlotKeys(slot)
             .steps_of(key)
             .find(view, |entry| match entry.record().reply {
@@ -99,7 +106,9 @@ fn check(
     key: IdempotencyKey,
 ) -> Result<(), CommandError> {
     let expired = SlotKeys(slot).expired_steps().get(view);
-    // A time beyond all valid keys is from a clock that was far ahead. It must not stop the slot.
+    // `expired.through` is the time of the last key whose steps were deleted. If it is at or after
+    // this key's time, this key's steps may be gone. A value beyond all valid keys is from a clock
+    // that was far ahead. It is ignored, or the slot would reject all keys until then.
     let valid = key.at..=cx.at.later(KEY_LIFETIME_MS);
     if !key.is_valid_at(cx.at) || expired.is_some_and(|expired| valid.contains(&expired.through)) {
         return Err(CommandError::IdempotencyKeyExpired { now: cx.at });
@@ -107,6 +116,7 @@ fn check(
     Ok(())
 }
 
+/// Stores a step, and sets the timer at the end of the period in which its key expires.
 fn store(view: &mut impl View, cx: &mut ApplyContext<'_>, slot: Slot, step: Step, reply: Reply) {
     cx.save(view, &SlotKeys(slot).step(step), &StepRecord { reply });
     let period = step.key.at.later(KEY_LIFETIME_MS).0 / TIMER_PERIOD_MS;
@@ -118,6 +128,7 @@ fn store(view: &mut impl View, cx: &mut ApplyContext<'_>, slot: Slot, step: Step
 pub(crate) fn expire(view: &mut impl View, cx: &mut ApplyContext<'_>, slot: Slot, at: TimestampMs) {
     let keys = SlotKeys(slot);
     let (first, end) = (TimestampMs(0), at.later(-KEY_LIFETIME_MS));
+    // Steps are ordered by the key's time, its hash and the step's id. The range excludes `end`.
     let expired = keys.steps().range((first, (0, 0)), (end, (0, 0)));
     let expired = expired.ids(view, STEPS_EXPIRED_MAX);
     for id in &expired {
@@ -127,6 +138,7 @@ pub(crate) fn expire(view: &mut impl View, cx: &mut ApplyContext<'_>, slot: Slot
         cx.save(view, &keys.expired_steps(), &ExpiredSteps { through });
     }
     view.delete(&Timer::ExpireSteps(slot).key(at));
+    // More steps may have expired, so continue at once.
     if expired.len() == STEPS_EXPIRED_MAX {
         cx.set_job(view, &Timer::ExpireSteps(slot).key(cx.at));
     }

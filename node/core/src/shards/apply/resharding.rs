@@ -3,6 +3,10 @@
 //! A shard owns a range of slots, and a split or a merge only changes that range here. A merge has two
 //! steps: the right shard stops its writes ([`PrepareMerge`]), and then its left neighbour takes over its
 //! slots ([`CommitMerge`]).
+//!
+//! The node does the rest when it gets the side effect. Each command may arrive late or twice, and
+//! then does nothing and succeeds. Merge ids grow: `seen` is the last merge that was prepared or
+//! rolled back here, and `absorbed` the last one that was committed here.
 
 use crate::apply::{Apply, ApplyContext, SideEffect};
 use crate::command::{Checksum, CommitMerge, NextVersion, PrepareMerge, RollbackMerge, Split};
@@ -17,6 +21,7 @@ impl Apply for Split {
             at,
             replicas,
         } = self;
+        // After this split, `at` is outside the range, so a repetition does nothing.
         if let Some((before, _)) = cx.slots.split(at) {
             // The role is stored in a shard's first slot, so the new shard needs a copy.
             let role = cx.role(view);
@@ -50,6 +55,8 @@ impl Apply for PrepareMerge {
 impl Apply for RollbackMerge {
     fn apply(self, _view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let merge_state = &mut cx.merge_state;
+        // An equal id is the prepared merge. A larger one has overtaken its `PrepareMerge`, which
+        // `seen` then stops.
         if self.merge_id >= merge_state.seen {
             merge_state.prepared_by = None;
             merge_state.seen = self.merge_id;
@@ -88,6 +95,7 @@ impl Apply for Checksum {
     }
 }
 
+// Upgrade tests use it as a command that needs a newer cluster version. It has no effect.
 impl Apply for NextVersion {
     fn apply(self, _view: &mut impl View, _cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         Ok(())

@@ -6,6 +6,14 @@
 //! A shard of a standby has all slots of one or more shards of the source. It applies their entries
 //! with their ids, clocks and times, so it gets the same bytes.
 //!
+//! A standby runs these steps: `Clear` empties a shard, and `Put` loads a base backup. Further
+//! `Put` steps *stage* log entries of the source, which means that they store them as keys.
+//! `Replay` applies and deletes these. At a promotion, `Discard` deletes the keys that only a
+//! standby has, and `Activate` allows writes.
+//!
+//! The meta group numbers the changes of roles with an *epoch*. The helpers below return none when
+//! their work is complete, and otherwise the reason why it is not.
+//!
 //! Invariants: an entry of the source is applied once, in the order of its log; a shard that was
 //! primary after its first step is never cleared, and replays nothing.
 
@@ -39,12 +47,15 @@ impl Apply for RunRoleStep {
     ) -> Result<RoleProgress, CommandError> {
         let RunRoleStep { slots, epoch, step } = self;
         let known = cx.role(view);
+        // The step is late, or a split has taken some of its slots away.
         if epoch < known.epoch || slots.last > cx.slots.last {
             return Ok(RoleProgress::Outdated);
         }
 
         // The role that follows from the step, if the present role allows the step.
         let is_of_standby = matches!(known.role, ShardRole::Standby | ShardRole::Loading);
+        // The default record is that of a new shard, which has had no step. A replayed `Clear` is
+        // from the source's own time as a standby, and must not delete the state here.
         let may_load = (is_of_standby || known == RoleRecord::default()) && !cx.is_replayed;
         let role = match &step {
             RoleStep::Activate { .. } => ShardRole::Primary,
@@ -54,7 +65,7 @@ impl Apply for RunRoleStep {
             RoleStep::Replay { .. } | RoleStep::Discard { .. } if is_of_standby => {
                 ShardRole::Standby
             }
-            // A promotion is repeated after a crash.
+            // A promotion is repeated after a crash. This shard has completed it already.
             RoleStep::Discard { .. } => return Ok(done(cx)),
             _ => return Ok(RoleProgress::Outdated),
         };
@@ -81,6 +92,7 @@ impl Apply for RunRoleStep {
             }
             RoleStep::Put { pairs } => put(view, slots, &pairs),
             RoleStep::Replay { targets } => {
+                // This is the first replay after a base backup has replaced the state.
                 let is_loaded = known.role == ShardRole::Loading;
                 let mut stored = StoredEntries::new();
                 let unfinished = replay(view, cx, &targets, &mut stored);
@@ -122,11 +134,13 @@ fn delete<'a>(
     for key in &keys {
         view.delete(key);
     }
+    // With fewer keys than the limit, the scan has reached the end.
     let last = keys.get(DELETED_KEYS_MAX - 1)?;
     Some(RoleProgress::Partial { from: last.clone() })
 }
 
-/// Writes keys of these slots. Returns none if it has.
+/// Writes keys of these slots. Writes nothing if a key is of another slot, or would replace the
+/// role.
 fn put(view: &mut impl View, slots: SlotRange, pairs: &[(Bytes, Bytes)]) -> Option<RoleProgress> {
     let fits = |key: &[u8]| {
         slot_of(key).is_some_and(|slot| slots.contains(slot)) && kind_of(key) != Some(ROLE)
@@ -140,8 +154,10 @@ fn put(view: &mut impl View, slots: SlotRange, pairs: &[(Bytes, Bytes)]) -> Opti
     None
 }
 
-/// Replays staged entries. Returns none when all targets are reached. A split comes before the new
-/// shard, because the targets are in the order of their slots.
+/// Replays staged entries. Returns none when all targets are reached.
+///
+/// The targets are in the order of their slots. So a source shard replays its split, which creates
+/// the record of the new shard, before the target of that new shard needs it.
 fn replay(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -167,12 +183,14 @@ fn replay(
                 return unfinished;
             }
         }
+        // At the same index, the shard must have the same slots as it had in the source.
         if source.position.index == target.index && source.position != *target {
             return Some(RoleProgress::Diverged);
         }
         clock = clock.after(source.clock);
     }
-    // Only now: the search index takes the clock for the time through which all slots are complete.
+    // The clock moves only when all targets are reached. The search index takes it for the time
+    // through which all slots are complete.
     *cx.clock = clock;
     None
 }
@@ -222,7 +240,7 @@ fn catch_up(
     if has_more {
         return Some(RoleProgress::Partial { from: Bytes::new() });
     }
-    // The archive omits the entries of Raft itself.
+    // The archive omits the entries of Raft itself, so the last staged index may be less than this.
     source.position.index = through;
     None
 }

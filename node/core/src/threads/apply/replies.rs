@@ -5,6 +5,11 @@
 //! their inboxes. A reply makes members of its sender and of the users whom it mentions, and the first
 //! reply also of the root's sender.
 //!
+//! A *withheld* reply is from a sender with a shadow block: only that sender sees it, so it adds no
+//! other user. A *visitor* may read the thread, but is no member. The *head* has a conversation's
+//! last entry and its number of members. There, 0 members means that it has ended, so a thread
+//! counts one more.
+//!
 //! Invariants: a thread with a head has a [`ThreadRecord`] until it ends; `head.member_count` is one
 //! more than its members until then, and 0 afterwards; each member has a [`JoinedThread`]; the
 //! summary of a root that is not trimmed counts exactly the stored replies that are neither deleted
@@ -94,6 +99,7 @@ impl Thread {
         Ok(record)
     }
 
+    /// Stores the thread's record, and marks the parent, so that its changes look for threads.
     fn save_record(&self, view: &mut impl View, cx: &mut ApplyContext<'_>, record: &ThreadRecord) {
         let keys = self.parent_keys();
         cx.save(view, &keys.threads().key(self.root), record);
@@ -153,10 +159,13 @@ impl Thread {
             }
         }
         if entry.sent_at.is_some() {
-            // The departure of a former member would take the position of an imported reply.
+            // Only imported replies have `sent_at`. `admit` ends an outdated membership with a
+            // system message, which would take the position that the importer has named. So skip
+            // all users with a record.
             users.retain(|user| self.keys().members().get(view, user).is_none());
         }
 
+        // The users join first, so that the reply itself reaches their inboxes.
         self.admit(view, cx, head, users);
         let message = self.append(view, cx, head, entry);
 
@@ -288,10 +297,12 @@ impl Thread {
 
         let mut head = access.head;
         // The root's sender may leave before the first reply, which would add them.
+        // An offloaded root has an unknown sender, who may be the actor.
         let may_be_added = match self.record(view) {
             Ok(record) => record.root_sender.as_ref() == Some(actor),
             Err(_) => true,
         };
+        // The departure record keeps `reply` from adding the actor as the root's sender.
         let departure = keys.departures().key(actor);
         let declines = may_be_added && users.contains(actor) && view.get(&departure).is_none();
         users
@@ -308,6 +319,7 @@ impl Thread {
         self.changed(view, &head, users)
     }
 
+    /// The reply to a join or a departure.
     fn changed(
         &self,
         view: &impl View,
@@ -393,6 +405,9 @@ impl Apply for BeginThread {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let thread = Thread::of(&self.conversation).ok_or(CommandError::NoThreads)?;
         thread.head(view)?;
+        // The record fails only while the root is offloaded and its sender is unknown. The router
+        // has read that sender from the cold tier. Otherwise the command is a repetition, or not
+        // needed.
         if thread.record(view).is_err() {
             let record = ThreadRecord {
                 root_sender: Some(self.root_sender),

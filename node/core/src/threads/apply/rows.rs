@@ -3,6 +3,10 @@
 //! A user has a row for each thread that they have joined. [`ROW_KEPT_MS`] after the last reply, a timer
 //! hides the row. After the same time again, the next timer deletes it.
 //!
+//! A *row* is the user's record of one conversation, and is *listed* while the list shows it. A row
+//! is hidden before it is deleted, because a device that asks for changed rows would never learn of
+//! a deletion.
+//!
 //! Invariant: `row.expires_at` is the time of the row's only timer. A row that is unread, or that
 //! the user keeps, has none until it changes.
 
@@ -35,7 +39,8 @@ pub(crate) fn plan_row(
         view.delete(&timer.key(row.expires_at));
         set_row_timer(view, cx, user, conversation, row, cx.at.later(ROW_KEPT_MS));
     } else if row.expires_at == TimestampMs(0) {
-        // An old row does not vanish while its user reads it.
+        // The row has no timer. An old row gets at least a day, so that it does not vanish while
+        // its user reads it.
         let at = row_end(row).max(cx.at.later(DAY_MS));
         set_row_timer(view, cx, user, conversation, row, at);
     }
@@ -74,6 +79,7 @@ pub(crate) fn expire_row(
     view.delete(&Timer::ExpireRow(user.clone(), thread.clone()).key(at));
     let keys = UserKeys::new(&user);
     let key = keys.rows().key(&thread);
+    // A timer that the row does not name was replaced.
     let Some(mut row) = key.get(view).filter(|row| row.expires_at == at) else {
         return;
     };
@@ -85,10 +91,12 @@ pub(crate) fn expire_row(
         // The thread was active after the timer was set.
         set_row_timer(view, cx, &user, &thread, &mut row, end);
     } else if !row.is_listed() && !chosen.has_draft && chosen.level(cx.at).is_none() {
+        // The second step: delete the row, unless it stores a draft or a choice of notifications.
         unread::leave(view, &keys, &thread, &mut row);
         view.delete(&key);
         return;
     } else if row.is_listed() && !is_kept {
+        // The first step: hide the row, and tell the user's devices through the inbox.
         row.preferences.hidden = true;
         let entry = InboxEntry::ConversationState(thread.clone());
         row.changed = append_state_entry(view, cx, &keys, &entry);

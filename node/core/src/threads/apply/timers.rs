@@ -2,6 +2,10 @@
 //!
 //! Example: Bob leaves a group. The group's timer finds the threads that he has joined, and sets a timer
 //! for each of them, which removes him there. [`super::triggers`] sets the first timer.
+//!
+//! A command appends entries to one conversation only, so each thread needs its own timer. The
+//! *root* is the message under which a thread is. Entries are *trimmed* when the retention deletes
+//! them. A conversation whose head has 0 members has ended.
 
 use super::replies::Thread;
 use super::triggers::plan_check;
@@ -54,6 +58,7 @@ pub(crate) fn check(
             .ids(view, limit),
         None => keys.threads().starting_at(first).ids(view, limit),
     };
+    // The one root beyond the maximum is where the next timer continues.
     if roots.len() == limit
         && let Some(next) = roots.pop()
     {
@@ -66,12 +71,15 @@ pub(crate) fn check(
             continue;
         };
         let stays = |user: &UserId| is_member(view, &thread, user, cx.at);
+        // Without a user, each thread gets a timer. With one, only the threads that the user has
+        // lost.
         if !user.as_ref().is_some_and(stays) {
             plan_check(view, cx, &thread.id, user.as_ref());
         }
     }
 }
 
+/// Whether the user can still read the root, and has a valid membership of the thread.
 fn is_member(view: &impl View, thread: &Thread, user: &UserId, now: TimestampMs) -> bool {
     let access = thread.access(view, user, now);
     access.is_ok_and(|access| !access.member.is_visitor())
@@ -91,6 +99,7 @@ fn check_thread(
 
     // A thread ends with its parent, or when neither its root nor a reply is left.
     let is_empty = head.last_message.seq <= head.trimmed_through;
+    // Either the root and all replies are trimmed, or the root was deleted before the first reply.
     let has_nothing = (is_empty && thread.root <= of_parent.trimmed_through)
         || (head.last_message.seq == Seq(0)
             && check_ordinary(view, &parent_keys, thread.root).is_err());
@@ -98,6 +107,7 @@ fn check_thread(
     if ends {
         view.delete(&parent_keys.threads().key(thread.root));
     }
+    // The thread has ended before, or has never had an entry.
     if head.member_count == 0 {
         return;
     }
@@ -126,7 +136,8 @@ fn check_thread(
     cx.save(view, &keys.head(), &head);
 }
 
-/// Runs [`Timer::AddMentioned`].
+/// Runs [`Timer::AddMentioned`]: adds the users whom a post mentions to the post's thread. The
+/// entry about their joining notifies them.
 pub(crate) fn add_mentioned(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,

@@ -3,6 +3,9 @@
 //! A command appends entries to one conversation only, and a parent may have any number of threads.
 //! So a change of the parent sets one timer, which sets one for each thread that it affects. Access
 //! never waits for them: it is read from the parent.
+//!
+//! A thread has the replies to one message of its *parent*. Threads exist from cluster version 2
+//! on. Before that, these functions write nothing, so that old and new replicas store the same.
 
 use crate::apply::ApplyContext;
 use crate::ids::{ConversationId, Seq, UserId};
@@ -22,7 +25,10 @@ pub(crate) fn access_changed(
     head: &mut ConversationHead,
     user: Option<&UserId>,
 ) {
+    // Open conversations are rooms and broadcasts, which record no users.
     if cx.cluster_version() >= ClusterVersion::V2 && !head.is_open() {
+        // Each push of a reply has this number. A node that sees a new one checks the access of its
+        // watchers again.
         head.access_epoch = head.access_epoch.wrapping_add(1);
         if head.has_threads {
             plan_check(view, cx, conversation, user);
@@ -30,7 +36,7 @@ pub(crate) fn access_changed(
     }
 }
 
-/// Handles a block between an author and another user.
+/// Handles a block between an author and another user, who loses the threads of the author's posts.
 pub(crate) fn blocked(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -54,6 +60,7 @@ pub(crate) fn plan_check(
     conversation: &ConversationId,
     user: Option<&UserId>,
 ) {
+    // `Seq(0)` starts with the parent's first thread.
     let timer = Timer::CheckThreads(conversation.clone(), Seq(0), user.cloned());
     cx.set_job(view, &timer.key(cx.at));
 }

@@ -2,6 +2,9 @@
 //!
 //! A thread is a conversation under one message (its *root*) of another conversation (its *parent*). It
 //! may have no records yet, so these functions supply defaults.
+//!
+//! The *head* has a conversation's last entry, its rules and its number of members. A head with 0
+//! members is that of an ended conversation. A *row* is a user's own record of a conversation.
 
 use crate::error::CommandError;
 use crate::groups::permissions::{Action, allows};
@@ -49,7 +52,8 @@ pub(crate) fn thread_head(
     };
     let head = ConversationKeys::new(thread).head().get(view);
     let head = head.unwrap_or_else(unwritten);
-    // Only replies keep a thread without its root.
+    // A thread with replies outlives its root. Before the first reply, the root must be a message
+    // of a user that is neither trimmed nor deleted.
     if head.last_message.seq == Seq(0) {
         if !(of_parent.trimmed_through.next()..=of_parent.last_seq).contains(&root) {
             return Err(CommandError::MessageNotFound);
@@ -65,7 +69,8 @@ pub(crate) fn thread_head(
     })
 }
 
-/// Returns an error for a system message or a deleted message. Does not read the message.
+/// Returns an error for a system message or a deleted message. Reads the bitmaps of these classes
+/// instead of the message, which may be in the cold tier.
 pub(crate) fn check_ordinary(
     view: &impl ReadView,
     keys: &ConversationKeys<'_>,
@@ -82,8 +87,10 @@ pub(crate) fn check_ordinary(
     }
 }
 
-/// What [`crate::records::JoinedThread`] stores for a user with this record in the parent. Readers
-/// of public posts keep their threads when they follow or unfollow.
+/// What [`crate::records::JoinedThread`] stores for a user with this record in the parent. It
+/// changes when a user leaves a group and returns, which ends their old memberships of threads. It
+/// is 0 for other parents, so readers of public posts keep their threads when they follow or
+/// unfollow.
 pub(crate) fn parent_joined_seq(parent: &ConversationId, member: Option<&MemberRecord>) -> Seq {
     let member = member.filter(|_| parent.is_group());
     member.map_or(Seq(0), |member| member.joined_seq)
@@ -110,7 +117,8 @@ pub(crate) fn summary(
 ) -> Option<ConversationSummary> {
     let mut summary = ConversationSummary::new(id, info(view, id)?, head);
     if id.is_thread() {
-        // After a mention, the number would tell whether that user is in the parent.
+        // The count is 0 if the parent hides its members. A mention adds only a user of the parent,
+        // so the number would tell whether that user is in it.
         let shows_members = allows(Role::Member, Action::ListMembers, head.rules);
         summary.member_count = head.member_count.saturating_sub(1) * u32::from(shows_members);
     }

@@ -4,6 +4,10 @@
 //! A *revision* is the number of a change in its conversation, by which devices fetch what they have
 //! missed. A change does not read the message, which may be in the cold tier.
 //!
+//! A user with a *shadow block* must not notice it. Their messages are *withheld*: only they see
+//! them. Their other changes succeed without effect. The *head* has a conversation's last entry,
+//! rules and revision.
+//!
 //! Invariants: the reaction counts of a message, and the own reactions of its members, equal its
 //! reaction records; a deleted or trimmed message has no reactions and no pin, and a timer for the
 //! reaction records that remain; a conversation has at most [`PINS_MAX`] pins.
@@ -49,6 +53,7 @@ impl Apply for AnnotateMessage {
         }
 
         let access = Reader::new(view, &self.conversation, &self.actor, cx.at).access()?;
+        // From cluster version 2 on, each reader of posts may react, also one who does not follow.
         let member = if keys.is_posts() && cx.cluster_version() >= ClusterVersion::V2 {
             access.member
         } else {
@@ -60,7 +65,8 @@ impl Apply for AnnotateMessage {
         }
 
         let reader = (&self.actor, &member);
-        // Only the message itself says whether it is withheld.
+        // Only the message itself says whether it is withheld. So it is read, as an exception, if
+        // the conversation has any withheld entry.
         let is_withheld = head.has_withheld
             && visible_message(view, &keys, reader, head.rules, self.seq)?.is_withheld;
         let first = member
@@ -178,7 +184,7 @@ fn reactor_of(change: &AnnotateMessage) -> &UserId {
 }
 
 /// Deletes a reaction for the user who has added it, whatever their rights are now. None for all
-/// other changes.
+/// other changes, and if nothing was deleted: the caller then continues with the usual checks.
 fn take_back(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -194,7 +200,7 @@ fn take_back(
     }
     let keys = ConversationKeys::new(&change.conversation);
     let mut annotations = annotations_of(view, &keys, change.seq);
-    // The reaction records of a deleted message may remain for a while.
+    // The reaction records of a deleted message may remain for a while, so the counts decide.
     let is_there = annotations.reactions.iter().any(|(one, _)| one == reaction);
     let timed = (change, cx.at);
     if !is_there || react(view, cx, &keys, &mut annotations, timed, reaction) != Ok(true) {

@@ -4,6 +4,11 @@
 //! deleted. Each change gets a revision, and appends an unlisted system message, which updates
 //! previews and unread counts. A change that has no effect does neither.
 //!
+//! A *revision* is the number of a change in its conversation. An *unlisted* entry is left out of
+//! pages. A user with a *shadow block* must not notice it, so their messages are *withheld*: only
+//! they see them. *Large* groups and *open* conversations (rooms and broadcasts) deliver messages
+//! to no inbox. `countable` is true for a user's message, and false for a system message.
+//!
 //! Invariants: a message has as many former contents as edits, and none once it is deleted; a
 //! deleted message has no reactions and no pin; system messages only lose their texts.
 
@@ -63,16 +68,19 @@ impl ChangeTarget {
         if let Some(message) = own_comment(view, &head, change)? {
             return Ok(ChangeTarget {
                 head,
+                // The sender may have lost access, so an ordinary member's record stands in.
                 member: MemberRecord::joined(Role::Member, Seq(0)),
                 message,
                 is_within_window: true,
             });
         }
         let member = current_member(view, &keys, &head, &change.actor)?;
+        // A member may still be barred, for example by a block on posts.
         Reader::new(view, &change.conversation, &change.actor, now).access()?;
         let reader = (&change.actor, &member);
         let message = visible_message(view, &keys, reader, head.rules, change.seq)?;
         let age_ms = now.0.saturating_sub(message.at.0);
+        // The age is negative if the leader's clock is behind the message's time.
         let is_within_window = u64::try_from(age_ms).unwrap_or(0) <= change.window_ms;
         Ok(ChangeTarget {
             head,
@@ -113,6 +121,8 @@ impl Apply for ChangeMessage {
         };
         if !is_changed {
             let keys = ConversationKeys::new(&self.conversation);
+            // A deleted message has its revision in its own record, and a reaction only in the
+            // annotations. The larger one is the last change.
             let annotated = annotations_of(view, &keys, self.seq).revision;
             let revision = annotated.max(target.message.changes().revision);
             return Ok(MessageChanged {
@@ -229,6 +239,7 @@ impl Apply for ModerateMessage {
         let message = keys.messages().get(view, seq);
         let message = message.ok_or(CommandError::MessageNotFound)?;
         if !message.countable {
+            // Of a system message, a moderator can remove only the text of a request.
             return text_authors::clear_request(view, cx, &keys, (seq, message));
         }
         remove_content(view, cx, conversation, seq, &|_| true, true);
@@ -293,11 +304,13 @@ fn clear_content(
     // The message may be the root of a thread, whose summary outlives it.
     let record = head.has_threads.then(|| keys.threads().get(view, seq));
     let record = record.flatten();
+    // A thread without replies ends with its root, which the timer does.
     if record.as_ref().is_some_and(|record| !record.has_replies)
         && let Some(thread) = ConversationId::thread(&keys.conversation(), seq)
     {
         thread_triggers::plan_check(view, cx, &thread, None);
     }
+    // Read the summary before `clear` deletes the annotations that have it.
     let thread = record.map(|_| annotations_of(view, keys, seq).thread);
 
     let before = annotations::clear(view, cx, keys, seq);
@@ -336,6 +349,8 @@ fn delete(
     }
     let keys = ConversationKeys::new(&change.conversation);
     let is_own = message.sender == change.actor;
+    // The right to delete depends on the sender's role. For an own message, ask whether the actor
+    // could delete an ordinary member's: a moderator has no time limit.
     let role = if is_own {
         Role::Member
     } else {
@@ -389,6 +404,7 @@ fn edit(
 
     may_write(&target.member, target.head.rules, cx.at)?;
     let (role, rules) = (target.member.role, target.head.rules);
+    // An edit may keep a mention that the rules no longer allow, but must not add one.
     if has_forbidden_mention(role, rules, &content)
         && !has_forbidden_mention(role, rules, &message.content)
     {

@@ -7,6 +7,9 @@
 //! timer sets the next one for all records that remain. So a record stays for about two windows at
 //! most, and a quiet conversation has none about one window after its last entry.
 //!
+//! A timer is named by the last entry that it covers. Dedup records are ordered by id, not by age.
+//! So a timer finds the old ones through their messages, from `head.dedup_pruned_seq` on.
+//!
 //! Invariant: while a conversation has dedup records, `head.dedup_timer` names its newest timer.
 
 use std::ops::ControlFlow;
@@ -57,6 +60,8 @@ pub(crate) fn prune(
     let window_ms = head.rules.retention.dedup_window_ms();
     // Imported messages have no dedup record. A newer message may have one with the same id.
     let first = head.dedup_pruned_seq.max(head.imported_through).next();
+    // `stale` has one item for each entry, also for a system message, so its length bounds the
+    // scan. `next` is the first entry that stays, and whether it is old.
     let (mut stale, mut next) = (Vec::new(), None);
     keys.messages().starting_at(first).scan(view, |entry| {
         let (seq, message) = (entry.id(), entry.record_without_contents());

@@ -4,6 +4,11 @@
 //! through which entry they are in the members' inboxes. The leader delivers the rest, and then moves
 //! or deletes the marker with [`AdvanceOutbox`].
 //!
+//! The *head* is the record with a conversation's last entry and its rules. An entry is *countable*
+//! if it is a user's message, and *unlisted* if pages leave it out. A *withheld* message is from a
+//! sender with a shadow block, and only that sender sees it. A *large* group delivers its messages
+//! to no inbox, and indexes them instead.
+//!
 //! Invariants: `seq` has no gaps; the marker exists exactly if `delivered_through < last_seq`.
 
 use bytes::Bytes;
@@ -123,6 +128,7 @@ pub(crate) fn append(
     offloading::note_entry(view, keys, head, at);
 
     if countable && is_in_feeds(keys, head) {
+        // Feeds sort by id. An imported post gets one from its original time, or it would seem new.
         let imported = imported_post_id(keys, seq, &message);
         let imported = imported.filter(|_| cx.cluster_version() >= ClusterVersion::V2);
         let id = imported.unwrap_or(message_id);
@@ -149,6 +155,7 @@ fn new_record(
     let at = entry.sent_at.unwrap_or(now);
     let seq = head.last_seq.next();
     let countable = entry.client_message_id.is_some();
+    // The entry makes the group large or small. The caller has set `resized_seq` for it.
     let is_resizing = head.resized_seq == seq;
     MessageRecord {
         is_unlisted: !countable
@@ -178,7 +185,8 @@ fn new_record(
     }
 }
 
-/// Moves a conversation in the activity index, at most once a week. The caller saves `head`.
+/// Moves a conversation in the activity index, which lists conversations by the week of their last
+/// change. So it writes at most once a week. The caller saves `head`.
 pub(crate) fn mark_active(
     view: &mut impl View,
     keys: &ConversationKeys<'_>,
@@ -208,6 +216,7 @@ fn imported_post_id(
     seq: Seq,
     message: &MessageRecord,
 ) -> Option<MessageId> {
+    // Among the messages of users, only imported ones have `reads`.
     let is_imported = keys.is_posts() && message.reads.is_some();
     is_imported.then(|| imported_feed_id(keys.conversation().slot(), seq, message))?
 }
@@ -220,6 +229,7 @@ pub(crate) fn remove_from_feeds(
     (seq, message): (Seq, &MessageRecord),
 ) {
     if is_in_feeds(keys, head) {
+        // An imported post is under either id, depending on the cluster version at its import.
         view.delete(&keys.feed_messages().key((message.message_id, seq)));
         if let Some(id) = imported_post_id(keys, seq, message) {
             view.delete(&keys.feed_messages().key((id, seq)));
@@ -227,7 +237,7 @@ pub(crate) fn remove_from_feeds(
     }
 }
 
-/// Adds an entry to the bitmap of a class.
+/// Adds an entry to the bitmap of a class, by which pages skip entries without reading them.
 pub(crate) fn classify(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -301,6 +311,7 @@ pub(crate) fn visible_message(
     seq: Seq,
 ) -> Result<MessageRecord, CommandError> {
     let message = keys.messages().get(view, seq);
+    // Only a message that the member may see is worth fetching from the cold tier.
     if message.is_none() && seq >= member.sees_from(rules) {
         offloading::check_not_offloaded(view, keys, seq)?;
     }

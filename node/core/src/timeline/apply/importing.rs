@@ -3,6 +3,10 @@
 //! The importer names the position of each message, which must be the next one of the conversation.
 //! So a retry stores nothing twice, and needs no dedup record. Once a member has sent a message, the
 //! conversation accepts no further imports.
+//!
+//! `head.imported_through` is the last imported entry. The *cold tier* has old, *offloaded*
+//! messages outside the state. A *withheld* message is visible only to its sender, because of a
+//! shadow block.
 
 use super::entries::{NewEntry, append, create_direct};
 use super::sending::{check_awaiting_readers, effective_expiry};
@@ -28,6 +32,7 @@ impl Apply for ImportMessage {
     ) -> Result<MessageSent, CommandError> {
         let (conversation, seq) = (self.conversation, self.seq);
         let keys = ConversationKeys::new(&conversation);
+        // Only the posts of a user have an author, and no other user writes there.
         let author = conversation.author();
         if author.as_ref().is_some_and(|author| *author != self.sender) {
             return Err(CommandError::InsufficientRole);
@@ -49,6 +54,8 @@ impl Apply for ImportMessage {
         if seq < next {
             return imported_before(view, &keys, seq, &self.client_message_id, next);
         }
+        // A continuation must directly follow an imported message. Otherwise a system message has
+        // taken the position of its predecessor, and that message would be missing.
         if seq > next || (self.is_continuation && head.imported_through < head.last_seq) {
             return Err(CommandError::ImportOutOfOrder { next });
         }
@@ -62,6 +69,8 @@ impl Apply for ImportMessage {
         let expiry = effective_expiry(&conversation, self.expiry);
         check_awaiting_readers(&head, expiry)?;
 
+        // `system_message` only supplies the defaults: the client message id makes it a user's
+        // message. `reads` makes it count as read.
         let entry = NewEntry {
             client_message_id: Some(self.client_message_id),
             reads: Some(seq),
@@ -88,6 +97,8 @@ impl Apply for ImportMessage {
         }
         // One of the two users may have blocked the other before the conversation began.
         if is_new && let Some(mut relation) = keys.relation().get(view) {
+            // A visible message opens the conversation. `is_guarded` makes sends check the
+            // relation.
             relation.is_open |= !message.is_withheld;
             head.is_guarded = relation.guards();
             cx.save(view, &keys.relation(), &relation);

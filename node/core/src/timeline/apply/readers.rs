@@ -1,6 +1,11 @@
 //! The state that a conversation stores for each reader: the read position that others see, and the
 //! messages that the reader has hidden.
 //!
+//! A message may expire some time after its first read, and *awaits readers* until then. So a user
+//! who hides receipts still reports reads, as *private* ones. Hidden messages are in bitmaps,
+//! called *blocks*. A *large* group delivers to no inbox, and `head.resized_seq` is the entry that
+//! last made the group large or small.
+//!
 //! Invariant: a reader's positions never go back.
 
 use super::entries::{current_member, delivered_through};
@@ -38,6 +43,7 @@ impl Apply for UpdateReceipt {
 
         let key = keys.readers().key(&user);
         let mut reader = key.get(view).unwrap_or_default();
+        // The first entry that this read covers for the first time.
         let first = reader.read_seq.max(reader.private_read_seq).next();
         // A member has not read the messages that they may not see.
         let first = first.max(member.sees_from(head.rules));
@@ -60,8 +66,8 @@ impl Apply for UpdateReceipt {
 }
 
 /// Starts the expiry of the messages from `first` to `last` that waited for a reader. There are at
-/// most [`crate::jobs::timers::AWAITING_READERS_MAX`]. Of the earlier messages, only the reader's own
-/// still wait.
+/// most [`crate::jobs::timers::AWAITING_READERS_MAX`]. A sender's own read starts nothing. Earlier
+/// reads have started all other messages before `first`.
 fn begin_expiry(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,

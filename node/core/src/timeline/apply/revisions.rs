@@ -1,6 +1,10 @@
 //! Revisions: each change of a message gets the conversation's next one, and an index finds the
 //! messages that changed after a given one.
 //!
+//! A device that was offline asks for the changes after the last revision that it knows. A message
+//! is in the index once, under its last revision. `head.evicted_revision` is the last revision that
+//! the full index has dropped. A device with an older one must read the messages again.
+//!
 //! Invariant: the index has one record for each of the [`CHANGED_MESSAGES_MAX`] most recently
 //! changed messages that are not trimmed, and no others. Further changes of these evict nothing.
 
@@ -21,6 +25,7 @@ pub(crate) fn next_revision(
     seq: Seq,
     before: Revision,
 ) -> Revision {
+    // A message that is in the index only moves. Another one takes a free place, or the oldest one.
     if before > head.evicted_revision {
         view.delete(&keys.revisions().key(before));
     } else if head.changed_messages < CHANGED_MESSAGES_MAX {
@@ -38,7 +43,8 @@ pub(crate) fn next_revision(
 /// Removes the least recently changed message from the index.
 fn evict_oldest(view: &mut impl View, keys: &ConversationKeys<'_>, head: &mut ConversationHead) {
     let next = Revision(head.evicted_revision.0 + 1);
-    // A point read is much cheaper than a scan.
+    // The next revision is missing only if its message has changed again or was trimmed. So try a
+    // point read first, which is much cheaper than a scan.
     let oldest = keys.revisions().get(view, next).map(|_| next);
     let oldest = oldest.or_else(|| keys.revisions().starting_at(next).ids(view, 1).pop());
     if let Some(oldest) = oldest {
@@ -71,6 +77,7 @@ pub(crate) fn revise_record(
     seq: Seq,
 ) -> Revision {
     let annotations = MessageAnnotations {
+        // The revision that `revise` is about to assign.
         record_revision: Revision(head.revision.0 + 1),
         ..annotations_of(view, keys, seq)
     };

@@ -3,6 +3,11 @@
 //! A *dedup record* stores the reply to a send under the sender's client message id. A retry finds it,
 //! and gets the same reply. The *outbox marker* says that the conversation has undelivered entries.
 //!
+//! The *head* is the record with a conversation's last entry and its rules. The *relation* of a
+//! direct conversation has the consent and the blocks of its two users. A send reads it only while
+//! the head is *guarded*. Under a *shadow block* the send succeeds, but the message is *withheld*:
+//! only its sender sees it.
+//!
 //! Invariant: one command writes a message, its dedup record, the head and the outbox marker.
 
 use super::dedup;
@@ -67,6 +72,8 @@ impl Apply for SendMessage {
         // that it stays in the cold tier.
         let record = thread.as_ref().map(|thread| thread.record(view));
         let record = record.transpose().map_err(|_| CommandError::NeedsLookup)?;
+        // This check comes last, because it stores the time for slow mode. A rejected command must
+        // write nothing.
         group_rules::admit_message(view, cx, &keys, &head, &sender, &content)?;
 
         // All checks have passed.
@@ -255,9 +262,11 @@ fn writable(
 
     // Only a direct conversation gets here: a new one, or one whose relation may stop the message.
     let side = Side::of(conversation, sender).ok_or(CommandError::NotAMember)?;
+    // `can_message` is the recipient's setting, and decides only on the first message. If it is
+    // none for that one, `recipient_policy` fails, so that the caller reads the setting.
     let can_message = match can_message {
         _ if conversation.is_notes() => Some(Who::Everyone),
-        // Also after a withheld message, so that its sender notices no difference.
+        // A withheld message counts as the first, too, so that its sender notices no difference.
         None if head.last_message.seq > Seq(0) => Some(Who::Everyone),
         can_message => can_message,
     };

@@ -2,6 +2,9 @@
 //!
 //! While a conversation has entries that could be trimmed, a timer checks it every few hours.
 //! Invariant: `head.trim_at` is the time of the conversation's only trim timer.
+//!
+//! To *trim* is to delete the oldest entries. A retention limits their age (`days`), their number
+//! (`entries`), or both; 0 means no limit. `head.trim_at` is 0 while there is no timer.
 
 use crate::apply::{ApplyContext, DAY_MS, DEDUP_WINDOW_MIN_MS, DEDUP_WINDOW_MS};
 use crate::groups::settings::Retention;
@@ -26,6 +29,7 @@ impl Retention {
     /// its entries for certain, and no longer than [`DEDUP_WINDOW_MS`].
     pub(crate) fn dedup_window_ms(self) -> i64 {
         match self {
+            // A limit on the number may trim an entry as soon as it has the minimum age.
             Retention { entries: 1.., .. } => DEDUP_WINDOW_MIN_MS,
             Retention { days: 0, .. } => DEDUP_WINDOW_MS,
             Retention { days, .. } => DEDUP_WINDOW_MS.min(i64::from(days) * DAY_MS),
@@ -46,12 +50,15 @@ pub(crate) fn plan(
     head: &mut ConversationHead,
     message: &MessageRecord,
 ) {
+    // The limit on the number counts back from here. A system message about trimming must not move
+    // it, or each trimming would cause the next one.
     if message.countable || !system_message::is_trimming(&message.content) {
         head.retained_through = head.last_seq;
     }
     let soon = TimestampMs(cx.at.0 + TRIM_EVERY_MS);
-    // The timer may wait for the oldest entry to become too old, although there are already too
-    // many entries, or an imported message is older.
+    // The timer may be far ahead, at the time when the oldest entry becomes too old. That is too
+    // late if the number of entries is limited, or if this is an imported message that ends
+    // earlier.
     let ends = head.rules.retention.ends(message.at);
     let is_older = message.countable && ends.is_some_and(|ends| ends < head.trim_at);
     let is_late = (head.rules.retention.entries > 0 || is_older) && head.trim_at > soon;

@@ -3,6 +3,11 @@
 //! Each command trims only a few entries, so other commands do not wait. Its system message
 //! notifies devices, and stops counting the trimmed messages as unread.
 //!
+//! The *head* has a conversation's retention, and `trimmed_through`, its last trimmed entry.
+//! *Offloaded* entries are in an object store, and must be *rehydrated* into the state before they
+//! are trimmed. A *dedup record* recognises the retry of a send, and is deleted with its message.
+//! `countable` is true for a user's message, and false for a system message.
+//!
 //! Invariants: entries are trimmed in order. An entry is trimmed only after it was delivered and
 //! sent to the webhook, and when it is a day old. So all sends are remembered for a day.
 
@@ -47,7 +52,8 @@ pub(crate) fn trim(
         return Ok(());
     };
 
-    // These two steps fail for offloaded entries. The timer then stays.
+    // These two steps fail for offloaded entries. They come before all writes, so the timer stays,
+    // and runs again after the rehydration.
     let first = head.trimmed_through.next();
     offloading::check_not_offloaded(view, &keys, first)?;
     let imported = first_imported(view, &keys, &head)?;
@@ -79,6 +85,7 @@ pub(crate) fn trim(
         let counted = trimmed.iter().filter(|(_, message)| is_counted(message));
         let senders = Vec::from_iter(counted.map(|(_, message)| &message.sender));
         thread.discount(view, cx, &senders);
+        // The last reply is gone, so the thread ends if its root is gone, too.
         if (first..=through).contains(&head.last_message.seq) {
             thread_triggers::plan_check(view, cx, &conversation, None);
         }
@@ -100,6 +107,8 @@ pub(crate) fn trim(
     if !was_in_inboxes && !head.is_open() {
         jobs::announce_removal(view, cx, &conversation, (first, through));
     }
+    // Each entry needs a sender, so the first trimmed entry lends its own. The content names no
+    // user.
     let system_message = NewEntry {
         reads: was_in_inboxes.then_some(through),
         ..NewEntry::system_message(trimmed.swap_remove(0).1.sender, |_| {
@@ -258,6 +267,7 @@ fn delete(
         view.delete(&keys.edit_records().key((seq, edit)));
     }
 
+    // A revision is the number of a change. Without any, there is no annotation or index record.
     if head.revision > Revision(0) {
         // A deleted message has its revision only in its record.
         let revision = annotations::clear(view, cx, keys, seq).max(message.changes().revision);

@@ -5,6 +5,11 @@
 //!
 //! Commands may be applied between two reads of a query. So each method reads the user's access
 //! when it is called.
+//!
+//! A *thread* has the replies to one message, its *root*, in another conversation, its *parent*. A
+//! *visitor* reads without being a member, and has `joined_seq` 0. A *withheld* message is visible
+//! only to its sender, because of a shadow block. An entry is *countable* if it is a user's
+//! message.
 
 use carillon_codec::{Decode, Encode};
 
@@ -61,8 +66,8 @@ impl Access {
     pub fn first_seq(&self) -> Seq {
         let (head, start) = (&self.head, self.history_start());
         match head.rules.retention.entries {
-            // Older entries still exist, but only until they cannot be sent again. New visitors do not
-            // need them.
+            // A room shows only its last `stored` entries. Older ones may still exist, because an
+            // entry is not trimmed while a retry of its send must be recognised.
             stored @ 1.. if head.is_room => {
                 start.max(Seq(head.last_seq.0.saturating_sub(stored.into()) + 1))
             }
@@ -91,7 +96,7 @@ pub struct ReadCheck {
     pub delivered_through: Seq,
     /// Whether the expiry of a message through `last_seq` waits for a reader.
     pub awaits_readers: bool,
-    /// The user reads a thread without having joined it.
+    /// The user reads a thread without having joined it, so no delivery gives them a read position.
     pub has_no_row: bool,
 }
 
@@ -147,11 +152,13 @@ impl<'a, V: ReadView> Reader<'a, V> {
     pub(crate) fn access_despite_blocks(&self) -> Result<Access, CommandError> {
         if let Some((parent, root)) = self.conversation.root() {
             let access = self.access_through(&parent, root);
+            // One error for all causes, so that it tells nothing about the root.
             return access.map_err(|_| CommandError::NotAMember);
         }
 
         let keys = ConversationKeys::new(self.conversation);
         let read_member = || keys.members().get(self.view, self.user);
+        // The member is read before the head, so the head is at least as new as the membership.
         let stored = read_member();
         let head = keys
             .head()
@@ -318,6 +325,7 @@ impl<'a, V: ReadView> Reader<'a, V> {
     pub fn delivered(&mut self, seq: Seq) -> Option<(MessageRecord, Visibility)> {
         let entry = message(self.view, self.conversation, seq)?;
         let is_edited = entry.changes().edits > 0 && entry.changes().deleted.is_none();
+        // An edit may have come after the user left.
         let visibility = if is_edited && !self.may_read(seq) {
             Visibility::Hidden
         } else {
@@ -326,7 +334,8 @@ impl<'a, V: ReadView> Reader<'a, V> {
         Some((entry, visibility))
     }
 
-    /// Reads the message whose edit or deletion a delivered entry reports.
+    /// Reads the message whose edit or deletion a delivered entry reports. A deleted message has no
+    /// content, so it needs no access.
     pub fn changed_by(&self, entry: &MessageRecord) -> Option<(Seq, MessageRecord)> {
         let seq = entry.changed?.seq;
         let changed = message(self.view, self.conversation, seq)?;

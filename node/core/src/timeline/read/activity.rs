@@ -1,4 +1,7 @@
 //! Finds the conversations that have changed since a time, without reading the others.
+//!
+//! Each slot has an index of its conversations by the week of their last change. A conversation
+//! moves in it when it changes, so pages cannot follow the order of the index.
 
 use crate::ids::{ConversationId, SlotRange, TimestampMs};
 use crate::keys::{ConversationKeys, SlotKeys};
@@ -21,6 +24,7 @@ pub fn active_conversations(
     for slot in used_slots(view, slots, first) {
         let active = SlotKeys(slot).active_since(week);
         let mut ids = active.select(view, usize::MAX, |entry| Some(entry.id().1));
+        // Only the first slot has ids of earlier pages. Each id is greater than none.
         ids.retain(|id| slot > first || Some(id) > after);
         ids.sort_unstable();
         for id in ids {

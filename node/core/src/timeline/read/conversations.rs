@@ -1,4 +1,7 @@
 //! Queries on a conversation as a whole: its summary, its members and its outbox marker.
+//!
+//! The *outbox marker* has the last entry that is in all members' inboxes. It exists only while
+//! later entries wait for their delivery. These queries check no access.
 
 use crate::ids::{ConversationId, Seq, SlotRange, UserId};
 use crate::keys::ConversationKeys;
@@ -38,6 +41,7 @@ pub fn members_page(
 ) -> Page<(UserId, MemberRecord), UserId> {
     let keys = ConversationKeys::new(conversation);
     let head = keys.head().get(view);
+    // A deleted group has 0 members, but its member records may remain for a while.
     if head.is_none_or(|head| head.member_count == 0) {
         return Page::EMPTY;
     }
@@ -45,6 +49,7 @@ pub fn members_page(
         let member = entry.record();
         member.is_current().then(|| (entry.id(), member))
     });
+    // The members of a thread have the role and the mute that they have in its parent.
     if let Some((parent, _)) = conversation.root() {
         for (user, member) in &mut page.items {
             if let Some(there) = ConversationKeys::new(&parent).members().get(view, &*user) {

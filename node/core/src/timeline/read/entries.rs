@@ -1,4 +1,8 @@
 //! The entries of a timeline as they are stored.
+//!
+//! These reads check no access, and include *unlisted* entries, such as the system message about an
+//! edit. They serve the cluster itself, the application backend and moderators. Reads for a user go
+//! through `Reader`.
 
 use std::ops::ControlFlow;
 
@@ -128,5 +132,6 @@ pub fn edit_records(
 ) -> Vec<EditRecord> {
     let keys = ConversationKeys::new(conversation);
     let former = |edit| keys.edit_records().get(view, (seq, edit));
+    // Former contents are numbered from 0 without gaps, so the first missing one is the end.
     (0..EDITS_MAX).map_while(former).collect()
 }

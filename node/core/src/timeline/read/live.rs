@@ -1,4 +1,7 @@
 //! The users who may get a new message before it is in their inboxes.
+//!
+//! A stream that watches a conversation gets such a *live message* early, which saves the time of
+//! the delivery to the inbox. It must never reach a user whom that delivery would leave out.
 
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::ConversationKeys;
@@ -29,6 +32,7 @@ impl<'a> LiveAudience<'a> {
     ) -> Option<Self> {
         let keys = ConversationKeys::new(conversation);
         let head = keys.head().get(view)?;
+        // Only a user's message is countable. Those of a large group are for no inbox.
         let is_live =
             message.countable && seq > head.imported_through && head.is_for_all_inboxes(seq);
         let is_live = is_live && !conversation.is_posts();
@@ -52,6 +56,7 @@ impl<'a> LiveAudience<'a> {
         }
         let members = ConversationKeys::new(self.conversation).members();
         let member = members.get(view, user);
+        // Under a shadow block, only the sender sees the message.
         self.message.is_seen_by(user) && member.is_some_and(|member| member.receives(self.seq))
     }
 }

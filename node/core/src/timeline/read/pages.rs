@@ -2,6 +2,11 @@
 //!
 //! Bitmaps say which entries a page leaves out. So a page reads only its own messages, and a few
 //! records for each 1,024 entries that it covers.
+//!
+//! A *block* is one such bitmap. *Hidden* entries are those that the user has deleted for
+//! themselves. *Unlisted* ones are system messages such as that about an edit, and *trimmed* ones
+//! were deleted by the retention. A *revision* is the number of a change in its conversation. An
+//! index has each changed message under its last revision, and evicts the oldest.
 
 use std::ops::ControlFlow;
 
@@ -175,6 +180,7 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
                     messages: query.limit.messages / 2,
                     bytes: query.limit.bytes / 2,
                 };
+                // A limit of 1 leaves the only place to the message at the position, or before it.
                 let newer = match half.messages {
                     0 => TimelinePage::default(),
                     _ => after(seq, half),
@@ -247,6 +253,7 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
         skipped: &[EntryClass],
         limit: PageLimit,
     ) -> TimelinePage {
+        // One position more than the limit tells whether a next page exists, and where it starts.
         let seqs = self.seqs((first, last), direction, skipped, limit.messages + 1);
         let (messages, read) = entries(self.view, self.conversation, &seqs, limit);
         let (covered, next) = match (seqs.get(read), direction) {
@@ -283,6 +290,8 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
                 }
             }
             let begin = first.0.max(number * SEQ_BLOCK);
+            // A block that is left out entirely gives an empty range, which saves the test of each
+            // bit.
             let end = if left_out.is_full() {
                 begin
             } else {
@@ -324,6 +333,7 @@ fn entries(
     for run in seqs.chunk_by(|a, b| a.0.abs_diff(b.0) == 1) {
         let mut add = |seq: Seq, key: &[u8], value: &[u8]| {
             bytes += value.len() + conversation.as_bytes().len() + MESSAGE_OVERHEAD_BYTES;
+            // A view is exhausted when the page has needed too much of the cold tier.
             if (bytes > limit.bytes || view.is_exhausted()) && !messages.is_empty() {
                 next = Some(seq);
                 return ControlFlow::Break(());
@@ -389,7 +399,7 @@ pub fn changes(
         });
     }
 
-    // The oldest records may have been deleted before the scan.
+    // Read the head again: the index may have evicted changes after `after` before the scan.
     if after < head(view, conversation).evicted_revision {
         return None;
     }
@@ -397,6 +407,7 @@ pub fn changes(
     let next = revisions.get(read);
     Some(Changes {
         messages,
+        // The page is complete up to the revision before the first change that it leaves out.
         revision: next.map_or(last, |next| Revision(next.0 - 1)),
         more: next.is_some(),
     })

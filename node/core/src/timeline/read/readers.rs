@@ -1,4 +1,8 @@
 //! Queries on each reader's hidden messages and read position.
+//!
+//! To *hide* a message is to delete it for oneself. A reader hides the whole history through
+//! `hidden_through`, or single messages. These are in bitmaps of consecutive entries, called
+//! *blocks*. `reader.hides` says whether there is any block, which saves most readers the lookup.
 
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::ConversationKeys;

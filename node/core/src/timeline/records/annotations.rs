@@ -1,5 +1,9 @@
 //! The records of reactions, pins and revisions. They stay in the state when their message is
 //! offloaded.
+//!
+//! A *revision* is the number of a change in its conversation, by which devices fetch what they
+//! have missed. An *offloaded* message has moved to an object store, and a reaction need not fetch
+//! it. A *root* is a message with a thread of replies.
 
 use carillon_codec::{Decode, Encode};
 

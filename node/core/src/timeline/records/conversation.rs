@@ -1,5 +1,10 @@
 //! The records of a conversation: info, head, members, readers, messages with their changes, dedup
 //! records and the outbox marker.
+//!
+//! A timeline has *entries*, numbered by `seq`: the messages of users, and system messages. Entries
+//! are *trimmed* when the retention deletes them. A *dedup record* answers the retry of a send. A
+//! *revision* is the number of a change of a message. These records are on disk, so their fields
+//! keep their order.
 
 use std::cmp::Ordering;
 
@@ -148,6 +153,7 @@ const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
 
 /// The bits of a user in [`ConversationHead::writers`]. They are on disk and never change.
 fn writer_bits(user: &UserId) -> u128 {
+    // Each of the first four bytes of the hash selects one of the filter's 128 bits.
     let hash = xxh3_64(user.as_bytes()).to_be_bytes();
     hash[..4]
         .iter()
@@ -250,6 +256,7 @@ impl ConversationHead {
     /// Whether the entry `seq` goes to the inboxes of all members at its time. False if the group
     /// was large then. Always true for an entry that changes the group's size.
     pub fn is_for_all_inboxes(&self, seq: Seq) -> bool {
+        // Before the last change of size, the group had the other size.
         match seq.cmp(&self.resized_seq) {
             Ordering::Less => self.is_large,
             Ordering::Equal => true,
@@ -303,8 +310,8 @@ impl MemberRecord {
         }
     }
 
-    /// The record of a room visitor who is muted until a time, or banned if there is no time. Such
-    /// a record gets no entries.
+    /// The record of a room visitor who is muted until a time, or banned if there is no time. Its
+    /// `left_seq` is 0, which no real departure has. So such a record gets no entries.
     pub(crate) fn visitor_restriction(muted_until: Option<TimestampMs>) -> MemberRecord {
         MemberRecord {
             left_seq: Some(Seq(0)),
@@ -428,7 +435,8 @@ pub struct MessageRecord {
     pub is_unlisted: bool,
     /// For system messages about an edit or a deletion: the change.
     pub changed: Option<ChangedMessage>,
-    /// For the system message that makes a group small: its last message, which moved no row yet.
+    /// For the system message that makes a group small: the group's last message. It was in no
+    /// inbox, so the members' conversation lists learn of it from this entry.
     pub last_message: Option<LastMessage>,
 }
 

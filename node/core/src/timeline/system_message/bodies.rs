@@ -1,9 +1,14 @@
 //! The protobuf shapes of system messages. chat.proto has their names and describes their fields.
+//!
+//! The core cannot use the generated types, which would bring gRPC into it. Kinds whose fields have
+//! the same numbers and types share one struct here. A field without a `tag` has the number after
+//! the previous one. The encoded bytes are replicated state, so they must not change.
 
 use prost::Message;
 
 use crate::ids::UserId;
 
+/// `MembersAdded`, `MembersInvited` and `InvitationsEnded`.
 #[derive(Message)]
 pub struct Members {
     #[prost(string, tag = 1)]
@@ -31,6 +36,8 @@ pub struct MembersRemoved {
     pub new_owner_id: Option<String>,
 }
 
+/// `ConversationCreated`, where the text is the name, and the requests for a contact or to join.
+/// Changes with only an actor leave the text empty.
 #[derive(Message)]
 pub struct TextChange {
     #[prost(string, tag = 1)]
@@ -51,6 +58,7 @@ impl TextChange {
     }
 }
 
+/// `MessageEdited` and `MessageDeleted` with a `seq`, and `SupportChanged` with a state.
 #[derive(Message)]
 pub struct NumberChange {
     #[prost(string, optional, tag = 1)]
@@ -71,6 +79,7 @@ impl NumberChange {
     }
 }
 
+/// `MemberRoleChanged` with a role, and `MemberMuted` with the end of the mute.
 #[derive(Message)]
 pub struct MemberChange {
     #[prost(string, tag = 1)]
@@ -91,6 +100,7 @@ impl MemberChange {
     }
 }
 
+/// `ConversationUpdated`.
 #[derive(Message)]
 pub struct Updated {
     #[prost(string, tag = 1)]
@@ -100,6 +110,8 @@ pub struct Updated {
     pub update: Vec<u8>,
 }
 
+/// The first part of `ConversationUpdate`. The numbers are enums, and 0 means unchanged. prost
+/// writes fields in the order of their tags, so the stored order needs two structs.
 #[derive(Message)]
 pub struct GroupSettings {
     #[prost(string, optional, tag = 1)]
@@ -126,6 +138,7 @@ pub struct GroupSettings {
     pub reply_permission: u32,
 }
 
+/// The second part of `ConversationUpdate`.
 #[derive(Message)]
 pub struct GroupLimits {
     #[prost(uint64, optional, tag = 8)]

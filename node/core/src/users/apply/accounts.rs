@@ -1,4 +1,8 @@
 //! Changes of profiles, settings and accounts.
+//!
+//! An account is active, banned or deleted. A deletion keeps the data and can be undone; an
+//! *erasure* also deletes the data. Each change of an account stores an entry for the *ledger*, a
+//! list outside the cluster. A restore from an older backup applies these entries again.
 
 use super::{devices, ledger};
 use crate::apply::{Apply, ApplyContext, SideEffect};
@@ -28,6 +32,7 @@ impl Apply for ChangeProfile {
         let mut change = *self.change;
         let locked_for_all = change.locked_for_all.take();
         record.change(change);
+        // It is set if the user makes the change. No lock applies to the application backend.
         if let Some(locked_for_all) = &locked_for_all {
             // Only a change counts, so that a form can send all of its fields.
             let mut locked = locked_for_all.iter().chain(&before.locked_fields);
@@ -153,7 +158,8 @@ fn revoke_tokens(
 /// Applies the erasure rule of each kind of key to a user's own records, and disconnects the user.
 fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserRecord {
     let keys = UserKeys::new(&user);
-    // The profile goes before the settings, which say where the name index has it.
+    // `KINDS` must have the profile before the settings. The settings say where the name index has
+    // the profile, so its removal from the index needs them.
     for kind in UserKeys::KINDS {
         match kind.erase {
             UserErasure::Keep => {}
@@ -216,7 +222,9 @@ fn save(
     mut record: UserRecord,
 ) -> UserRecord {
     if record != *before {
+        // It grows also if the clock does not, because caches order the versions of a record by it.
         record.changed_at = cx.at.max(TimestampMs(before.changed_at.0 + 1));
+        // A blocked reader sees this time instead, and so cannot tell when the status changes.
         if record.clone().without_status() != before.clone().without_status() {
             record.changed_without_status_at = record.changed_at;
         }

@@ -3,6 +3,9 @@
 //! A budget limits what a user does in one period of a day, for example how many strangers they write
 //! to. Its record has the start of the period and the amount that was spent since.
 //!
+//! A *stranger* is a user on whom no budget was spent before, and with whom the user has no direct
+//! conversation. The user's *row* of a conversation is its entry in their list.
+//!
 //! Invariants: within one period, a user contacts at most as many strangers as the budget allows.
 //! Each of them counts once, ever. A user invites another one to at most [`RECENT_GROUPS_MAX`]
 //! groups in a week. Within one period, a user's uploads have at most the size of the budget.
@@ -42,7 +45,8 @@ impl Apply for SpendBudget {
         }
 
         let key = keys.budgets().key(self.expense.kind());
-        // The clock of a new leader may be behind that of the old one.
+        // The clock of a new leader may be behind that of the old one. So a period that begins
+        // slightly in the future is current, too.
         let is_current =
             |budget: &BudgetRecord| cx.at.0.abs_diff(budget.since.0) < BUDGET_PERIOD_MS as u64;
         let (since, spent) = match key.get(view).filter(is_current) {
@@ -101,6 +105,7 @@ impl Apply for CountInvitations {
                 return Err(CommandError::InvitedTooOften {
                     user,
                     max: RECENT_GROUPS_MAX,
+                    // The groups are ordered oldest first, so the first one frees a place next.
                     until: repeat_period_end(record.groups[0].at),
                 });
             }

@@ -2,6 +2,10 @@
 //!
 //! A device's record names the node to which it is connected. Node 0 means that it is offline.
 //!
+//! The nodes report connections with `UpdateDevice`. A command only marks a device as offline; its
+//! side effect tells the device's node to end the stream. A *cursor* is the last inbox entry that a
+//! device has processed.
+//!
 //! Invariant: a user has at most [`DEVICES_MAX`] stored devices.
 
 use crate::apply::{Apply, ApplyContext, SideEffect};
@@ -75,7 +79,8 @@ impl Apply for UpdateDevice {
         record.seen_at = record.seen_at.max(cx.at);
         cx.save(view, &key, &record);
 
-        // A command has one side effect. For an unchanged device, the empty list reports none.
+        // A command has one side effect, and disconnecting devices goes before the presence. For an
+        // unchanged device the list is empty, so `report_disconnected` reports nothing.
         if disconnected.is_empty() && !is_unchanged {
             report_presence(cx, user)
         } else {
@@ -166,7 +171,8 @@ fn delete(view: &mut impl View, cx: &mut ApplyContext<'_>, user: &UserId, device
     let keys = UserKeys::new(user);
     view.delete(&keys.devices().key(device));
     view.delete(&keys.cursors().key(device));
-    // The stream of a deleted device stores its cursor once more when it ends.
+    // The stream of a deleted device stores its cursor once more when it ends. So delete such
+    // cursors of earlier devices, too. The limit covers all stored devices and as many leftovers.
     for other in keys.cursors().all().ids(view, 2 * DEVICES_MAX) {
         if view.get(&keys.devices().key(&other)).is_none() {
             view.delete(&keys.cursors().key(other));

@@ -2,6 +2,9 @@
 //!
 //! The ledger lists changes of accounts, such as bans and erasures, outside of the cluster's state. A
 //! cluster that is restored from an older backup applies them again.
+//!
+//! A user's *position* is the time of their last entry. A restore skips the entries through it. The
+//! entry waits in a *job*, a key that makes the shard's leader upload it.
 
 use crate::apply::{Apply, ApplyContext};
 use crate::command::FinishLedgerEntry;
@@ -21,7 +24,9 @@ pub(crate) fn record(
     user: &UserId,
     change: LedgerChange,
 ) {
+    // Replicas of an older release store no entry, and all replicas must store the same.
     if cx.cluster_version() >= ClusterVersion::V2 {
+        // A user's entries need increasing times, also if the clock goes back.
         let at = cx.at.max(ledger_position(view, user).later(1));
         let user = user.clone();
         store(view, cx, &LedgerEntry { user, at, change });

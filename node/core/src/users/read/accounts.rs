@@ -1,4 +1,7 @@
 //! Queries on user records.
+//!
+//! A user needs no registration, so a missing record means the defaults. The *ledger* lists changes
+//! of accounts outside the cluster, for restores.
 
 use std::ops::ControlFlow;
 

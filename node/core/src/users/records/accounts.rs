@@ -58,6 +58,7 @@ impl UserRecord {
         }
     }
 
+    /// Takes the new values. The caller checks locks and limits, and sets `changed_at`.
     pub(crate) fn change(&mut self, change: ProfileChange) {
         let ProfileChange {
             name,

@@ -1,4 +1,7 @@
 //! The records of a user's budgets.
+//!
+//! A budget limits what a user does in a period of one day, such as writing to strangers or
+//! uploading. A stranger costs budget only once, which a [`ContactedRecord`] ensures.
 
 use carillon_codec::{Decode, Encode};
 

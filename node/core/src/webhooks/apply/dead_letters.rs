@@ -1,6 +1,10 @@
 //! Dead letters: webhook events that the application backend has rejected, until an operator
 //! removes them.
 //!
+//! An event belongs to a *timeline*: a conversation, a user's inbox, or a report. The timeline's
+//! *marker* has the position through which its events were sent. The leader must store a dead
+//! letter before it moves the marker past that event.
+//!
 //! Invariants: an event is stored at most once; a slot keeps up to [`DEAD_LETTERS_MAX`] events,
 //! in the order of their rejection.
 
@@ -27,15 +31,17 @@ impl Apply for ChangeDeadLetter {
                 view.delete(&keys.dead_letters().key(known));
                 return Ok(());
             }
+            // The command is repeated or late.
             _ => return Ok(()),
         };
 
-        // This leader's clock may be behind the previous leader's.
+        // The time orders the list, and this leader's clock may be behind the previous leader's.
         let at = stored.last().map_or(cx.at, |(last, _)| cx.at.max(*last));
         let key = keys.dead_letters().key((at, event.clone()));
         cx.save(view, &key, &DeadLetterRecord { status });
 
         let mut events = Vec::new();
+        // `stored` lacks the new event, so this leaves the maximum.
         while stored.len() >= DEAD_LETTERS_MAX {
             let old = stored.remove(next_evicted(&stored, &event));
             view.delete(&keys.dead_letters().key(&old));

@@ -1,5 +1,9 @@
 //! Progress of the webhook: the position through which each timeline's events were sent.
 //!
+//! A *timeline* is a conversation, a user's inbox, or a report. The first unsent event creates its
+//! record. The leader sends the events, and then moves the record with `AdvanceWebhooks`, or
+//! deletes it at the end. So a new leader finds all unsent events by these records.
+//!
 //! Invariant: while a timeline has unsent events, it has a [`WebhookRecord`] with a position before
 //! them.
 
@@ -12,7 +16,8 @@ use crate::records::WebhookRecord;
 use crate::view::View;
 use crate::webhooks::{REPORT_CREATED_SEQ, TimelineId, WebhookPosition};
 
-/// Records that entries after `sent_through` must be sent.
+/// Records that entries after `sent_through` must be sent. An existing record has an earlier
+/// position, and stays.
 pub(crate) fn mark_pending(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,

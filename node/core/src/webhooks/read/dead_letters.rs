@@ -1,4 +1,7 @@
 //! Queries on dead letters: webhook events that the application backend has rejected.
+//!
+//! Each slot orders its dead letters by time. A page merges the slots: it keeps the `limit`
+//! earliest events that it has seen so far.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -32,7 +35,8 @@ pub fn dead_letters(
                 return ControlFlow::Continue(());
             }
             first.pop_last();
-            // The remaining events of the slot are later than this one.
+            // The remaining events of the slot are not earlier than this one. So stop once all kept
+            // events are earlier than it.
             match first.last() {
                 Some(last) if last.at >= at => ControlFlow::Continue(()),
                 _ => ControlFlow::Break(()),

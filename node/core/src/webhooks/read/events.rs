@@ -1,4 +1,8 @@
 //! Queries on webhook events that were not sent yet.
+//!
+//! The shard's leader sends them to the application backend. A *timeline* is a conversation, a
+//! user's inbox, or a report. While it has unsent events, it has a *marker* with the last sent
+//! position. A *row* is a user's record of one conversation, with the read position.
 
 use std::collections::HashMap;
 
@@ -32,6 +36,7 @@ pub fn pending_webhook_timelines(
             Some(TimelineId::Inbox(id)) => (None, Some((id.clone(), ())), None),
             Some(TimelineId::Report(id)) => (None, None, Some(id.number)),
         };
+        // Skip the kinds that come before the kind of `after`: earlier pages had them.
         if after_user.is_none() && after_report.is_none() {
             let markers = ConversationKeys::in_slot(slot, ConversationKeys::webhook);
             let range = markers.after(after_conversation.as_ref());
@@ -114,9 +119,11 @@ pub fn missed(
 ) -> Option<MissedMessagesPage> {
     let keys = UserKeys::new(user);
     let record = keys.webhook().get(view)?;
+    // An entry that a device has acknowledged is not missed.
     let after = devices_have(view, user).max(InboxSeq(record.sent_through));
     let page = inbox_page(view, user, after, entries_max);
 
+    // `through` also passes entries that cause no event or have expired, so the marker moves on.
     let mut missed = MissedMessagesPage {
         messages: Vec::new(),
         through: page
@@ -136,6 +143,7 @@ pub fn missed(
         let InboxEntry::Message(entry) = entry else {
             continue;
         };
+        // System messages are not countable.
         if !entry.countable || entry.sender_is_self {
             continue;
         }
@@ -148,6 +156,7 @@ pub fn missed(
             let block = blocks.get(view, SeqBlock::of(seq));
             block.is_some_and(|block| block.contains(seq))
         };
+        // A discounted message was deleted or hidden after its delivery.
         let is_unread = !row.left && seq > row.read_seq && !is_among(BlockKind::Discounted);
         if !is_unread {
             continue;
