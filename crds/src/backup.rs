@@ -1,5 +1,8 @@
 //! `ImBackup`: one backup of a cluster. `ImBackupSchedule`: creates them at given
 //! times, and purges old ones.
+//!
+//! The doc comments and attributes become the schema and the reference pages. The API server checks
+//! each `Rule`, a CEL expression in which `oldSelf` is the object before the change.
 
 #![expect(clippy::duplicated_attributes, reason = "columns have the same type")]
 

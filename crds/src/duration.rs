@@ -62,6 +62,7 @@ impl FromStr for Duration {
                 .find_map(|(suffix, unit)| Some((part.strip_suffix(*suffix)?, *unit)))?;
             digits.parse::<u64>().ok()?.checked_mul(unit)
         };
+        // `1h30m` becomes `1h` and `30m`.
         let mut parts = text.split_inclusive(|next: char| !next.is_ascii_digit());
         let sum = parts.try_fold(0_u64, |sum, part| sum.checked_add(seconds_of(part)?));
         let seconds = sum.filter(|_| !text.is_empty());
@@ -107,6 +108,7 @@ impl JsonSchema for Duration {
 
 /// A CEL expression for the seconds of a field that matches [`DURATION_PATTERN`].
 pub(crate) fn cel_seconds(field: &str) -> String {
+    // CEL's `duration` knows no days. So `1d12h` is the leading number times 86,400, plus `12h`.
     let days = format!("{field}.contains('d') ? int({field}.find('^[0-9]+')) * 86400 : 0");
     let rest = format!("{field}.endsWith('d') ? 0 : duration({field}.find('[^d]*$')).getSeconds()");
     format!("(({days}) + ({rest}))")

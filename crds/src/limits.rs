@@ -1,4 +1,7 @@
 //! Bounds of the values in a spec.
+//!
+//! The CEL rules of the schema and `validate` share them. Their messages repeat the numbers as
+//! text, so change those, too.
 
 use std::time::Duration;
 

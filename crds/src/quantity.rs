@@ -31,6 +31,7 @@ pub fn bytes(text: &str) -> Option<u64> {
     if whole.is_empty() || !digits(whole) || !digits(decimals) || decimals.len() > DECIMALS_MAX {
         return None;
     }
+    // Integers keep it exact: `1.5Ki` is 15 * 1024 / 10.
     let scale = 10_u128.pow(decimals.len() as u32);
     let fraction: u128 = match decimals {
         "" => 0,

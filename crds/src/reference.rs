@@ -32,6 +32,7 @@ Fields without a default are optional unless they are marked as required. The AP
                 Some(1..) => " (`-o wide`)",
                 _ => "",
             };
+            // Only the column Age has no description.
             let what = column
                 .description
                 .as_deref()
@@ -52,6 +53,7 @@ Fields without a default are optional unless they are marked as required. The AP
 
 /// Writes a section for an object, followed by a section for each object in it.
 fn object(page: &mut String, path: &str, schema: &JSONSchemaProps) {
+    // Writing to a `String` cannot fail, so this file ignores the results.
     let _ = writeln!(page, "\n## {path}\n");
     if let Some(what) = &schema.description {
         let _ = writeln!(page, "{}\n", cell(what));

@@ -1,4 +1,9 @@
 //! Cron schedules in a time zone, as in a CronJob.
+//!
+//! The operator uses them for backups and maintenance windows. `croner` searches in local times
+//! without a zone, and `jiff` converts between those and real times. Around a change of daylight
+//! saving time, a later local time may be an earlier real one. So each result is compared with
+//! `now`.
 
 use chrono::DateTime;
 use croner::Cron;
@@ -53,18 +58,21 @@ impl Schedule {
 
     /// The last time that is not after `now`.
     pub fn last(&self, now: Timestamp) -> Option<Timestamp> {
+        // The search excludes its start, and `now` itself must count.
         let after = self.local(now)? + chrono::TimeDelta::seconds(1);
         let times = self.cron.iter_before(after).take(SKIPPED_MAX);
         let mut times = times.filter_map(|local| self.timestamp(local));
         times.find(|time| *time <= now)
     }
 
+    /// What a clock in the zone shows at this time.
     fn local(&self, time: Timestamp) -> Option<chrono::NaiveDateTime> {
         let local_s = time.as_second() + i64::from(self.zone.to_offset(time).seconds());
         Some(DateTime::from_timestamp(local_s, 0)?.naive_utc())
     }
 
-    /// A local time that occurs twice means the first one, and one that is skipped an hour later.
+    /// The real time of a local one. If it occurs twice, the first one counts. If the clocks skip
+    /// it, it counts an hour later: 02:30 becomes 03:30.
     fn timestamp(&self, local: chrono::NaiveDateTime) -> Option<Timestamp> {
         let as_utc = Timestamp::from_second(local.and_utc().timestamp()).ok()?;
         let civil = TimeZone::UTC.to_datetime(as_utc);

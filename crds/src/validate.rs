@@ -5,6 +5,10 @@
 //! lacks: schedules, the parts of a Pod, and the role during a restore in place.
 //!
 //! `tests/rules.rs` checks that both give the same results.
+//!
+//! The operator calls [`validate`] before it uses a spec. Each `check` takes the condition that
+//! must hold. Several conditions compare two `Option`s, and rely on `None` being less than each
+//! `Some`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -252,6 +256,8 @@ fn check_archive_and_role(cluster: &ImCluster, check: &mut impl FnMut(bool, &'st
             "spec.role",
             "Standby needs spec.restore for a new standby, or spec.backups.logArchive for a demotion",
         );
+        // A restore in place runs while `replacesCluster` is the cluster's id. Its end changes the
+        // id.
         let (restore, status) = (spec.restore.as_ref(), cluster.status.as_ref());
         let replaced = restore.and_then(|restore| restore.replaces_cluster.as_ref());
         let id = status.and_then(|status| status.cluster_id.as_ref());
@@ -264,6 +270,7 @@ fn check_archive_and_role(cluster: &ImCluster, check: &mut impl FnMut(bool, &'st
 }
 
 fn check_delays(spec: &ImClusterSpec, check: &mut impl FnMut(bool, &'static str, &str)) {
+    // `never` is `None`, which passes.
     let delay = spec.update_strategy.finalize_delay();
     check(
         delay.is_ok_and(|delay| delay.map(Duration::from) <= Some(FINALIZE_AFTER_MAX)),
@@ -412,6 +419,7 @@ fn check_placement(
     }
     if let Some(rebalancing) = &placement.rebalancing {
         check(
+            // This also fails if only `maxMovesPerNode` is set.
             rebalancing.max_moves_per_node <= rebalancing.max_moves,
             "spec.placement.rebalancing.maxMovesPerNode",
             "needs a maxMoves that is at least as high",
@@ -433,6 +441,8 @@ fn check_placement(
 
 fn check_issuers(auth: &Auth, check: &mut impl FnMut(bool, &'static str, &str)) {
     let field = "spec.auth.issuers";
+    // With several sources of tokens, one could sign for another's users. So each must state its
+    // prefix, even an empty one.
     let is_alone = auth.issuers.len() == 1 && auth.jwks.is_none();
     check(
         is_alone || auth.issuers.iter().all(|one| one.user_prefix.is_some()),
@@ -532,6 +542,7 @@ fn check_media(media: &Media, check: &mut impl FnMut(bool, &'static str, &str)) 
     );
 }
 
+/// Whether the name is a DNS label that begins with a letter, as the name of a Service must be.
 fn is_label(name: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     name.bytes().all(inner)

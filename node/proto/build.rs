@@ -1,4 +1,8 @@
 //! Compiles the `.proto` files with protox, so that no `protoc` is needed.
+//!
+//! Besides the types of prost and the clients of tonic, it writes Rust files that the modules of
+//! this crate include. They derive lists of methods and trait implementations from the *contract*,
+//! which is all `.proto` files together. So a new `rpc` needs no list to be updated by hand.
 
 mod build_policies;
 
@@ -38,6 +42,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("embedded.rs"), embedded_messages(&contract))?;
 
     let mut config = tonic_prost_build::Config::new();
+
+    // All `bytes` fields become `Bytes`, which share the buffer that they were decoded from.
     config.bytes(["."]);
     // The JSON encoding finds the descriptor of a type by its name.
     config.enable_type_names();
@@ -77,6 +83,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 /// Encodes a `FileDescriptorSet` with the `policy` options, which the type of prost would drop.
 fn encoded_files(contract: &DescriptorPool) -> Vec<u8> {
+    // The number of the field `FileDescriptorSet.file`.
     const FILE_FIELD: u32 = 1;
     let mut set = Vec::new();
     for file in contract.files() {
@@ -103,11 +110,13 @@ fn client_impls(contract: &DescriptorPool) -> Result<String, fmt::Error> {
                 ("Backend" | "Moderation", false) => ("v1", "BackendRequest"),
                 ("Admin", false) => ("admin", "AdminRequest"),
                 ("Admin", true) => ("admin", "StreamingAdminRequest"),
+                // The streams of `Chat` and the service between nodes do not use these traits.
                 _ => continue,
             };
             let path = format!("/{}/{}", service.full_name(), method.name());
             let request = format!("crate::{module}::{}", method.input().name());
-            // The only method that takes the request and the response of another one.
+            // The only method that takes the request and the response of another one, which is in
+            // `Chat`. That one implements `Rpc`, so this one adds only its own path.
             if method.name() == "SearchMessages" {
                 writeln!(
                     code,
@@ -202,6 +211,7 @@ fn method_macros(contract: &DescriptorPool) -> Result<String, fmt::Error> {
 
 /// The path of a message's type, in a macro.
 fn type_path(message: &MessageDescriptor) -> String {
+    // `carillon.v1` gives `v1`, and `carillon.admin.v1` gives `admin`, as src/lib.rs exports them.
     let module = message.package_name().split('.').nth(1).unwrap_or_default();
     format!("$crate::{module}::{}", message.name())
 }

@@ -1,4 +1,12 @@
 //! Turns the `policy` options of the methods into Rust. src/policy.rs describes them.
+//!
+//! A policy says how a method is audited and limited, and who may call it. build.rs writes the
+//! result to a file that the crate includes. A public method without a policy fails the build, so
+//! that none goes unaudited by mistake. A row looks like this:
+//!
+//! ```text
+//! ("/carillon.v1.Backend/BanUser", Policy { audit: AuditClass::Strict, … }),
+//! ```
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -25,6 +33,7 @@ pub fn generate(contract: &DescriptorPool) -> Result<String, Box<dyn Error>> {
 }
 
 /// The fields of a method's `Policy`.
+/// `None` if the method has no policy with `audit`, or a field is neither a list nor an enum.
 fn fields(method: &MethodDescriptor) -> Option<String> {
     let contract = method.parent_pool();
     let name = format!("{}.policy", method.parent_file().package_name());

@@ -1,5 +1,9 @@
 //! Backups: access to their object stores, the log archive, and the backup that a new cluster
 //! restores.
+//!
+//! These are parts of the spec of an `ImCluster`. The rules are CEL, which the API server checks at
+//! each change; `oldSelf` is the object before it. `status.clusterId` is set once the cluster
+//! exists, and a restore in place changes it when the restored cluster serves.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -92,17 +96,19 @@ fn retention_default() -> Duration {
 
 /// When `spec.restore` may change, as a rule of the whole object.
 pub(super) const RESTORE_CHANGE_RULE: &str = concat!(
-    // It is the same.
+    // `spec.restore` is unchanged.
     "(has(self.spec.restore) ? has(oldSelf.spec.restore) && self.spec.restore == oldSelf.spec.restore",
     " : !has(oldSelf.spec.restore))",
     " || (has(oldSelf.status) && has(oldSelf.status.clusterId)",
-    // The cluster exists, and it is confirmed.
+    // Or the cluster exists, and one of three cases holds. `replacesCluster` confirms the loss of
+    // exactly this cluster's data.
     " && ((has(self.spec.restore) && has(self.spec.restore.replacesCluster)",
     " && self.spec.restore.replacesCluster == oldSelf.status.clusterId)",
-    // Or it is removed, or set back before the restored cluster serves.
+    // Or the field is removed. Or a restore in place is set back before it ends: the old
+    // `replacesCluster` is still the cluster's id.
     " || !has(self.spec.restore) || (has(oldSelf.spec.restore) && has(oldSelf.spec.restore.replacesCluster)",
     " && oldSelf.spec.restore.replacesCluster == oldSelf.status.clusterId)",
-    // Or it contradicts the data on the volumes, and is corrected.
+    // Or the field contradicts the data on retained volumes, and the user corrects it.
     " || (has(oldSelf.status.problems) && oldSelf.status.problems.exists(p, p.kind == 'OriginMismatch'))))",
 );
 
@@ -156,8 +162,9 @@ pub struct Restore {
     pub omit_ledger: Option<bool>,
 }
 
-/// When `spec.role` may change. The role decides whether the first members restore a backup or
-/// become a standby, and they must agree. With `PrimaryByFailover`, none of them has started.
+/// When `spec.role` may change: always, except while a cluster is created from `spec.restore`. The
+/// role decides whether the first members restore a backup or become a standby, and they must
+/// agree. If it was `PrimaryByFailover`, none of them has started, so it may be corrected.
 pub(super) const ROLE_CHANGE_RULE: &str = concat!(
     "self.spec.role == oldSelf.spec.role || (has(oldSelf.status) && has(oldSelf.status.clusterId))",
     " || !has(oldSelf.spec.restore) || oldSelf.spec.role == 'PrimaryByFailover'",

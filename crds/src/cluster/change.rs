@@ -1,4 +1,8 @@
 //! How a cluster changes: volumes, rollouts, scale-in, replacement of lost nodes, and deletion.
+//!
+//! These are parts of the spec of an `ImCluster`, and their doc comments become its schema. A
+//! member is the Pod and the volumes of one node. A claim is a PersistentVolumeClaim. The API
+//! server checks each `Rule`, a CEL expression in which `oldSelf` is the value before the change.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +24,7 @@ pub const RESERVED_CLAIM_PREFIXES: [&str; 4] = [
     "volume.kubernetes.io/",
 ];
 
+/// A CEL rule that no key of the map `field` has a reserved prefix.
 fn no_reserved_key(field: &str) -> String {
     let tests = RESERVED_CLAIM_PREFIXES.map(|prefix| format!("!key.startsWith('{prefix}')"));
     let tests = tests.join(" && ");
@@ -188,6 +193,7 @@ pub struct Canary {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 256),
+        // A user id: printable ASCII without a space, ',' and '/'.
         inner(regex(pattern = r"^[!-+.0-~-]+$"), length(max = 128))
     )]
     pub users: Vec<String>,

@@ -1,4 +1,7 @@
 //! The cold tier: an object store for old messages.
+//!
+//! This is `spec.cold` of an `ImCluster`, and the doc comments become its schema. To offload is to
+//! move messages there, into files that are called segments. The API server checks each `Rule`.
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
@@ -65,6 +68,7 @@ pub struct ColdTier {
     pub hot_shard_size_max: Option<String>,
 }
 
+/// The CEL rule of an age. Clients may retry a send for the minimum age, so its message must stay.
 fn age_rule() -> String {
     format!("self == 'never' || {}", cel_at_least(OFFLOAD_AFTER_MIN))
 }

@@ -1,4 +1,5 @@
-//! The web console.
+//! `spec.console` of an `ImCluster`: the web console, and how people sign in to it. The doc
+//! comments become the schema, and the API server checks each `Rule`, a CEL expression.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;

@@ -1,4 +1,5 @@
-//! The object store for uploaded files.
+//! `spec.media` of an `ImCluster`: the object store for uploaded files. The doc comments become the
+//! schema, and the API server checks each `Rule`, a CEL expression.
 
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,8 @@
 //! `spec.placement`: where the replicas and the leaders of the shards are, and how they get there.
+//!
+//! The doc comments become the schema of an `ImCluster`. Each conversation and user hashes to one
+//! of 4,096 slots, and a shard is a range of slots. A member is the Pod and the volumes of one
+//! node. The API server checks each `Rule`, a CEL expression.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -9,7 +13,8 @@ const SPLIT_SIZE_PATTERN: &str = "^([0-9]{1,6}Gi|[0-9]{1,3}Ti)$";
 /// Rates that the cluster accepts, in whole KiB.
 const RATE_PATTERN: &str = "^([1-9][0-9]{2,5}Ki|[1-9][0-9]{0,3}Mi|[1-9]Gi)$";
 
-/// The members of a new cluster must agree on their number, which is the replication factor.
+/// When `spec.replicationFactor` may change: once the cluster exists, and is not being restored.
+/// The first members of a new cluster must agree on their number, which is the replication factor.
 pub(super) const REPLICATION_FACTOR_CHANGE_RULE: &str = "\
     self.spec.replicationFactor == oldSelf.spec.replicationFactor \
     || (has(oldSelf.status) && has(oldSelf.status.clusterId) \

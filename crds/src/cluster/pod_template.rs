@@ -159,6 +159,7 @@ fn open_object(_: &mut SchemaGenerator) -> Schema {
     json_schema!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})
 }
 
+/// The schema of a list of objects that differ in `key`, and whose other fields are not checked.
 fn list_by(key: &str) -> Schema {
     json_schema!({
         "type": "array",
@@ -205,6 +206,7 @@ impl PodTemplate {
         check::<core::Container>("initContainers", &self.init_containers, &mut all);
         check::<core::Container>("sidecars", &self.sidecars, &mut all);
 
+        // The CEL rules above check the same, but an object may be older than they are.
         let mut reserve = |items: &[Value], key: &str, is_reserved: &dyn Fn(&str) -> bool| {
             let keys = items.iter().filter_map(|item| item[key].as_str());
             let reserved = keys.filter(|key| is_reserved(key));
@@ -239,6 +241,8 @@ fn check<T: DeserializeOwned + Serialize>(field: &str, items: &[Value], all: &mu
     }
 }
 
+/// The path of the first field of `given` that `typed` lacks, such as `.valueFrom.secretKeyReff`.
+/// The Kubernetes types drop unknown fields silently, so this finds misspelled ones.
 fn first_lost_field(given: &Value, typed: &Value) -> Option<String> {
     match given {
         Value::Object(fields) => fields.iter().find_map(|(name, value)| {

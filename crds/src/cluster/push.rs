@@ -1,4 +1,5 @@
-//! Push notifications.
+//! `spec.push` of an `ImCluster`: push notifications, and the keys for their providers. The doc
+//! comments become the schema. A push target is the address at which one device gets notifications.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;

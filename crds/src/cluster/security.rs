@@ -1,4 +1,8 @@
 //! Certificates, authentication, and network access.
+//!
+//! These are parts of the spec of an `ImCluster`, and their doc comments become its schema. NAME is
+//! the name of the `ImCluster`. The API server checks each `Rule`, a CEL expression in which
+//! `oldSelf` is the value before the change.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;

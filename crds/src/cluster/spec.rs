@@ -1,4 +1,9 @@
 //! The spec of an `ImCluster`, except for its sections about changes, security and stores.
+//!
+//! The doc comments and attributes become the schema and the reference page. The API server checks
+//! each `Rule`, a CEL expression in which `oldSelf` is the value before the change. Rules that need
+//! the name or the status are in `#[kube]`, where `self` is the whole object. Those in `#[x_kube]`
+//! see only their struct. A member is the Pod and the volumes of one node.
 
 use std::collections::BTreeMap;
 
@@ -212,6 +217,7 @@ impl ImCluster {
     pub fn is_hibernating(&self) -> bool {
         let mut conditions = self.status.iter().flat_map(|status| &status.conditions);
         let reported = conditions.find(|condition| condition.type_ == HIBERNATED);
+        // The condition is true only while no Pod runs. Its reason also covers stopping and waking.
         self.spec.hibernated || reported.is_some_and(|condition| condition.reason != AWAKE)
     }
 }

@@ -1,4 +1,5 @@
-//! Browser access.
+//! `spec.web` of an `ImCluster`: access for browsers, and the routes that lead to it from outside
+//! of Kubernetes. The doc comments become the schema.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Webhook events for your backend.
+//! `spec.webhooks` of an `ImCluster`: the events and review requests that the nodes post to the
+//! application backend. The doc comments become the schema.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -88,6 +89,7 @@ pub enum WebhookEvent {
     ReportCreated,
 }
 
+/// The default of `events`.
 fn usual() -> Vec<WebhookEvent> {
     vec![WebhookEvent::MessageCreated, WebhookEvent::MessageMissed]
 }

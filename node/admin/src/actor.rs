@@ -1,4 +1,7 @@
 //! The actor of an admin call, for the event log. It has no influence on access control.
+//!
+//! The actor says who has caused a change. A caller may claim a name in the call's metadata. If the
+//! certificate `operator` claims `ann@desk`, the actor is `operator for ann@desk`.
 
 use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
@@ -10,6 +13,7 @@ use http::HeaderMap;
 /// first, because the caller's name is not verified.
 pub(super) fn actor_of(caller: &Caller, headers: &HeaderMap) -> Result<Actor, Failure> {
     let text = headers.get(ACTOR_METADATA_KEY);
+    // A name that is not printable ASCII counts as missing.
     let text = text.and_then(|text| text.to_str().ok()).unwrap_or_default();
     let name = text.trim();
     if name.len() > ACTOR_BYTES_MAX {

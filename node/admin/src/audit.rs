@@ -1,4 +1,8 @@
 //! `ListAuditRecords`. Each shard returns its newest matching records; the pages are merged.
+//!
+//! The audit log records the calls of operators and API keys. A record is stored in the slot of its
+//! target, the thing that the call was about, so each shard has a part. Records sort by their
+//! `AuditId`: a time, and a number.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -13,7 +17,8 @@ use tokio::time::Instant;
 
 use crate::AdminService;
 
-/// The key is the last record that the previous page has compared with the filters.
+/// The key is the last record that the previous page has compared with the filters. 80 only tells
+/// these tokens from those of other lists.
 const TOKEN: PageToken<AuditId> = PageToken::new(80);
 /// Timeout for the answers of all shards.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,6 +33,7 @@ impl AdminService {
             target => Some(parse_target(target)?),
         };
         let page = TOKEN.page(request.page_size, &request.page_token)?;
+        // The exclusive upper bound. With the number 0 it precedes all records of its time.
         let until = match request.until_ms {
             0 => (TimestampMs(i64::MAX), 0),
             until_ms => (TimestampMs(until_ms), 0),

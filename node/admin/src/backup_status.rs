@@ -1,6 +1,10 @@
 //! `GetBackupStatus`: reads the object stores that the cluster knows.
 //!
 //! Owner of the state: the last result. It is reused, so that callers who poll cause few requests to stores.
+//!
+//! The cluster keeps no list of its backups: only the stores have them. It knows at most two
+//! stores. One has the log archive, the copied Raft logs for point-in-time recovery. The other is
+//! that of the last requested backup, which only the node that ran it has recorded.
 
 use std::time::Duration;
 
@@ -33,6 +37,7 @@ impl AdminService {
         _: GetBackupStatusRequest,
     ) -> Result<GetBackupStatusResponse, Status> {
         let (meta, statuses) = self.observed().await;
+        // A superseded node is lost and never contacted again, so it would be a permanent error.
         let unreachable = statuses
             .iter()
             .filter(|(node, status)| status.is_none() && !meta.is_superseded(**node));
@@ -56,12 +61,14 @@ impl AdminService {
         Ok(status)
     }
 
-    /// Reads the stores of the log archive and of the last requested backup, unless a recent result exists.
+    /// Reads the stores of the log archive and of the last requested backup, unless a recent result
+    /// exists. `cluster` is the name of this cluster's directory in them.
     async fn read_stores(
         &self,
         cluster: &str,
         last_created: Option<BackupLocation>,
     ) -> GetBackupStatusResponse {
+        // The lock is held during the reads, so that concurrent callers share their result.
         let mut checked = self.checked_backups.lock().await;
         if let Some(checked) = &*checked
             && checked.at.elapsed() < REUSED_FOR
@@ -115,7 +122,8 @@ async fn read_store(
     both.context("the store does not answer")?
 }
 
-/// Adds what one store has. The newest backup and the first log archive count.
+/// Adds what one store has. The newest backup counts, and the first window: the times that a log
+/// archive can restore. The caller reads the configured archive first.
 fn add_to_status(
     status: &mut GetBackupStatusResponse,
     cluster: &str,

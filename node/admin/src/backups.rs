@@ -1,4 +1,11 @@
 //! Admin calls that create, list, verify and delete backups, and repair segments.
+//!
+//! A store is a bucket with a directory for each cluster. A segment is a file of old messages in
+//! the cold tier, which backups copy. Long calls run in a task, stream their progress, and stop
+//! when the client disconnects.
+//!
+//! Two clusters that run on copies of the same disks would delete each other's files. So a cluster
+//! writes markers into the stores that it uses, and deletes nothing once it has found a copy.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -121,10 +128,12 @@ impl AdminService {
         check_name(&name)?;
         check_cluster_exists(&self.context.cluster.meta())?;
         // A standby cannot be backed up, because its shards reach a checkpoint one after the other.
+        // `check_primary` only supplies the error: a demoted cluster may make a backup.
         if self.context.cluster.meta().is_standby() {
             check_primary(&self.context.cluster.meta())?;
         }
 
+        // This registers the store for markers, and returns the cluster's directory in it.
         let cluster = backup_store.begin_use(&self.context, &request.store).await;
         let cluster = cluster.map_err(|error| interrupted(&error))?;
         let known = backup_store.is_name_used(&cluster, &name).await;
@@ -214,6 +223,8 @@ impl AdminService {
                 }
             };
 
+            // The backup's files come first, then the log archive after it, in which a gap is
+            // reported separately. The progress counts on through both.
             let verifying = async {
                 let files = backup_store.verify(&manifest, &name, report).await?;
                 let report = &mut |done, total| report(files + done, files + total, None);
@@ -240,6 +251,8 @@ impl AdminService {
         Ok(ReceiverStream::new(receiver))
     }
 
+    /// Checks each segment that a shard refers to, and restores bad ones from this cluster's
+    /// backups.
     pub(super) async fn repair_segments(
         &self,
         request: RepairSegmentsRequest,
@@ -265,6 +278,8 @@ impl AdminService {
                 }
                 if let Ok(permit) = answers.try_reserve() {
                     permit.send(Ok(now.clone()));
+                    // Each segment is reported once. While the client is slow, the lists keep
+                    // growing.
                     (now.repaired, now.lost) = Default::default();
                 }
             };
@@ -281,6 +296,8 @@ impl AdminService {
         Ok(ReceiverStream::new(receiver))
     }
 
+    /// Declares this cluster the owner of the stores that a copy uses, too. Deletions resume only
+    /// after `orphan_ttl`.
     pub(super) async fn take_stores(
         &self,
         _: TakeStoresRequest,
@@ -288,6 +305,7 @@ impl AdminService {
         let deletes_from = clock::after(self.context.orphan_ttl);
         let command = UpdateOwnership {
             change: OwnershipChange::TakeStores { deletes_from },
+            // Only a change that creates a marker or a new directory needs random bits.
             token: 0,
             at: clock::now(),
         };
@@ -304,6 +322,8 @@ impl AdminService {
         let backup_store = self.backup_store(&request.store)?;
         let cluster = self.cluster_of(request.cluster_id)?;
         request.names.iter().try_for_each(|name| check_name(name))?;
+        // A copy of the cluster fails both calls. The second error has the precise reason, so it is
+        // returned first.
         let used = backup_store.begin_use(&self.context, &request.store).await;
         let checked = backup_store.check_deletion(&self.context).await;
         checked.map_err(|error| match error {
@@ -359,6 +379,7 @@ async fn run_backup(
             () = answers.closed() => break None,
         }
     };
+    // Cancel the backup before `abandon` deletes its files.
     drop(making);
 
     if let Some(Ok(manifest)) = &result {

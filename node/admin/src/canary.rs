@@ -1,11 +1,14 @@
 //! Converts the canary between the admin API and the meta group.
+//!
+//! The canary is the first node with a change during a rollout. The chosen users, app versions and
+//! percentage of users connect to it, and all other clients stay away.
 
 use carillon_api::error::{Failure, Reason};
 use carillon_control::map::{Canary, SetCanary};
 use carillon_core::ids::{NodeId, TimestampMs};
 use carillon_proto::admin as proto;
 
-/// Checks a request, and returns its command.
+/// Checks a request, and returns its command. A request without a canary ends the current one.
 pub(super) fn command(
     request: proto::SetCanaryRequest,
     at: TimestampMs,

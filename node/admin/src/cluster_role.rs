@@ -1,4 +1,9 @@
 //! Standbys, promotions and demotions in the admin API. Has no state.
+//!
+//! A standby is a read-only cluster that replays the log archive of its source. A promotion makes
+//! it the primary: without loss after the source's demotion has stopped all writes (a switchover),
+//! or at once (a failover). A claim is a file in the archive's store that names the one cluster
+//! that continues. The first claim wins, which keeps two clusters from accepting writes.
 
 use std::time::Duration;
 
@@ -25,7 +30,8 @@ pub(super) fn mode_from_proto(mode: proto::PromotionMode) -> PromotionMode {
     }
 }
 
-/// Rejects a call on a standby or a demoted cluster.
+/// Rejects a call on a standby or a demoted cluster. Also on a restored one that has yet to apply
+/// the ledger: the erasures and bans since its backup.
 pub(super) fn check_primary(meta: &MetaState) -> Result<(), Failure> {
     let text = "this cluster is a standby or demoted; run this in the primary cluster";
     if meta.is_read_only() {
@@ -45,6 +51,7 @@ pub(super) fn waive_claim(meta: &MetaState) -> Result<RecordClaim, Failure> {
             "this cluster has not taken over from a source; a standby needs a failover first";
         return Err(Failure::new(Reason::PreconditionFailed, text));
     }
+    // Record the claim as made, without writing it: no source is left to read it.
     Ok(RecordClaim {
         epoch: meta.role_epoch,
         claim: FoundClaim::OfSource,
@@ -80,6 +87,7 @@ pub(super) fn standby_to_proto(standby: &Standby) -> proto::Standby {
         Some(PromotionMode::Switchover) => proto::PromotionMode::Switchover,
         Some(PromotionMode::Failover) => proto::PromotionMode::Failover,
     };
+    // Progress is the loaded parts of the base backup per shard of the source. Avoid dividing by 0.
     let shards = standby.position.shards.len().max(1) as u32;
     proto::Standby {
         source_cluster_id: standby.source_cluster_id.clone(),
@@ -97,6 +105,8 @@ pub(super) fn promotion_to_proto(promotion: &Promotion, claims: Claims) -> proto
     proto::Promotion {
         source_cluster_id: promotion.source_cluster_id.clone(),
         replicated_through_ms: promotion.replayed_through.0,
+        // Only a promotion without loss keeps the source's generation, so that clients keep their
+        // data.
         lossless: promotion.history_generation.is_some(),
         claimed: claims.is_source_claimed,
     }

@@ -1,4 +1,7 @@
 //! Conversions between types of `carillon-control` and `carillon.admin.v1`.
+//!
+//! `twin!` is a `match` that maps each listed variant to the one with the same name. The arms after
+//! a `;` are the exceptions.
 
 use carillon_control::map::{
     Merge, MergeReason, MergeStep, MoveReason, MoveStep, NodeState, Split, SplitReason,

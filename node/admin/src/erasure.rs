@@ -8,6 +8,10 @@
 //! is left.
 //!
 //! A standby replays the erasure of its source, so only the last step remains for it.
+//!
+//! A slot is one of the 4,096 hash values by which the data is divided. The cold tier has old
+//! messages in an object store, in files that are called segments. A standby is a read-only cluster
+//! that replays the log of its source.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -72,14 +76,17 @@ pub(super) struct Erasure {
     users: Vec<UserId>,
     /// The passes only count the data, and erase nothing.
     is_dry: bool,
+    /// The nodes only clean their search index. Their other files keep the deleted bytes.
     skips_compaction: bool,
 }
 
 /// What a pass found in a slot.
 #[derive(Default)]
 struct SlotResult {
+    /// The scanned entries of all senders.
     entries: u64,
     messages: u64,
+    /// The ranges of the cold tier that could not be scanned, because they are lost.
     ranges_lost: u64,
 }
 
@@ -118,6 +125,7 @@ impl AdminService {
         Failure::check_list("user_ids", ids.len(), "erased_users_max", ERASED_USERS_MAX)?;
         let users: Result<_, _> = ids.into_iter().map(UserId::parse).collect();
         let erasure = Erasure {
+            // A standby accepts no writes. Its pass only proves that nothing is left.
             is_dry: request.dry_run || is_standby,
             skips_compaction: request.skip_compaction,
             ..self.erasure(users.map_err(Failure::from)?)
@@ -154,7 +162,8 @@ impl Erasure {
             if all.pass_number > 0 {
                 sleep_until(quiet_from).await;
             }
-            // The first pass may overtake deliveries and reports that were still in flight.
+            // The first pass may overtake deliveries and reports that were still in flight. So only
+            // a later one is quiet: if it finds no message, none is left.
             let (before, is_quiet) = (all.messages, all.pass_number > 0);
             self.run_pass(&mut all, answers).await?;
 
@@ -351,11 +360,13 @@ impl Erasure {
         all: &mut EraseUserResponse,
         answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
     ) -> Result<(), Failure> {
+        // The same number in each query asks about the same rewrite, instead of starting another.
         let request = rand::random();
         loop {
             let shards = self
                 .ask_all(|slots| query::RewriteSegments { slots, request })
                 .await?;
+            // A shard answers `None` until it is done, and then its number of damaged segments.
             all.shards_rewriting = shards.iter().filter(|damaged| damaged.is_none()).count() as u32;
             all.segments_damaged = shards.iter().flatten().sum();
             // If the client is slow, drop this progress report.
@@ -407,6 +418,7 @@ impl Erasure {
                 Err(status) => status,
             };
             attempts += 1;
+            // The node has answered that its rewrite has failed. Other errors count as no answer.
             if status.code() == Code::Internal {
                 return Err(failed(Reason::NodeFailed, status.message()));
             }
@@ -461,6 +473,7 @@ impl Erasure {
             result.messages += page.messages.len() as u64;
 
             if !self.is_dry {
+                // These two lists may be incomplete, and have no cursor. Erased items leave them.
                 let is_repeated = !page.reports.is_empty() || !page.record_owners.is_empty();
 
                 // This removes a reaction. It needs no range of the cold tier, which may be lost.

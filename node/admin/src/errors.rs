@@ -1,4 +1,7 @@
 //! Errors of admin calls, with the reason and the node that caused them.
+//!
+//! The meta group is the Raft group that has the nodes, the shard map and the settings. Most admin
+//! changes are its commands.
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
@@ -34,6 +37,7 @@ pub(super) fn meta_error_to_status(error: OperationError) -> Status {
         OperationError::UpgradeNotFinalized { .. }
         | OperationError::OutcomeUnknown { .. }
         | OperationError::Internal(_) => Failure::from(error).into_status(),
+        // The rest, such as a timeout, means that no leader has answered. The caller may retry.
         _ => status_with_reason(Reason::NoLeader, error.to_string(), []),
     }
 }
@@ -87,7 +91,8 @@ pub(super) fn map_peer_error(node: NodeId) -> impl Fn(Status) -> Status {
         let reason = match status.code() {
             Code::NotFound => Reason::ReplicaNotFound,
             Code::Internal => Reason::NodeFailed,
-            // The node itself answered: it does not lead the shard.
+            // Only a transport error has a source. So the node itself answered: it does not lead
+            // the shard.
             Code::Unavailable if status.source().is_none() => Reason::NoLeader,
             Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => {
                 Reason::NodeUnreachable

@@ -4,6 +4,9 @@
 //!
 //! Invariants: an entry is skipped only if all replicas on nodes that are not lost have stopped at it,
 //! so they stay equal. Unless it was provably never acknowledged, an operator must accept its loss.
+//!
+//! Why a loss is possible: a leader acknowledges a write after it has applied the entry. If a
+//! leader with another release once did so, a client relies on a write that the skip drops.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +24,9 @@ use crate::errors::map_peer_error;
 use crate::observation::Round;
 use crate::quorum::Statuses;
 
-/// Maximum number of entries that follow an entry which no leader has applied: those that were in flight,
-/// and the first ones of later leaders. A longer log suggests that a leader has applied the entry.
+/// Maximum number of entries that follow an entry which no leader has applied: those that were in
+/// flight, and the first ones of later leaders. A stopped leader takes no new commands, so a longer
+/// log suggests that a leader has applied the entry.
 const ENTRIES_BEHIND_MAX: u64 = 64;
 
 /// The entries at which the replicas of a node have stopped.
@@ -64,9 +68,12 @@ fn assess(entry: &FailedEntry, meta: &MetaState, statuses: &Statuses) -> Skip {
 
     let shard = ShardId(entry.shard_id);
     let descriptor = meta.map.shard(shard);
+    // `doubt` is a reason why the entry may be acknowledged. `has_proposer` is true if the replica
+    // that proposed the entry has failed at it, instead of acknowledging it.
     let (mut doubt, mut has_proposer) = (None, false);
     for (node, status) in statuses {
         let has_replica =
+            // Each node has a replica of the meta group, which the map does not list.
             shard == META_SHARD || descriptor.is_some_and(|of| of.replica_on(*node).is_some());
         let Some(status) = status else {
             if has_replica && meta.node_state(*node) != Some(NodeState::Lost) {
@@ -147,6 +154,7 @@ impl AdminService {
         request: SkipEntryRequest,
     ) -> Result<SkipEntryResponse, Status> {
         let (shard_id, index) = (request.shard_id, request.index);
+        // A round of its own gives each node the full time to answer, so a slow one blocks nothing.
         let (meta, statuses) = self.observed_in(Round::Own).await;
         let rejection = |why: String| {
             let text = format!("cannot skip entry {index} of shard {shard_id}: {why}");
@@ -173,6 +181,7 @@ impl AdminService {
             .into_iter()
             .map(|node| self.record_skip_on(node, entry));
         let results = join_all(Vec::from_iter(calls)).await;
+        // After a partial failure the operator repeats the call, which `assess` then allows.
         results.into_iter().collect::<Result<(), Status>>()?;
         Ok(SkipEntryResponse {})
     }

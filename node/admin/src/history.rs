@@ -1,4 +1,8 @@
 //! `GetMetricHistory` and `GetLoad`: combines what the nodes have in memory. Has no state.
+//!
+//! Each node keeps samples of its metrics, and counts the commands of each slot by minute. A slot
+//! is one of 4,096 hash values of ids, and a shard is a range of slots. Nodes that do not answer
+//! are listed in the response, so that the others' data still shows.
 
 use carillon_auth::caller::Access;
 use carillon_clock::now;
@@ -18,9 +22,9 @@ use crate::errors::no_such_node;
 /// A point is reported only after this time, in milliseconds. Earlier, some nodes may not have taken
 /// their sample, and a caller that polls would keep the incomplete point.
 const SAMPLED_WITHIN_MS: i64 = 1_000;
-/// The default of `slots_per_cell`.
+/// The default of `slots_per_cell`: the consecutive slots whose load the response adds up.
 const SLOTS_PER_CELL: u32 = 16;
-/// A shard with fewer commands per second gets no advice.
+/// A shard with fewer commands per second is nearly idle, and never gets `split_cannot_help`.
 const ADVISED_COMMANDS_PER_S_MIN: f64 = 10.0;
 
 impl AdminService {
@@ -68,6 +72,7 @@ impl AdminService {
             0 => SLOTS_PER_CELL,
             given => given.min(u32::from(SLOTS)),
         };
+        // 0 means all shards. For another id, fail if the shard does not exist.
         if request.shard_id != 0 {
             self.descriptor(ShardId(request.shard_id)).await?;
         }
@@ -113,7 +118,9 @@ impl AdminService {
     }
 }
 
-/// Whether one conversation in these slots makes most of a shard's load.
+/// Whether one conversation in these slots makes most of a shard's load. A split cannot divide a
+/// slot, so it would not help. The busiest conversation is the first. If its slot is elsewhere, its
+/// load here is deliveries to users, which a split does divide.
 fn is_one_conversation(shard: &ShardLoad, slots: SlotRange) -> bool {
     shard.commands_per_s >= ADVISED_COMMANDS_PER_S_MIN
         && shard.conversations.first().is_some_and(|first| {

@@ -1,7 +1,15 @@
 //! Applies the ledger to a restored cluster (decision 0144).
 //!
-//! Has no state: the meta group has the step, and each step may be repeated. Invariant: the messages
-//! of an erased user are gone before the user's position passes the erasure.
+//! A restore would bring back erased users, and undo bans and revocations. So a cluster also writes
+//! these to the ledger, a list in an object store. Each user's state has a position: the time of
+//! the last entry that it includes. Later entries are the ones that the backup lacks.
+//!
+//! The steps are `Listing` (record these entries as events), `Applying`, and `Rewriting` (remove
+//! the erased bytes from files, while the cluster serves).
+//!
+//! Has no state: the meta group has the step, and each step may be repeated. Invariant: the
+//! messages of an erased user are gone before the user's position passes the erasure. Otherwise a
+//! repeated step would skip the entry, and leave them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -47,6 +55,8 @@ impl AdminService {
         let LedgerContent {
             entries, has_start, ..
         } = read_ledger(ledger).await?;
+        // `has_start`: the store has the ledger from the backup on. `is_missing`: the restore began
+        // without that, and applies what remains.
         ensure!(
             has_start || ledger.is_missing,
             "the ledger has disappeared from its store; put it back"
@@ -59,6 +69,7 @@ impl AdminService {
             LedgerStep::Done | LedgerStep::Omitted => {}
         }
 
+        // The meta group keeps the full count, but only the first entries as events.
         let count = listed.len() as u64;
         listed.truncate(LISTED_ENTRIES_MAX);
         let command = FinishLedgerStep {
@@ -93,6 +104,8 @@ impl AdminService {
             self.erasure(users.to_vec()).hide_restored_data().await?;
         }
 
+        // Users run concurrently, but each user's entries in order, because each advances the
+        // position.
         let mut by_user: BTreeMap<UserId, Vec<LedgerEntry>> = BTreeMap::new();
         for entry in entries {
             by_user.entry(entry.user.clone()).or_default().push(entry);
@@ -114,6 +127,8 @@ impl AdminService {
             .await
     }
 
+    /// Removes erased data from files. It gets all erased users, because after `Applying` the
+    /// positions no longer tell which ones the backup had.
     async fn rewrite(&self, erased: Vec<UserId>) -> anyhow::Result<()> {
         if erased.is_empty() {
             return Ok(());

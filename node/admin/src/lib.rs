@@ -2,6 +2,13 @@
 //!
 //! [`AdminService`] answers the calls. The gateway's dispatcher has checked the access, and writes
 //! the audit log. Its only state is the recent statuses.
+//!
+//! Most changes are commands of the meta group: the Raft group with the nodes, the shard map and
+//! the settings. It has the id `META_SHARD`, and each node has a replica.
+//!
+//! A standby is a read-only cluster that replays this one's log archive. A demotion stops all
+//! writes, so that a standby can take over. A claim, a file in the archive's store, names the one
+//! cluster that continues.
 
 mod actor;
 mod audit;
@@ -104,6 +111,7 @@ pub struct AdminService {
     gateway: Arc<Gateway>,
     node: Arc<dyn NodeControl>,
     mode: Mode,
+    /// The last result of `GetBackupStatus`, which all clones share.
     checked_backups: Arc<tokio::sync::Mutex<Option<CheckedBackups>>>,
     /// Set by [`Self::for_polling`].
     recent_statuses: Option<Arc<RecentStatuses>>,
@@ -207,6 +215,8 @@ impl AdminService {
         let MetaStateUpdated { changed, epoch } =
             reply.map_err(|error| command_error_to_status(&error))?;
 
+        // The epoch is the version of the state. The wait lets the caller's next read see the
+        // change.
         let mut known = self.context.cluster.watch_meta();
         let applied = known.wait_for(|meta| meta.map.epoch >= epoch);
         // The command is committed, even if this node applies it later.
@@ -270,6 +280,7 @@ impl AdminService {
     ) -> Result<FinalizeUpgradeResponse, Status> {
         let (meta, statuses) = self.observed().await;
         let to = meta.cluster_version.next();
+        // This release knows no later version, so there is nothing to finalize.
         if to > newest_version() {
             return Ok(FinalizeUpgradeResponse {
                 changed: false,
@@ -340,13 +351,17 @@ impl AdminService {
         };
 
         let mut deletion_error = String::new();
+        // The claim of a deleted standby is void. The operator's word counts also if the store
+        // fails, so the error is only reported.
         if standby_deleted && let Err(error) = carillon_backup::delete_claims(&self.context).await {
             deletion_error = format!("{error:#}");
         }
 
-        // Try the safe way first, even with `force`.
+        // Try the safe way first, even with `force`: the cluster resumes only once it has the
+        // claim. `force` resumes without it, at the risk of two primaries.
         let changed = self.meta_as_caller(cancel(false)).await?;
         let mut claim_ignored = changed && standby_deleted;
+        // If the store is known to fail, waiting for the claim is useless.
         let awaits_store = self.context.archive.claim_error().is_some();
         if force && (awaits_store || !cluster_role::gets_claim(&self.context.cluster).await) {
             // The meta group rejects this if it knows of a standby's claim.
@@ -407,6 +422,7 @@ impl AdminService {
         let state = node_state_from_proto(request.state()).ok_or_else(|| {
             Failure::new(Reason::InvalidNodeState, "state is missing or unknown").into_status()
         })?;
+        // A drain moves clients and leaders off the node. First ask what that would break.
         if state.is_draining() && !request.force {
             let drain = GetDrainRequest {
                 node_id: request.node_id,
@@ -470,6 +486,7 @@ impl AdminService {
     }
 
     async fn flush_shard(&self, request: FlushShardRequest) -> Result<FlushShardResponse, Status> {
+        // A hook for upgrade tests, which does nothing otherwise.
         self.try_next_version().await?;
         let FlushShardRequest { shard_id, node_id } = request;
         let shard = ShardId(shard_id);

@@ -3,6 +3,11 @@
 //!
 //! Invariant: a recovery starts only while most voters do not answer. It uses the replica with the
 //! most recent log.
+//!
+//! The meta group is the Raft group with the nodes, the shard map and the settings. Each node has a
+//! replica, whose id is the node's, and some of them vote. The recovery continues the group from
+//! one replica, the survivor. It may lose changes, so an operator first reads the plan, and then
+//! confirms that survivor.
 
 use carillon_api::error::{Failure, Reason};
 use carillon_control::map::META_SHARD;
@@ -52,6 +57,7 @@ impl AdminService {
                 node_state: node_state_to_proto(meta.node_state(node_id)).into(),
                 reachable: status.is_some(),
                 role: status.map_or(Role::Unknown, |_| own.role()).into(),
+                // Set below, from the survivor's list.
                 voter: false,
                 last: end.and_then(|end| end.last),
                 committed: end.and_then(|end| end.committed),
@@ -85,6 +91,8 @@ impl AdminService {
             replica.voter = voters.contains(&replica.node_id);
         }
 
+        // A recovery beside a group that can still work would create two clusters. So an unknown
+        // list of voters blocks it, too.
         let answering = replicas
             .iter()
             .filter(|replica| replica.voter && replica.reachable);
@@ -111,6 +119,7 @@ impl AdminService {
         response
     }
 
+    /// Plans again, and starts the recovery if the survivor is still the one that the operator saw.
     pub(super) async fn recover_meta(
         &self,
         request: RecoverShardRequest,

@@ -3,6 +3,9 @@
 //! would report outdated state, and an operator would not see their own change.
 //!
 //! Owner of the state: [`RecentStatuses`], for the reads of consoles.
+//!
+//! The state is that of the meta group, the Raft group with the nodes, the shard map and the
+//! settings. Each node has a replica of it. A round is one status request to each other node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,6 +62,7 @@ impl AdminService {
             (Round::Own, _) => calls.statuses().await,
         };
         let (me, meta) = (self.context.cluster.me(), self.context.cluster.meta());
+        // The result has only nodes of the map, which is empty before the cluster exists.
         if meta.map.node(me).is_some() {
             statuses.insert(me, Some(self.node.status()));
         }
@@ -94,6 +98,7 @@ impl AdminService {
             self.context.replicas.get(META_SHARD),
         ) {
             (Some(leader), Some(replica)) if leader.node == cluster.me() => {
+                // This node may have lost the leadership unnoticed. A read index asks a quorum.
                 let confirmed = replica.group().read_index();
                 // Without a quorum, no node can confirm a newer state.
                 let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, confirmed).await;

@@ -1,4 +1,9 @@
 //! Reads of the admin API: cluster, nodes, shards, moves and events. Has no state.
+//!
+//! Each read joins two sources. The meta group's state (`meta`) says what should exist: the map of
+//! nodes and shards. The nodes' statuses say what runs. A node that does not answer leaves its
+//! fields at their defaults, so the reads also work during an outage. In the API, the id 0 means no
+//! node.
 
 use std::collections::BTreeMap;
 
@@ -45,6 +50,8 @@ impl AdminService {
 
         Ok(GetClusterResponse {
             cluster_id: meta.cluster_id.clone(),
+            // A fork is the new backup directory of a cluster whose copy has continued the usual
+            // one.
             fork_cluster_id: match meta.ownership.fork {
                 Some(_) => meta.backup_directory(),
                 None => String::new(),
@@ -97,6 +104,7 @@ impl AdminService {
         _: ListNodesRequest,
     ) -> Result<ListNodesResponse, Status> {
         let (meta, mut statuses) = self.observed().await;
+        // For how long each node has been unreachable, as other nodes report it.
         let heard = statuses
             .values()
             .flatten()
@@ -118,6 +126,7 @@ impl AdminService {
                 peer_address: node.peer_address.clone(),
                 state: node_state_to_proto(meta.node_state(node.node_id)).into(),
                 replicas_placed: meta.replicas_on(node.node_id) as u32,
+                // A recovery has gone on without this lost node, which may have data that it lacks.
                 left_out: meta.left_out.contains(&node.node_id),
                 zone: node.zone.0.clone(),
                 // "No limit" is `u64::MAX` in the map, and 0 in the API.
@@ -168,6 +177,7 @@ impl AdminService {
             replica.map_or(0, |replica| replica.node_id.0)
         };
         let (meta, statuses) = self.observed().await;
+        // A move copies a snapshot to the new replica. Only the sending node knows the progress.
         let sending: Vec<_> = statuses
             .values()
             .flatten()
@@ -367,6 +377,8 @@ fn shard_state(
         return ShardState::Healthy;
     };
     let (shard_id, factor) = (shard.shard_id, meta.settings.replication_factor as usize);
+    // `current` has the voters that answer and have caught up. Each voter should, and there should
+    // be at least `factor`.
     if quorum.current.len() < quorum.voters.max(factor) {
         ShardState::UnderReplicated
     } else if meta.merge_of(shard_id).is_some() {

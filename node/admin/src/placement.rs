@@ -3,6 +3,11 @@
 //!
 //! Only the meta group's leader observes the shards. So it calls [`plan_placement`] and
 //! [`remaining_work`], and the other nodes ask it.
+//!
+//! The placement says which nodes have each shard's replicas and its leader. The controller, a loop
+//! on the leader of the meta group, changes it by splits, merges and moves. A dry run predicts
+//! these for a change without making it. The cluster has converged when no such work remains, and
+//! all settings and rules are met. The epoch is the version of the shard map.
 
 use carillon_api::error::Reason;
 use carillon_clock::now;
@@ -57,6 +62,7 @@ impl AdminService {
         if !planned.rejection.is_empty() {
             return Err(not_possible(planned.rejection));
         }
+        // A warning says that the controller would move the replica back.
         if let Some(warning) = planned.warnings.first().filter(|_| !request.force) {
             return Err(not_possible(format!("{warning}; or force the move")));
         }

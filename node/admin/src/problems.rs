@@ -3,6 +3,10 @@
 //!
 //! Has no state, and [`diagnose`] is pure. Invariant: a node or a shard counts as healthy only if an
 //! answer shows that it is.
+//!
+//! The inputs are the meta group's state, which says what should exist, and each node's status,
+//! which is `None` without an answer. A lost node is one that is marked as never returning. A
+//! standby is a read-only cluster that replays the log archive of its source.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,6 +73,7 @@ fn diagnose(meta: &MetaState, statuses: &Statuses, now: TimestampMs) -> ListProb
         statuses,
         problems: Vec::new(),
     };
+    // This comes first, because the checks look for causes among the reported problems.
     diagnosis.add_reported();
     if meta.exists() {
         diagnosis.check_cluster();
@@ -97,7 +102,8 @@ fn diagnose(meta: &MetaState, statuses: &Statuses, now: TimestampMs) -> ListProb
     }
 }
 
-/// The problem of a cluster whose stores a copy of it uses, too.
+/// The problem of a cluster whose object stores a copy of it uses, too. `lost_to` is set once an
+/// admin has chosen the other cluster as their owner.
 fn contest(meta: &MetaState) -> Option<Problem> {
     let contest = meta.ownership.contest.as_ref()?;
     let (state, action) = match contest.lost_to {
@@ -142,6 +148,7 @@ impl<'a> Diagnosis<'a> {
         self.statuses.get(&node).is_some_and(Option::is_some)
     }
 
+    /// Whether a problem of this kind that was added earlier names the node.
     fn has(&self, kind: Kind, node: NodeId) -> bool {
         let mut problems = self.problems.iter();
         problems.any(|problem| problem.kind() == kind && problem.node_ids.contains(&node.0))
@@ -190,6 +197,7 @@ impl<'a> Diagnosis<'a> {
         ));
     }
 
+    /// Adds a problem if this cluster is a standby that could not take over with recent data.
     fn check_standby(&mut self, now: TimestampMs) {
         let Some(standby) = &self.meta.standby else {
             return;
@@ -246,6 +254,8 @@ impl<'a> Diagnosis<'a> {
     }
 
     fn check_cluster(&mut self) {
+        // The order matters: `check_shards` looks for failed entries, and `down` for its problem of
+        // the meta group. `unmet` has the goals that the controller cannot reach.
         let work = reported_work(self.meta, self.statuses).unwrap_or_default();
         self.problems
             .extend(failed_entries::problems(self.meta, self.statuses));
@@ -286,6 +296,7 @@ impl<'a> Diagnosis<'a> {
 
     /// The problem of a cluster whose clients would not fit on the other nodes if one node failed.
     fn client_capacity(&self) -> Option<Problem> {
+        // `staying` has the nodes that could take clients: all that are not being removed.
         let (mut streams, mut connections, mut staying) = (0, 0, Vec::new());
         for (id, state) in &self.meta.node_states {
             if *state == NodeState::Lost {
@@ -326,7 +337,9 @@ impl<'a> Diagnosis<'a> {
         unmet: &[UnmetGoal],
     ) -> UnhealthyShards {
         let (meta, factor) = (self.meta, self.meta.settings.replication_factor);
-        // Missing replicas are normal while the factor rises, unless no node can take them.
+        // Missing replicas are normal while the factor rises: `replicas_reached` is what all shards
+        // have had. But if no node can take them, the controller reports a goal with a shard and no
+        // rule.
         let is_stuck = |goal: &UnmetGoal| goal.rule.is_empty() && goal.shard_id != 0;
         let needed = if unmet.iter().any(is_stuck) {
             factor
@@ -334,7 +347,8 @@ impl<'a> Diagnosis<'a> {
             meta.replicas_reached
         };
 
-        // A shard that is absorbed stops having a leader, and nothing waits for one.
+        // A merge absorbs one shard into its neighbour. That shard stops having a leader, and
+        // nothing waits for one.
         let merges = meta
             .merges
             .values()
@@ -355,6 +369,7 @@ impl<'a> Diagnosis<'a> {
                     .add(shard.shard_id, nodes.filter(|node| !self.works(*node)));
                 continue;
             };
+            // `current` has the voters that answer their leader and have caught up.
             let counts = |node: &NodeId| quorum.current.contains(node) && self.works(*node);
             let count = quorum.current.iter().filter(|node| counts(node)).count();
             if count >= factor as usize {
@@ -443,6 +458,9 @@ impl<'a> Diagnosis<'a> {
         self.problems.extend(problems);
     }
 
+    /// Adds at most one problem for a node. If it does not answer here, but has a link to any other
+    /// node, it runs. So it counts as partitioned if some node lacks a link to it, and else as
+    /// down.
     fn check_reachability(&mut self, node: NodeId) {
         let others = self.answers().filter(|(other, _)| *other != node);
         let (linked, unlinked): (Vec<_>, Vec<_>) =
@@ -466,6 +484,7 @@ impl<'a> Diagnosis<'a> {
         self.add(node.0, problem);
     }
 
+    /// The problem of an unreachable node, with what the cluster will do about it, and when.
     fn down(&self, node: NodeId) -> Problem {
         if self.has(Kind::MetaGroupUnavailable, node) {
             let message = format!(
@@ -516,6 +535,7 @@ fn words_without_durations(message: &str) -> Vec<&str> {
     let mut words = Vec::new();
     for word in message.split([' ', ':', ',']) {
         match word.strip_suffix(['s', 'h']) {
+            // A unit alone, as in `7 s`: drop the number before it.
             Some("") => _ = words.pop(),
             Some(number) if number.parse::<u64>().is_ok() => {}
             _ => words.push(word),
@@ -586,7 +606,7 @@ fn no_map(node: NodeId) -> Problem {
     Problem::new(Kind::MetaGroupUnavailable, Critical, message, action)
 }
 
-/// The problem of a node that runs after a recovery has left it out.
+/// The problem of a node that runs again after a shard or the meta group was recovered without it.
 fn left_out_node_returned(node: NodeId) -> Problem {
     let message = format!(
         "node {node} is back, and keeps the replicas that a recovery has left out: they may have acknowledged messages that the cluster lacks"
@@ -679,6 +699,7 @@ fn disk_problem(node: &NodeStatus) -> Option<Problem> {
     })
 }
 
+/// The problem of a node whose clock differs from the cluster time, on which most clocks agree.
 fn clock_problem(node: &NodeStatus) -> Option<Problem> {
     let (id, offset_ms) = (node.node_id, node.clock_offset_ms);
     let side = if offset_ms < 0 { "behind" } else { "ahead of" };
@@ -704,6 +725,7 @@ fn clock_problem(node: &NodeStatus) -> Option<Problem> {
     Some(Problem::new(kind, severity, message, action))
 }
 
+/// The problem that most nodes are skewed: their clocks have left the cluster time together.
 fn clock_jump(nodes: &[&NodeStatus]) -> Option<Problem> {
     let skewed = nodes
         .iter()

@@ -1,5 +1,9 @@
 //! Decides which Raft groups have shown a quorum. A leader proves nothing: it may have lost its
 //! followers, or they may answer its heartbeats while their disks hang. Pure.
+//!
+//! The admin API counts a shard as available only with such a proof. The input is each node's
+//! status, in which only a leader describes its Raft group. `stalled_ms` there reveals hanging
+//! disks.
 
 use std::collections::BTreeMap;
 
@@ -49,8 +53,9 @@ fn quorum_of(leader: NodeId, group: &GroupStatus) -> Option<Quorum> {
         }
         let mut followers = group.followers.iter();
         let follower = followers.find(|follower| follower.replica_id == voter.replica_id)?;
-        // A log may be short, so a voter that awaits its snapshot may lack only a few entries.
-        // Other voters confirm the first entry of a new leader at once.
+        // A log may be short, so a voter that awaits its snapshot may lack only a few entries. It
+        // must not count as current. The flag is also set until a voter has confirmed an entry of
+        // this leader, but a healthy one does that at once.
         let lag_entries = if follower.may_need_snapshot {
             u64::MAX
         } else {

@@ -3,6 +3,10 @@
 //!
 //! Invariants: a recovery starts only if all remaining replicas answer, no lost node answers, and
 //! no leader with a quorum exists. It uses the replica with the most recent log.
+//!
+//! The chosen replica is the survivor: a new Raft group starts from its data. That may lose
+//! acknowledged writes. So an operator marks the missing nodes as lost, reads the plan, and then
+//! confirms that survivor. A slot is a hash value of ids, and a shard is a range of slots.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -108,6 +112,7 @@ impl AdminService {
         (end.replica_id == replica.replica_id.0).then_some(end)
     }
 
+    /// Plans again, and starts the recovery if the survivor is still the one that the operator saw.
     pub(super) async fn recover(
         &self,
         request: RecoverShardRequest,
@@ -119,6 +124,7 @@ impl AdminService {
             let text = format!("wrong confirmation: type {:?}", confirmation(shard_id));
             return Err(Failure::new(Reason::ConfirmationRequired, text).into_status());
         }
+        // A repeated call succeeds. The plan would reject it, because a recovery runs.
         if let Some(running) = self.recovering(shard_id, survivor) {
             return Ok(running);
         }
@@ -190,7 +196,8 @@ fn replica_status(
     here.find(|status| status.replica_id == replica.replica_id.0)
 }
 
-/// Whether the replica leads, and a quorum of voters answers both it and this node.
+/// Whether the replica leads, and a quorum of voters answers both it and this node. Only a leader
+/// reports a `group`. It may not have noticed yet that a follower has just failed.
 fn has_majority(replica: &ShardReplica, answers_here: impl Fn(u64) -> bool) -> bool {
     let Some(group) = &replica.group else {
         return false;
@@ -236,7 +243,8 @@ fn recoverable_replica(
     }
 }
 
-/// Derives the recovery plan from the observed replicas.
+/// Derives the recovery plan from the observed replicas. `leader` is the node that leads the shard
+/// with a quorum, if any. `up` tells whether a node answers.
 fn assess(
     meta: &MetaState,
     shard: &ShardDescriptor,
@@ -279,11 +287,13 @@ fn assess(
     response
 }
 
+/// Whether the replica's node is marked as lost. One without a state was removed from the cluster.
 fn is_lost(replica: &RecoverableReplica) -> bool {
     use carillon_proto::admin::NodeState as Proto;
     matches!(replica.node_state(), Proto::Lost | Proto::Unspecified)
 }
 
+/// The reasons why the recovery must not start now.
 fn blockers(
     meta: &MetaState,
     shard: &ShardDescriptor,
@@ -292,6 +302,7 @@ fn blockers(
     up: impl Fn(NodeId) -> bool,
 ) -> Vec<String> {
     let shard_id = shard.shard_id;
+    // A running recovery blocks another one, unless its own node is lost, too.
     if let Some(running) = meta.recoveries.get(&shard_id) {
         let node = running.to.node_id;
         if meta
@@ -365,6 +376,8 @@ fn possible_data_loss(
     if lost.is_empty() {
         return losses;
     }
+    // Each acknowledged write is on a quorum. Only if the lost voters form one can it be missing
+    // here.
     if 2 * lost.len() <= voters {
         losses.push(format!(
             "no acknowledged write: a quorum needs more replicas than the {} on the lost nodes ({nodes})",

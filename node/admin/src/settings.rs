@@ -1,4 +1,8 @@
 //! Admin calls for the cluster settings, the placement rules and their manager. Has no state.
+//!
+//! The meta group, a Raft group on all nodes, stores them. A placement rule pins the shard of a
+//! conversation or a user to nodes. The manager is a caller that owns some settings and rules, such
+//! as the Kubernetes operator. Others can change those only with `force`, and get a warning.
 
 use carillon_api::error::Reason;
 use carillon_clock::now;
@@ -35,6 +39,8 @@ impl AdminService {
             && self.is_current().await
             && self.context.cluster.meta().map.epoch == meta.map.epoch;
 
+        // `None`, an unchanged factor, is less than each `Some`. An invalid change needs no check,
+        // because the meta group rejects it below.
         let rises = change.replication_factor > Some(meta.settings.replication_factor);
         if rises && expected.is_ok() && !change.forced {
             self.check_space(request).await?;
@@ -84,6 +90,7 @@ pub(super) fn forced_warnings(meta: &MetaState, change: &ClusterSettingsChange) 
     if !change.forced {
         return Vec::new();
     }
+    // Without `force` the change fails if it touches something managed, and the error says what.
     let unforced = ClusterSettingsChange {
         forced: false,
         ..change.clone()
@@ -186,6 +193,7 @@ fn rule_to_proto(rule: &PlacementRule) -> proto::PlacementRule {
 
 fn rule_from_proto(rule: proto::PlacementRule) -> Result<PlacementRule, MetaCommandError> {
     let invalid = |why: String| MetaCommandError::InvalidRule {
+        // The name is not checked yet, so the error quotes only its start.
         name: rule.name.chars().take(RULE_NAME_BYTES_MAX).collect(),
         why,
     };

@@ -1,4 +1,8 @@
 //! Admin calls for shards: compare replicas, transfer leadership, split, merge. Has no state.
+//!
+//! A shard is a Raft group with a range of slots, the hash values of ids. The meta group
+//! (`META_SHARD`) has the map of shards. Splits and merges only start here: its controller carries
+//! them out. It also returns each shard's leadership to the shard's preferred leader.
 
 use std::time::Duration;
 
@@ -67,7 +71,8 @@ impl AdminService {
             nonce: rand::random(),
         };
 
-        // If the leader changes meanwhile, the router sends the command again.
+        // Each replica hashes its state when it applies this log entry, and keeps the result under
+        // the nonce. If the leader changes meanwhile, the router sends the command again.
         let command = Checksum {
             nonce: request.nonce,
         };
@@ -99,6 +104,7 @@ impl AdminService {
         let equal = replicas
             .windows(2)
             .all(|pair| pair[0].checksum == pair[1].checksum);
+        // A replica without an answer proves nothing, so the shard does not count as consistent.
         let consistent = same_index && equal && replicas.len() == descriptor.replicas.len();
         Ok(ChecksumShardResponse {
             log_index,
@@ -218,6 +224,7 @@ impl AdminService {
             force,
         } = request;
         let shard = self.descriptor(ShardId(shard_id)).await?;
+        // A shard of one slot has no middle. The check below rejects its first slot.
         let middle = shard.slots.middle().unwrap_or(shard.slots.first);
         let requested = slot.unwrap_or_else(|| u32::from(middle.0));
         let slot = u16::try_from(requested).map(Slot).ok();
@@ -231,6 +238,7 @@ impl AdminService {
             status_with_reason(Reason::SplitNotPossible, text, metadata)
         })?;
 
+        // A manager, such as the Kubernetes operator, may own the number of shards, and undo this.
         let warnings = check_managed(self.current().await.check_requested_split(), force)?;
         let command = StartSplit {
             shard_id: shard.shard_id,

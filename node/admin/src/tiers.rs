@@ -1,4 +1,8 @@
 //! Admin calls for tiers: show their sizes, offload a conversation, and abandon a lost segment.
+//!
+//! The hot tier is the state on the nodes' disks. To offload is to move old messages to the cold
+//! tier, an object store. A segment is a file there, with ranges of messages of several
+//! conversations. A shard is a range of slots, the hash values of ids.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,6 +40,7 @@ impl AdminService {
         let statuses = self.list_shards(Default::default()).await?.shards;
         // By first slot.
         let mut shards: BTreeMap<u32, ShardTiers> = BTreeMap::new();
+        // Shard 0 is the meta group, which has no messages.
         for shard in statuses.iter().filter(|shard| shard.shard_id != 0) {
             let mut replicas = shard.replicas.iter();
             let leader = replicas.find(|replica| replica.node_id == shard.leader_node_id);
@@ -129,6 +134,7 @@ impl AdminService {
         let mut response = AbandonSegmentResponse::default();
         while let Some((range, messages)) = handled.try_next().await? {
             response.messages += messages;
+            // `messages` counts the lost ones. The total is exact, also if the list is cut.
             if messages > 0 && response.ranges.len() < RANGES_LISTED_MAX {
                 response.ranges.push(LostRange {
                     conversation_id: range.conversation.to_string(),

@@ -16,6 +16,7 @@ use carillon_proto::v1::{self, message::Body, system_message::Change};
 pub struct ConcealedEntry {
     whole: v1::Message,
     anonymous: v1::Message,
+    /// The users whom the change names, such as the added members.
     user_ids: HashSet<String>,
 }
 
@@ -24,6 +25,7 @@ impl ConcealedEntry {
     pub fn of(whole: v1::Message) -> Self {
         let mut anonymous = v1::Message {
             sender_id: String::new(),
+            // Pages leave out an unlisted entry: without its users it tells the reader nothing.
             unlisted: true,
             ..whole.clone()
         };
@@ -74,6 +76,7 @@ fn replace_users(message: &mut v1::Message, actor: &str, mut users: Vec<String>)
         Some(Change::MembersRemoved(change)) => (&mut change.actor_id, &mut change.member_ids),
         Some(Change::MembersInvited(change)) => (&mut change.actor_id, &mut change.user_ids),
         Some(Change::InvitationsEnded(change)) => (&mut change.actor_id, &mut change.user_ids),
+        // It names one user instead of a list. Callers pass at most one.
         Some(Change::Muted(change)) => {
             actor.clone_into(&mut change.actor_id);
             let member = users.pop().unwrap_or_default();

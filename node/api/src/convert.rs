@@ -1,4 +1,13 @@
 //! Converts core records to protobuf messages.
+//!
+//! Records are what the shards store. All services convert them here, so a client sees the same
+//! form in a page, an inbox and a push. `twin!` is a `match` that maps each listed variant to the
+//! one with the same name; the arms after a `;` are exceptions. In the protocol, 0 and "" mean
+//! unset.
+//!
+//! A message record is `countable` if a user wrote it, and else a system message. Its annotations
+//! are its reactions, its pin and its thread's summary, which are stored apart. A revision numbers
+//! the changes in a conversation, and devices keep the copy of a message with the higher one.
 
 use bytes::{Buf, BufMut, Bytes};
 use carillon_core::contacts::consent::Who;
@@ -26,7 +35,7 @@ use prost::Message;
 use crate::error::{Failure, Reason};
 
 /// The fields of `v1::Message` that a user's message has until it is changed. They share the memory
-/// of the record, so encoding needs no copy of it.
+/// of the record, so encoding needs no copy of it. The tags must equal those of `v1::Message`.
 #[derive(Clone, PartialEq, Message)]
 struct SharedMessage {
     #[prost(bytes = "bytes", tag = "1")]
@@ -214,7 +223,8 @@ pub fn user_settings(settings: &UserSettings) -> v1::UserSettings {
     }
 }
 
-/// Converts a user's state of a conversation for the user's devices.
+/// Converts a user's state of a conversation for the user's devices. Its `row` is the
+/// conversation's entry in the user's list.
 pub fn conversation_state(
     conversation: &ConversationId,
     state: &ConversationState,
@@ -274,6 +284,7 @@ pub fn contact(user: &UserId, record: &ContactRecord) -> v1::Contact {
 
 /// Converts a message, without its reactions and pin.
 pub fn message(conversation: &ConversationId, seq: Seq, record: MessageRecord) -> v1::Message {
+    // A placeholder for a message that the cluster cannot read. Only its time is known.
     if record.is_unavailable() {
         return v1::Message {
             sent_at_ms: record.at.0,
@@ -332,6 +343,7 @@ pub fn annotated_message(
 ) -> v1::Message {
     let may_have_annotations = record.countable && !record.is_unavailable();
     let is_deleted = record.changes().deleted.is_some();
+    // Of a deleted message's annotations only the thread remains, so they matter only with one.
     let stored = may_have_annotations
         .then(|| read::annotations(view, conversation, seq))
         .flatten()
@@ -383,6 +395,8 @@ pub fn embed(system_message: &mut v1::Message, changed: v1::Message) {
     }
 }
 
+/// Derives why a message is deleted. Without a user in `by`, the cause is a moderation call, the
+/// message's expiry, or else an erasure.
 fn deletion(record: &MessageRecord, deleted: &Deletion) -> v1::Deletion {
     let reason = match (&deleted.by, record.expires) {
         (Some(by), _) if *by == record.sender => deletion::Reason::Sender,
@@ -436,6 +450,7 @@ pub fn conversation(summary: &ConversationSummary) -> v1::Conversation {
     let history_visibility = twin!(history, HistoryVisibility => v1::HistoryVisibility {
         FromJoin, FromStart,
     });
+    // The permission to write in threads. These kinds have no threads.
     let reply_permission = match summary.kind {
         ConversationKind::Room
         | ConversationKind::Support
@@ -496,6 +511,7 @@ pub fn conversation(summary: &ConversationSummary) -> v1::Conversation {
 pub fn scheduled(id: &ClientMessageId, record: ScheduledRecord) -> v1::ScheduledMessage {
     let scheduled = record.scheduled;
     v1::ScheduledMessage {
+        // It has no `seq` yet. The 0 appears only in the log of a decoding error.
         content: decode_content(&scheduled.conversation, Seq(0), scheduled.content),
         conversation_id: scheduled.conversation.as_str().to_owned(),
         client_message_id: id.as_str().to_owned(),
@@ -544,6 +560,7 @@ pub fn support(record: &SupportRecord) -> v1::SupportStatus {
 /// Converts a user record for the application backend. Leaves out an expired ban.
 pub fn user(id: &UserId, record: &UserRecord, now: TimestampMs) -> v1::User {
     let restriction = match &record.account {
+        // This covers an expired ban. The next arm only completes the match.
         account if account.check(now).is_ok() => None,
         Account::Active => None,
         Account::Banned { until, reason } => Some(Restriction::Ban(v1::Ban {

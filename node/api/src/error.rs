@@ -50,7 +50,8 @@ impl Failure {
         self.reason.code()
     }
 
-    /// Whether the caller must repeat the request at once, with the current shards.
+    /// Whether a split or a merge has moved the data. The caller must then repeat the request at
+    /// once, with the current shards.
     pub fn is_moved(&self) -> bool {
         self.reason == Reason::RoutingChanged
     }
@@ -233,7 +234,8 @@ pub fn stream_error(status: &Status) -> v1::RequestError {
     let (reason, metadata) = info
         .map(|info| (info.reason, info.metadata))
         .unwrap_or_default();
-    // As in all errors, missing details mean that the connection failed.
+    // Each error of a node has details. So a status without any comes from a failed connection, and
+    // the client may retry at once.
     let retry_delay = match status.details() {
         [] => Some(Duration::ZERO),
         _ => status
@@ -262,6 +264,8 @@ impl From<Failure> for Status {
 
 impl From<ParseIdError> for Failure {
     fn from(error: ParseIdError) -> Self {
+        // A conversation's name shares the parser of ids, but for clients it is a text with a
+        // limit.
         let message = error.to_string();
         match error {
             ParseIdError::TooLong {
@@ -370,6 +374,8 @@ impl From<CommandError> for Failure {
             CommandError::AlreadyApplied { .. } => of(Reason::AlreadyApplied),
             CommandError::AlreadyRejected => of(Reason::AlreadyRejected),
             CommandError::ReservedKind => of(Reason::NotAllowed),
+            // With these a shard asks the gateway for another attempt, so no client should get
+            // them.
             CommandError::NeedsLookup | CommandError::CopiesUnpaid { .. } => of(Reason::Internal),
             CommandError::InvitationsLimit { max } => quota("invitations_max", max),
             CommandError::NewContactsLimit { max, until } => {

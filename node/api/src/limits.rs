@@ -1,5 +1,7 @@
 //! The fixed limits of a node: those of the contract, from [`carillon_proto::limits`], and its own.
 //! `carillon_gateway::limits` has those that an operator may change.
+//!
+//! The contract is the protobuf API. This module also checks the fields of requests against them.
 
 use std::time::Duration;
 
@@ -24,10 +26,11 @@ const _: () = {
 pub const PLATFORM_BYTES_MAX: usize = carillon_core::users::devices::PLATFORM_BYTES_MAX;
 /// Maximum size of `Hello.client`, in bytes.
 pub const CLIENT_BYTES_MAX: usize = carillon_core::users::devices::CLIENT_BYTES_MAX;
-/// Minimum time between two stored cursors of a stream.
+/// Minimum time between two stored cursors of a stream. A cursor is the last inbox entry that a
+/// device has processed.
 pub const CURSOR_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of topics that one subscription query adds, and that it ends. Also of the users
-/// that it names for timelines.
+/// that it names for timelines. A topic is what a node follows at a shard, such as an inbox.
 pub const SUBSCRIBE_TOPICS_MAX: usize = 1_000;
 /// Maximum number of a user's conversations that one search covers.
 pub const SEARCHED_CONVERSATIONS_MAX: usize = 20_000;
@@ -80,10 +83,12 @@ pub fn expiry(requested: Option<v1::Expiry>) -> Result<Option<Expiry>, Failure> 
 }
 
 /// When a message was first sent, if that is so long ago that its conversation may no longer
-/// recognise it. `None` for younger sends, so that their commands stay short.
+/// recognise a retry as a duplicate. The shard then decides whether to reject it. `None` for
+/// younger sends, so that their commands stay short.
 pub fn first_attempt(first_attempt_ms: i64, now_ms: i64) -> Option<TimestampMs> {
     let age_ms = now_ms.saturating_sub(first_attempt_ms);
-    // Half of the time, because the command takes some time, and clocks differ.
+    // A shard recognises duplicates for at least `DEDUP_WINDOW_MIN_MS`. Take half of that, because
+    // the command takes some time, and clocks differ. 0 means that the client gave no time.
     let is_old = first_attempt_ms != 0 && age_ms > DEDUP_WINDOW_MIN_MS / 2;
     is_old.then_some(TimestampMs(first_attempt_ms))
 }

@@ -16,8 +16,8 @@ use crate::limits::{PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX};
 
 const VERSION: u8 = 1;
 const HASH_BYTES: usize = 4;
-/// Maximum length of a token, in characters. The longest one is the change token of a user with
-/// 2,500 large groups.
+/// Maximum length of a token, in characters. The longest one is the token for changes of the
+/// conversation list, of a user with 2,500 large groups.
 const TOKEN_CHARACTERS_MAX: usize = 25_600;
 
 /// The tokens of `ListReceipts`, which the gateway checks and the shard creates.
@@ -83,7 +83,7 @@ impl<K: Decode + Encode> PageToken<K> {
             return Ok(None);
         }
         let key = decode(self.kind, token).ok_or_else(invalid_page_token)?;
-        // A caller may have forged the key.
+        // The hash has no secret, so a caller may have forged the key. Its ids must be checked.
         let reader = Reader::borrowed("page token", &key).checking_ids();
         reader
             .read_all()

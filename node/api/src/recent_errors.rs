@@ -66,7 +66,8 @@ pub fn list(request: &ListRecentErrorsRequest) -> ListRecentErrorsResponse {
     page
 }
 
-/// Sorts the entries of a response, and cuts them to the size that the request asks for.
+/// Sorts the entries of a response, and cuts them to the size that the request asks for. It also
+/// serves to merge the responses of several nodes.
 pub fn keep_newest(page: &mut ListRecentErrorsResponse, request: &ListRecentErrorsRequest) {
     page.errors
         .sort_by_key(|entry| Reverse(entry.occurred_at_ms));
@@ -85,7 +86,8 @@ fn page_size(request: &ListRecentErrorsRequest) -> usize {
     page_entries(request.page_size, PAGE_ENTRIES_DEFAULT) as usize
 }
 
-/// Removes the marks of links and of code.
+/// Removes the marks of links and of code. The descriptions of reasons are Markdown, because they
+/// are also the reference page.
 fn without_markdown(text: &str) -> String {
     let mut parts = text.split("](");
     let mut plain = parts.next().unwrap_or_default().to_owned();
@@ -168,6 +170,7 @@ impl Log {
 
     fn erase_user(&mut self, user: &str) {
         self.entries.retain(|_, entry| {
+            // Ids such as `direct:ann,bob` and `posts:ann` list users after the colon.
             let (_, named) = entry.conversation_id.split_once(':').unwrap_or_default();
             entry.user_id != user && named.split(',').all(|id| id != user)
         });

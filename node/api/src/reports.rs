@@ -18,7 +18,8 @@ pub fn reason(reason: ReportReason) -> v1::ReportReason {
     })
 }
 
-/// The reason that a value of the protocol names; `None` if users cannot choose it.
+/// The reason that a value of the protocol names; `None` if users cannot choose it. Only the
+/// cluster's word filter reports with `Filter`.
 pub fn chosen_reason(reason: v1::ReportReason) -> Option<ReportReason> {
     Some(twin!(reason, v1::ReportReason => ReportReason {
         Spam, Harassment, Hate, SexualContent, Violence, ChildSafety, Other;
@@ -58,6 +59,7 @@ pub fn report(view: &impl ReadView, id: ReportId) -> Option<v1::Report> {
     let summary = summary(id, &record);
     let mut messages = Vec::new();
     if let Some(conversation) = record.subject.conversation() {
+        // The copies are for moderators, so no reader's permissions apply to them.
         let copies = read::unrestricted::reported_messages(view, id).into_iter();
         messages.extend(copies.map(|(seq, copy)| reported_message(conversation, seq, copy)));
     }
@@ -72,6 +74,7 @@ pub fn report(view: &impl ReadView, id: ReportId) -> Option<v1::Report> {
         statements: statements.map(|(_, stored)| statement(&stored)).collect(),
         messages,
         resolution: record.resolution.as_ref().map(resolution),
+        // A copy that cannot be decoded is left out, so the rest of the report still shows.
         profile: record
             .profile
             .and_then(|copy| v1::Profile::decode(copy.encoded).ok()),
@@ -84,6 +87,7 @@ fn reported_message(
     copy: ReportedMessageRecord,
 ) -> v1::ReportedMessage {
     let changes = copy.message.changes();
+    // A copy may have only some of the former contents. A deleted message has none to omit.
     let omitted_edits = match changes.deleted {
         Some(_) => 0,
         None => changes.edits.saturating_sub(copy.edits.len() as u32),

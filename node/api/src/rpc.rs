@@ -54,6 +54,7 @@ pub fn respond<E: Encoder<Error = Status> + Send + 'static>(
     encoder: E,
     messages: BoxStream<'static, Result<E::Item, Status>>,
 ) -> http::Response<Body> {
+    // No compression, and no limit for the size of a message.
     let body = EncodeBody::new_server(encoder, messages, None, Default::default(), None);
     let mut response = http::Response::new(Body::new(body));
     let headers = response.headers_mut();
@@ -68,7 +69,8 @@ pub fn respond<E: Encoder<Error = Status> + Send + 'static>(
 /// readers would get another message than the one that was sent.
 pub fn decode<R: Name + Default>(encoded: Bytes) -> Result<R, Failure> {
     let request = R::decode(encoded.clone()).map_err(malformed)?;
-    // prost drops unknown fields, so the message is then shorter than its encoding.
+    // prost drops unknown fields, so the message is then shorter than its encoding. Only then is
+    // the slower search needed, and only the client API has a `Content`.
     if R::PACKAGE == "carillon.v1" && request.encoded_len() < encoded.len() {
         check_content_is_known(R::NAME, &encoded)?;
     }
@@ -76,6 +78,8 @@ pub fn decode<R: Name + Default>(encoded: Bytes) -> Result<R, Failure> {
 }
 
 fn check_content_is_known(request: &str, encoded: &[u8]) -> Result<(), Failure> {
+    // `false`: the search starts outside of a `Content`. `None` would mean malformed bytes, which
+    // prost has just ruled out.
     if has_unknown_content(&descriptor(request), encoded, false) == Some(true) {
         let message = "the content has a field that this server does not know";
         return Err(Failure::new(Reason::InvalidContent, message));

@@ -5,6 +5,9 @@
 //!
 //! The secrets are long and random, so a plain digest is safe: a person who can read the file
 //! cannot use the keys.
+//!
+//! A key's thumbprint is the SHA-256 of its secret. A bound key works only for the users or
+//! conversations that its entry lists.
 
 mod restrictions;
 
@@ -136,7 +139,8 @@ pub enum ApiKeysError {
 pub struct ApiKeys {
     /// The keys that can make calls.
     by_thumbprint: HashMap<KeyThumbprint, ApiKey>,
-    /// These and the retired keys, by [`KeyThumbprint::short`].
+    /// These and the retired keys, by [`KeyThumbprint::short`]. Stored records name the key that
+    /// has set them up by that number.
     listed: HashMap<u64, ApiKey>,
 }
 
@@ -168,7 +172,7 @@ impl Entry {
     /// Checks the entry. An error says what is wrong with it, without quoting it.
     fn into_key(self) -> Result<ApiKey, &'static str> {
         let name = self.name;
-        // Names appear in logs.
+        // Names appear in logs, so reject a pasted secret. A short name may have the same prefix.
         if name.starts_with(SECRET_PREFIX) && name.len() > SECRET_PREFIX.len() + SECRET_BYTES {
             return Err("the name looks like a secret; choose another one");
         }
@@ -179,6 +183,7 @@ impl Entry {
         if self.scopes.is_empty() && self.console_roles.is_empty() {
             return Err("the key has no scopes and no console_roles");
         }
+        // A console session has only the key's roles, so it would escape the lists.
         let is_bound = self.users.is_some() || self.conversations.is_some();
         if !self.console_roles.is_empty() && is_bound {
             return Err("a key with console_roles cannot be bound to users or conversations");

@@ -2,6 +2,10 @@
 //!
 //! [`Credentials`] holds the content of the credential files as last read. Invariant: a file that
 //! cannot be read or used changes nothing, and its previous content stays valid.
+//!
+//! A port turns the credential of a request into a [`Caller`], and the `may_…` methods then decide
+//! each call. A scope is a permission of an API key. A bound key works only for the users or
+//! conversations that its entry lists. An agent is a person who answers customers in the console.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -130,6 +134,7 @@ impl Caller {
                 Some(users) if !users.contains(user_id) => Err(key.bound(OTHER_USER)),
                 _ => key.may(access),
             },
+            // An empty id must not match a session that has no user.
             Self::Console(session) if !user_id.is_empty() && session.user_id == user_id => Ok(()),
             Self::Console(_) => Err(AuthorizationError::Kind(
                 "in the console only an agent chats, and only as their own user",
@@ -150,6 +155,7 @@ impl Caller {
     pub fn may_use_conversation(&self, id: Option<&str>) -> Result<(), AuthorizationError> {
         match self {
             Self::Backend(key) if key.restrictions.conversations.is_some() => {
+                // No list has the empty id, so this rejects a call that names no conversation.
                 key.names_conversation(id.unwrap_or_default())
             }
             Self::Console(session) if id.is_some_and(|id| !session.may_answer(id)) => {
@@ -187,6 +193,8 @@ impl Caller {
     pub fn may_administer(&self, access: Access) -> Result<(), AuthorizationError> {
         match self {
             Self::Anyone | Self::Local => Ok(()),
+            // The console's port has checked the method's roles already. An auditor passes as a
+            // writer, because the audit log is closed to those who may only read.
             Self::Console(_) if access == Access::Read => Ok(()),
             Self::Console(session) => {
                 require_any_role(session, &[ConsoleRole::Admin, ConsoleRole::Auditor])
@@ -308,6 +316,7 @@ impl ApiKey {
     /// # Errors
     /// [`AuthorizationError::Bound`], also if the key has no such list.
     pub fn names_conversation(&self, id: &str) -> Result<(), AuthorizationError> {
+        // The id of a thread is `thread:SEQ,PARENT`.
         let thread = id
             .strip_prefix("thread:")
             .and_then(|rest| rest.split_once(','));
@@ -540,6 +549,7 @@ impl Credentials {
         let api_keys = store_if_changed(&self.api_keys, load_api_keys(&self.files));
         let read = session_keys(self.session_keys_file.as_deref());
         let sessions = store_if_changed(&self.session_keys, read);
+        // Errors are returned only now, after all files were read. `|` checks all three results.
         Ok(tokens? | api_keys? | sessions?)
     }
 
@@ -623,7 +633,8 @@ impl Credentials {
         (checked.ok(), checks)
     }
 
-    /// Checks whether the credential of an authenticated caller is still valid.
+    /// Checks whether the credential of an authenticated caller is still valid. Streams outlive
+    /// their authentication, and a key may expire or leave its file meanwhile.
     ///
     /// # Errors
     /// [`AuthenticationError`] if it is not.

@@ -1,7 +1,10 @@
 //! The sessions of the web console: roles, and the keys that sign cookies.
 //!
-//! A session is only in its cookie, so a login needs no quorum. Invariant: a text that is signed for
-//! one purpose is invalid for all others.
+//! A session is only in its cookie, so a login needs no quorum. A signed text is `PAYLOAD.TAG`,
+//! both in base64url: the JSON of the expiry and the value, and an HMAC.
+//!
+//! Invariant: a text that is signed for one *purpose*, such as `session`, is invalid for all
+//! others. The HMAC covers the purpose, so no other signed value can pass for a session.
 
 use std::fmt;
 
@@ -107,7 +110,8 @@ pub struct ConsoleSession {
     pub login: Login,
     /// The session is invalid from this time on, in seconds since 1970.
     pub expires_at_s: u64,
-    /// The key that has signed the cookie.
+    /// The key that has signed the cookie. It is set when the cookie is verified, so that the
+    /// session ends when that key is removed.
     #[serde(skip)]
     pub(crate) signer: Option<KeyThumbprint>,
 }
@@ -136,8 +140,9 @@ impl ConsoleSession {
         roles.iter().any(|role| self.roles.contains(role))
     }
 
-    /// Whether this is the support conversation of another user. Its shard admits only the members
-    /// of its team.
+    /// Whether an agent may open this conversation: its id is `support:TEAM,CUSTOMER`, and the
+    /// customer is another user. This does not check the team, because the conversation's shard
+    /// admits only the members of its team.
     #[must_use]
     pub fn may_answer(&self, conversation_id: &str) -> bool {
         let pair = conversation_id.strip_prefix("support:");
@@ -201,6 +206,8 @@ impl SessionKeys {
     pub fn sign(&self, purpose: &str, expires_at_s: u64, value: &impl Serialize) -> String {
         let json = serde_json::to_vec(&(expires_at_s, value)).expect("a value with a JSON form");
         let payload = URL_SAFE_NO_PAD.encode(json);
+
+        // `parse` guarantees that there is a first key.
         let tag = hmac::sign(&self.0[0].0, format!("{purpose} {payload}").as_bytes());
         format!("{payload}.{}", URL_SAFE_NO_PAD.encode(tag.as_ref()))
     }
@@ -215,6 +222,7 @@ impl SessionKeys {
         text: &str,
         now_s: u64,
     ) -> Result<(T, KeyThumbprint), SessionError> {
+        // All faults give the same error. The JSON is parsed only after its HMAC has matched.
         let verified = || {
             let (payload, tag) = text.split_once('.')?;
             let tag = URL_SAFE_NO_PAD.decode(tag).ok()?;

@@ -119,6 +119,9 @@ impl Identity {
             GeneralName::URI(uri) => Self::parse(uri),
             _ => None,
         });
+
+        // Other names and malformed URIs are ignored, because a certificate may serve other uses,
+        // too. Two owners are an error: the role would depend on their order.
         let owner = owners.next().ok_or(IdentityError::None)?;
         match owners.next() {
             Some(other) => Err(IdentityError::Several(owner, other)),

@@ -1,12 +1,16 @@
 //! The issuers of tokens: the application backend and identity providers, each with its keys.
 //!
+//! The *default* issuer has its keys in the file `auth.jwks`, and gets all tokens that name no
+//! other issuer. A token with an unknown key fails at once, and asks the node for a fetch. If that
+//! fetch may bring the key, the error is `KeyPending`, which tells the client to retry.
+//!
 //! Owner of the state: each [`Issuer`] has its current keys. This module reads files; the node
 //! fetches the keys at URLs.
 //!
 //! Invariants: a token is verified only with the keys of the issuer that it names. No check waits
 //! for a fetch. Each issuer puts its `user_prefix` before the ids of its users, and an id belongs
 //! to the issuers with the longest matching prefix. So an issuer without a prefix cannot sign for
-//! `partner-ann` if another has the prefix `partner-`.
+//! `partner:ann` if another has the prefix `partner:`.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -112,7 +116,9 @@ struct CurrentKeys {
 pub struct Issuer {
     name: String,
     settings: IssuerSettings,
+    /// The digest of `name`, by which stored records name this issuer.
     name_digest: u64,
+    /// The digests of `revoked_keys`. Each may be that of a `kid` or of a thumbprint.
     revoked_digests: Vec<u64>,
     current: ArcSwap<CurrentKeys>,
     /// Notified by a token that no current key verifies, so that the node fetches the keys again.
@@ -221,7 +227,8 @@ impl Issuer {
     /// still act.
     #[must_use]
     pub fn trusts(&self, key: SigningKey, user_id: &str) -> bool {
-        // A provider drops its old keys without notice, so a missing key is no sign of a leak.
+        // A provider drops its old keys without notice, so a missing fetched key is no sign of a
+        // leak. A key from a file must still be listed there, in use or as retired.
         let may_be_rotated = key.is_fetched && self.remote().is_some();
         key.issuer == self.name_digest
             && user_id.starts_with(&self.settings.user_prefix)
@@ -254,6 +261,7 @@ impl Issuer {
         self.demand.notified().await;
     }
 
+    /// Reads its key file again, if it has one. Returns whether the keys have changed.
     fn reload(&self) -> Result<bool, KeyFileError> {
         let KeySource::File(path) = &self.settings.source else {
             return Ok(false);
@@ -268,6 +276,7 @@ impl Issuer {
         is_changed.map_err(|error| failed(error.to_string()))
     }
 
+    /// Verifies a token with the current keys, and asks for a fetch if newer keys might verify it.
     fn check(
         &self,
         token: &str,
@@ -278,7 +287,8 @@ impl Issuer {
         let (current, rules) = (self.current.load(), &self.settings.rules);
         let checked = current.keys.check_in_steps(token, rules, now_s, steps);
         match checked {
-            // A provider may also replace a key that has no id, or keep its id.
+            // A bad signature asks for a fetch, too: a provider may replace a key that has no
+            // `kid`, or give the new key the old `kid`.
             Err(error @ (TokenError::UnknownKey | TokenError::BadSignature))
                 if self.remote().is_some() =>
             {
@@ -293,9 +303,10 @@ impl Issuer {
         }
     }
 
-    /// Whether a token may be newer than the keys. An issuer publishes a key before it signs with
-    /// it, so a later fetch has the key.
+    /// Whether a token may have been issued after the last fetch of the keys. An issuer publishes a
+    /// key before it signs with it. So only such a token can have a key that the next fetch brings.
     fn may_be_newer(&self, claims: &Unverified, fetched_at_s: Option<u64>, now_s: u64) -> bool {
+        // This process has not fetched the keys yet, so their age is unknown.
         let Some(fetched_at_s) = fetched_at_s else {
             return true;
         };
@@ -303,6 +314,7 @@ impl Issuer {
             Some(issued_at_s) => {
                 issued_at_s + self.settings.rules.clock_skew.as_secs_f64() >= fetched_at_s as f64
             }
+            // Without `iat`, the keys count as current until another fetch is allowed.
             None => now_s.saturating_sub(fetched_at_s) > FETCH_INTERVAL_MIN.as_secs(),
         }
     }
@@ -415,7 +427,8 @@ impl Issuers {
         Ok(token)
     }
 
-    /// Whether an issuer of the token's user still has the token's key.
+    /// Whether an issuer of the token's user still has the token's key. The node asks this about
+    /// callers that are already authenticated, so that removing a key ends their access.
     pub(crate) fn has_key_of(&self, token: &Token) -> bool {
         self.all.iter().any(|issuer| {
             token.user_id.starts_with(&issuer.settings.user_prefix)

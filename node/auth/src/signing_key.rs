@@ -25,6 +25,7 @@ pub struct SigningKey {
     pub is_fetched: bool,
 }
 
+/// The first 64 bits of the SHA-256 of a text.
 pub(crate) fn digest_of(name: &str) -> u64 {
     let whole = digest(&SHA256, name.as_bytes());
     u64::from_be_bytes(std::array::from_fn(|index| whole.as_ref()[index]))
@@ -32,6 +33,8 @@ pub(crate) fn digest_of(name: &str) -> u64 {
 
 /// The thumbprint of a key by RFC 7638, with SHA-256.
 pub(crate) fn jwk_thumbprint(jwk: &Value) -> String {
+    // The RFC hashes only the members that define the key, sorted by name and without white space.
+    // This list has those of all key types, and each key has only its own.
     let members: BTreeMap<&str, &Value> = ["crv", "e", "k", "kty", "n", "x", "y"]
         .into_iter()
         .filter_map(|name| Some((name, jwk.get(name)?)))

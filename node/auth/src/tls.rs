@@ -1,5 +1,10 @@
 //! Encrypted connections, and the files with their certificates.
 //!
+//! All nodes and operators have certificates from the same CAs. A URI in each certificate names its
+//! *owner*: a cluster, a role and a name. So after the handshake, `Tls::admit` checks that the
+//! owner belongs to this cluster, and has the role for the port. A reload replaces all
+//! configurations at once, and affects only new connections.
+//!
 //! [`Tls`] holds the content of the files as last read. Invariants: invalid files change nothing. A
 //! connection carries no data before its handshake is complete and the owner's role matches the
 //! port.
@@ -38,7 +43,8 @@ struct TlsConfigs {
     bytes: Vec<Vec<u8>>,
 }
 
-/// The time at which certificates must be valid.
+/// The time at which certificates must be valid. A node passes the cluster time, so that its own
+/// wrong wall clock rejects no certificate.
 #[derive(Debug, Clone, Copy)]
 struct Clock(fn() -> SystemTime);
 
@@ -134,6 +140,7 @@ impl Tls {
         let fits = match policy {
             ClientCertPolicy::Nodes => owner.role == Role::Node,
             ClientCertPolicy::Operators => matches!(owner.role, Role::Admin | Role::Viewer),
+            // These ports also accept callers without a certificate, so no role is excluded.
             ClientCertPolicy::Clients | ClientCertPolicy::Pages | ClientCertPolicy::Web => true,
         };
         if fits {

@@ -1,4 +1,5 @@
-//! The steps of a token's verification, for `CheckToken`.
+//! The steps of a token's verification, for `CheckToken`: the call that tells an operator why a
+//! token is accepted or rejected.
 //!
 //! The code that verifies tokens announces each step, so an explanation cannot differ from the
 //! decision. The texts quote the token's header and claims, and never its signature.
@@ -30,6 +31,7 @@ impl Steps {
         if let Some(checks) = &mut self.0 {
             checks.push(TokenCheck {
                 name,
+                // A verification ends at its first error, so `end` corrects only the last step.
                 passed: true,
                 message: describe(),
             });

@@ -18,6 +18,7 @@ pub enum ClaimError {
 
 /// The claim with this name, or else at this path, such as Keycloak's `realm_access.roles`.
 pub fn claim<'a>(claims: &'a Claims, name: &str) -> Option<&'a Value> {
+    // The whole name comes first, because it may have dots itself, as a URL does.
     claims.get(name).or_else(|| {
         let (first, rest) = name.split_once('.')?;
         let mut keys = rest.split('.');
@@ -36,6 +37,8 @@ pub fn identifier(claims: &Claims, name: &str) -> Result<String, ClaimError> {
         Some(Value::Number(number)) if number.is_u64() => number.to_string(),
         _ => return Err(ClaimError::Missing),
     };
+
+    // A missing `NAME_verified` passes: most claims, such as `sub`, have none.
     match claim(claims, &format!("{name}_verified")) {
         Some(verified) if *verified != true && *verified != "true" => Err(ClaimError::Unverified),
         _ => Ok(text),

@@ -4,6 +4,13 @@
 //! that verify them, a JSON Web Key Set (RFC 7517). Invariants: the key determines the allowed
 //! algorithms, never the token, so no public key is ever used as a secret. Tokens without an expiry
 //! time are rejected.
+//!
+//! [`TokenKeys`] has the keys of one issuer. It checks the signature first, and reads the claims
+//! only then. An unusable key is skipped and reported, so that it does not lock out the users of
+//! the other keys.
+//!
+//! A key with `"retired": true` verifies no token. But the records that its tokens have set up,
+//! such as push targets, keep working. Removing the key from its file ends these, too.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -171,7 +178,10 @@ struct Key {
     id: Option<String>,
     algorithms: Vec<&'static str>,
     verifier: Verifier,
+    /// Covers `kid` and `alg`, too. It tells whether a reloaded set still has exactly this key.
     thumbprint: KeyThumbprint,
+    /// The thumbprint by RFC 7638, which covers only the key material. Operators revoke a key by
+    /// it.
     jwk_thumbprint: String,
     /// Without the issuer, which a key set does not know.
     signing_key: SigningKey,
@@ -326,7 +336,8 @@ impl TokenKeys {
             if is_for_encryption(jwk) {
                 continue;
             }
-            // A mistake such as "true" in quotes must not leave the key in use.
+            // Any value but `false` and `null` retires the key: a mistake such as "true" in quotes
+            // must not leave it in use.
             if !matches!(jwk["retired"], Value::Null | Value::Bool(false)) {
                 let thumbprint = jwk_thumbprint(&with_base64url(jwk.clone()));
                 found.retired.insert(digest_of(&thumbprint));
@@ -340,6 +351,7 @@ impl TokenKeys {
             }
         }
 
+        // Among several keys a token selects one by its `kid`, so a key without one is unreachable.
         if found.keys.len() > 1 {
             for _ in found.keys.extract_if(.., |key| key.id.is_none()) {
                 let problem = "a key needs a kid, because the set has several keys";
@@ -353,7 +365,8 @@ impl TokenKeys {
         if self.keys.len() == TOKEN_KEYS_MAX {
             return Err(format!("the set has more than {TOKEN_KEYS_MAX} keys"));
         }
-        // A provider may list one key once for each of its algorithms.
+        // A provider may list one key once for each of its algorithms. So a repeated `kid` is a
+        // problem only if the two keys also share an algorithm.
         let is_ambiguous = |other: &Key| {
             let mut algorithms = key.algorithms.iter();
             other.id == key.id && algorithms.any(|own| other.algorithms.contains(own))
@@ -383,6 +396,8 @@ impl TokenKeys {
             Some(_) => key.id.as_deref() == id,
             None => self.keys.len() == 1,
         };
+
+        // A named key that does not allow the token's algorithm counts as a bad signature.
         let mut named = self.keys.iter().filter(is_named).peekable();
         if named.peek().is_none() {
             return Err(TokenError::UnknownKey);
@@ -587,6 +602,7 @@ fn with_base64url(mut jwk: Value) -> Value {
 
 /// Whether a key is not meant for signatures. The key sets of identity providers have such keys.
 fn is_for_encryption(jwk: &Value) -> bool {
+    // `RSA1_5`, `RSA-OAEP` and `ECDH-ES` encrypt. The RSA algorithms that sign are `RS…` and `PS…`.
     let algorithm = jwk["alg"].as_str().unwrap_or_default();
     let signs = |operation: &Value| matches!(operation.as_str(), Some("sign" | "verify"));
     let operations = jwk["key_ops"].as_array();
@@ -643,7 +659,8 @@ fn p521_key(coordinates: [Vec<u8>; 2]) -> Result<(Verifier, Vec<&'static str>), 
     // The tag of an uncompressed point: SEC 1, section 2.3.3.
     let mut point = vec![4_u8];
     for coordinate in coordinates {
-        // Half of the coordinates begin with a zero byte, which some providers leave out.
+        // A coordinate has 521 bits in 66 bytes, so half of them begin with a zero byte. Some
+        // providers leave out leading zeros. This puts up to two of them back.
         if !(P521_BYTES - 2..=P521_BYTES).contains(&coordinate.len()) {
             return Err(format!(
                 "each coordinate of its curve must have {P521_BYTES} bytes"
@@ -655,6 +672,7 @@ fn p521_key(coordinates: [Vec<u8>; 2]) -> Result<(Verifier, Vec<&'static str>), 
     Ok((Verifier::P521(point), vec![ES512]))
 }
 
+/// A secret allows each HMAC algorithm for which it is long enough.
 fn secret_key(secret: &[u8]) -> Result<(Verifier, Vec<&'static str>), String> {
     let length = secret.len();
     let suitable = SECRET_BYTES_MIN.iter().filter(|(_, min)| length >= *min);

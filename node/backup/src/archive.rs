@@ -1,6 +1,11 @@
 //! The log archive on a node: copies the log entries of the shards that it leads to the object
 //! store.
 //!
+//! A *checkpoint* is the log position of every shard at one point in time. The meta group's leader
+//! takes one every few seconds, and lets each node run `archive_logs` for the entries since the
+//! previous one. [`Archive`] also holds the errors of the archive and of a standby, which the
+//! status of the cluster shows.
+//!
 //! Owner of the state: the archived position of each shard's log, as far as this node was told.
 //! Invariant: later entries stay in the log on this node, so that the next leader can copy them,
 //! unless the disk is nearly full.
@@ -51,13 +56,16 @@ pub struct Archive {
     /// The URL of the archive's store, if log archiving is configured.
     pub(super) store: Option<String>,
     cluster: Arc<Cluster>,
+    /// For each shard, the index of the last entry in the archive, as of the last request.
     archived_through: Mutex<HashMap<ShardId, u64>>,
     /// The store, which keeps its connections between checkpoints.
     backup_store: Mutex<Option<(String, BackupStore)>>,
     pub(super) metrics: Metrics,
     /// When the archive was last complete, in milliseconds since 1970, while this node writes it.
     pub(super) complete_at_ms: Mutex<Option<i64>>,
+    /// The attempts to write a checkpoint.
     pub(super) checkpoints: FailureStreak,
+    /// The checks of the base backup, from which a restore replays the archive.
     pub(super) base_backups: FailureStreak,
     /// The steps of a standby or a demotion.
     pub(super) role_steps: FailureStreak,
@@ -69,6 +77,7 @@ pub struct Archive {
     pub(super) registration: FailureStreak,
     /// The callers that wait for a checkpoint which has not begun.
     pub(super) requests: Mutex<Vec<oneshot::Sender<Result<(), String>>>>,
+    /// Wakes the log archiver for `requests`.
     pub(super) requested: Notify,
 }
 
@@ -159,6 +168,8 @@ impl Archive {
         let (sender, receiver) = oneshot::channel();
         {
             let mut requests = self.requests.lock();
+
+            // Drop the requests of callers that have stopped waiting.
             requests.retain(|request| !request.is_closed());
             requests.push(sender);
         }
@@ -175,6 +186,7 @@ impl Archive {
         *self.archived_through.lock() = archived_through.collect();
     }
 
+    /// Opens a store. Only the last one is cached.
     pub(super) fn backup_store(&self, store: &str) -> anyhow::Result<BackupStore> {
         let mut open = self.backup_store.lock();
         if let Some((url, backup_store)) = &*open
@@ -190,6 +202,8 @@ impl Archive {
 
 impl LogRetention for Archive {
     fn needed_after(&self, shard: ShardId) -> u64 {
+        // The log keeps all entries after the result. So a shard with an unknown position keeps its
+        // whole log, and without an archive nothing is kept.
         if self.is_on() {
             self.archived_through
                 .lock()
@@ -217,7 +231,7 @@ pub async fn archive_logs(
         cluster: requested_directory(context, &request.directory),
         checkpoint: CheckpointId::new(request.number, request.taken_at_ms),
     };
-    // Keys are ordered by slot.
+    // The key of an entry begins with its shard's first slot, and a chunk needs ascending keys.
     checkpoints.sort_by_key(|shard| shard.slots.first);
 
     let archived: HashMap<u32, u64> = request
@@ -237,6 +251,8 @@ pub async fn archive_logs(
     });
     let logs = logs.collect();
 
+    // A blocking thread cuts the logs into chunks, while this task uploads them. `buffered` keeps
+    // their order, in which a restore replays them.
     let (sender, cut) = mpsc::channel(FILES_AHEAD);
     let cutting = tokio::task::spawn_blocking(move || cut_into_chunks(logs, &sender));
     let files: Vec<(String, u64)> = ReceiverStream::new(cut)
@@ -246,6 +262,8 @@ pub async fn archive_logs(
         .await?;
     let contents = cutting.await??;
 
+    // An entry may offload messages to a cold tier segment. A restore then needs that segment, too,
+    // and the cold tier may have deleted it by then.
     let mut segments = Vec::new();
     for segment in contents.segments {
         segments.extend(copier.segment(context, segment).await?);
@@ -266,6 +284,7 @@ struct LogCopier {
 }
 
 impl LogCopier {
+    /// Uploads a chunk of entries. Returns its name and its stored size.
     async fn file(&self, chunk: Chunk) -> anyhow::Result<(String, u64)> {
         let name = chunk.name.to_string();
         let stored = tokio::task::spawn_blocking(move || chunk.stored()).await?;
@@ -296,6 +315,9 @@ impl LogCopier {
         let path = self
             .backup_store
             .path(&[&self.cluster, LOG, SEGMENTS, &name]);
+
+        // Segments never change, so a file of the right size is a copy from an earlier attempt or
+        // from another shard. After an error of this check, the segment is just written again.
         let stored = self.backup_store.store.head(&path).await;
         if !stored.is_ok_and(|stored| stored.size == size_bytes) {
             self.backup_store.write(&path, whole.clone()).await?;
@@ -334,6 +356,8 @@ fn cut_into_chunks(logs: Vec<Log>, chunks: &mpsc::Sender<Chunk>) -> anyhow::Resu
         let (shard, first_slot) = (checkpoint.replica.shard(), checkpoint.slots.first);
         let mut next = after + 1;
         while next <= checkpoint.index {
+            // Purged entries never return, so an error would stop the archive permanently. The gap
+            // makes the log archiver create a new base backup instead.
             let Some(entries) = checkpoint.replica.group().entries(next, checkpoint.index)? else {
                 tracing::warn!(
                     shard = shard.0,

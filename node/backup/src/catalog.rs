@@ -2,6 +2,10 @@
 //!
 //! A backup uses files in the directories of earlier backups. So a deletion first removes the manifests,
 //! and then deletes only those files of the cluster that no remaining backup refers to.
+//!
+//! A backup is complete when it has its *manifest*, which lists its *parts*; these list the files.
+//! A running backup has a *marker* file instead, which it refreshes regularly. A *base* backup is
+//! one after which a restore can replay the log archive.
 
 use std::collections::HashSet;
 
@@ -59,10 +63,15 @@ impl BackupStore {
     pub async fn list(&self) -> anyhow::Result<Vec<BackupInfo>> {
         let mut backups = Vec::new();
         let clusters = self.directories(&[]).await?;
+
+        // `MARKERS` is no cluster: in that directory a cluster and a copy of its disks find each
+        // other.
         for cluster in clusters.into_iter().filter(|name| name != MARKERS) {
             for name in self.directories(&[&cluster]).await? {
                 let manifest = self.manifest(&cluster, &name).await?;
-                // A backup with a damaged manifest is listed as unfinished and damaged.
+                // A backup with a damaged manifest is listed as unfinished and damaged. A directory
+                // with neither manifest nor marker is no backup: it is the log archive, for
+                // example, or has shared files of a deleted backup.
                 let unfinished = || self.unfinished(&cluster, &name);
                 let verification = if manifest.is_some() || unfinished().await?.is_some() {
                     Some(self.verification(&cluster, &name).await?)
@@ -143,7 +152,9 @@ impl BackupStore {
         cluster: &str,
     ) -> anyhow::Result<Option<String>> {
         for name in self.directories(&[cluster]).await? {
-            // In this order, a backup that is completed or deleted meanwhile does not count.
+            // Damaged means that the file exists, but is no JSON or fails its hash. The first check
+            // excludes a backup that is completed meanwhile, and the last one a backup that is
+            // deleted meanwhile.
             if self.has_manifest(cluster, &name).await?
                 && self.manifest(cluster, &name).await?.is_none()
                 && self.has_manifest(cluster, &name).await?
@@ -189,7 +200,8 @@ impl BackupStore {
         let files = self.files(&[cluster]).await?;
         let mut needed: HashSet<Path> = HashSet::new();
         let mut bases = Vec::new();
-        // An older backup may have the last copy of a segment that a later one lacks.
+        // A backup lists the segments that the cold tier had lost. A deleted backup may have the
+        // last copy of such a segment, so these copies stay for a repair.
         let mut lost_segments = HashSet::new();
         for name in self.directories(&[cluster]).await? {
             // No manifest lists the files of a running backup yet, so any file may be needed.
@@ -200,6 +212,7 @@ impl BackupStore {
                 });
             }
 
+            // A damaged manifest stays, too, so that the list still shows the damage.
             needed.insert(self.path(&[cluster, &name, MANIFEST]));
             let Some(manifest) = self.manifest(cluster, &name).await? else {
                 continue;
@@ -223,6 +236,8 @@ impl BackupStore {
             }
         }
 
+        // The records of deleted names stay, and so do the claims that say which cluster is
+        // primary.
         let permanent = [DELETED, CLAIMS].map(|directory| self.path(&[cluster, directory]));
         let is_needed_by_archive = needed_by_archive(self.path(&[cluster, LOG]), &files, &bases);
         let unneeded: Vec<_> = files
@@ -268,6 +283,8 @@ fn needed_by_archive(
     let times = bases.iter().chain(&before).map(|(_, at_ms)| *at_ms);
     let since_ms = times.min().unwrap_or(i64::MAX);
 
+    // Without a base backup nothing can be replayed, so no file of the archive is needed. A file of
+    // the archive without a checkpoint is a segment.
     move |file| match CheckpointId::of_file(&log, &file.location) {
         Some(id) => first.is_some_and(|first| id >= first),
         None => {

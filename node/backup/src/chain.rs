@@ -5,6 +5,9 @@
 //! checkpoints are *numbered*, and each has the hash of the previous one. Earlier ones are *dated*: their
 //! times name and order them.
 //!
+//! A reader begins at a *base backup*, a full copy of the state. It must not skip a checkpoint:
+//! later entries would apply to the wrong messages.
+//!
 //! Has no state. Invariant: the reader returns a checkpoint only if it continues the previous one.
 //! A missing, damaged or foreign checkpoint is a [`ChainBreak`].
 
@@ -99,6 +102,7 @@ pub(super) enum Cause {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Position {
     pub at_ms: i64,
+    /// The number and the hash of the last numbered checkpoint; none before the first one.
     pub link: Option<CheckpointLink>,
     /// The id and the log index of each shard, ordered by id.
     indexes: Vec<(u32, u64)>,
@@ -126,11 +130,15 @@ impl Position {
     /// Moves to the checkpoint with the next id. Returns false if a base backup already has its
     /// changes: it was written while that backup began.
     fn advance(&mut self, next: &Checkpoint) -> Result<bool, Cause> {
+        // After a numbered checkpoint, `next` must name its hash. Otherwise only the times tell: if
+        // the predecessor of `next` is later than this position, that predecessor is missing.
         match &self.link {
             Some(link) if next.previous_hash != link.hash => return Err(Cause::Foreign),
             None if next.previous_ms > self.at_ms => return Err(Cause::Missing),
             _ => {}
         }
+
+        // The writer has recorded that entries before `next` are missing.
         let has_restarted = match next.number {
             0 => next.complete_since_ms > self.at_ms,
             number => next.complete_since_number == number,
@@ -139,6 +147,9 @@ impl Position {
             return Err(Cause::Restarted);
         }
 
+        // A backup names the last checkpoint before its start, and takes its snapshots later. So a
+        // checkpoint in between has a shard at a lower index than the backup. Follow its link, but
+        // keep the indexes of the backup.
         let indexes = next.shards.iter().map(|shard| (shard.shard, shard.index));
         let is_earlier = indexes.clone().any(|(shard, index)| {
             let own = self.indexes.binary_search_by_key(&shard, |own| own.0);
@@ -146,7 +157,7 @@ impl Position {
         });
         if is_earlier {
             self.link = next.link();
-            // The next dated checkpoint names this time.
+            // The next dated checkpoint has this time as its `previous_ms`, which is checked above.
             if next.number == 0 {
                 self.at_ms = next.at_ms;
             }
@@ -226,7 +237,8 @@ impl BackupStore {
             cause,
         };
 
-        // List the numbered checkpoints first. If there is one, the list of dated ones below is complete.
+        // List the numbered checkpoints first. No dated one is written after them. So if there is
+        // one, the list of dated ones below is complete, and none is skipped.
         let last_number = self.last_number(cluster).await?;
         let (mut ids, reached) = match &position.link {
             Some(link) => (Vec::new(), link.number),
@@ -235,6 +247,8 @@ impl BackupStore {
                 (dated.await?, 0)
             }
         };
+
+        // The position is a checkpoint that the store no longer has.
         if last_number < reached {
             return Ok(Some(broken(&position, position.id(), Cause::Truncated)));
         }
@@ -278,6 +292,9 @@ impl BackupStore {
             "{path} has format {}, but this release reads format {FORMAT}; use the release that wrote it",
             checkpoint.format
         );
+
+        // Only dated checkpoints may lack a hash. The id must match, or the file is a copy of
+        // another checkpoint.
         let has_hash = checkpoint.number == 0 || !checkpoint.hash.is_empty();
         let is_intact = has_hash && CheckpointId::of(&checkpoint) == id;
         Ok(is_intact.then_some(checkpoint).ok_or(Cause::Damaged))
@@ -324,7 +341,8 @@ impl BackupStore {
                 continue;
             }
             let directory = log.clone().join(day.to_string());
-            // After all files of that checkpoint, and before the next one.
+            // The listing is in the order of texts. `{at_ms}0` sorts after all paths `{at_ms}/…` of
+            // that checkpoint, and before the next time.
             let offset = directory.clone().join(format!("{at_ms}0"));
             let mut files = self.store.list_with_offset(Some(&directory), &offset);
             while let Some(file) = files.try_next().await? {
@@ -409,6 +427,9 @@ impl BackupStore {
         let Some(last) = self.last_checkpoint(cluster).await? else {
             return Ok(None);
         };
+
+        // The backups come oldest first. A gap after one of them also cuts off all older ones from
+        // the last checkpoint.
         let mut times = Vec::new();
         for (name, backup) in self.undamaged(cluster).await? {
             if self.has_gap_after(cluster, &name).await? {
@@ -417,7 +438,7 @@ impl BackupStore {
                 times.push(backup.at_ms);
             }
         }
-        // A backup from the future is the base of no time that has come.
+        // A wrong clock may have dated a backup in the future. Such a backup opens no window yet.
         let from_ms = times.into_iter().min();
         let from_ms = from_ms.filter(|from_ms| *from_ms <= now().0.max(last.at_ms));
         Ok(from_ms.map(|from_ms| RecoveryWindow {

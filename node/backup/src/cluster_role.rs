@@ -3,6 +3,10 @@
 //! A standby replays the log archive of another cluster, its *source*. A demotion stops the writes of a
 //! primary, so that its standby can take over without a loss.
 //!
+//! The *meta group* is the Raft group with the cluster's own state. A cluster is *read-only* while
+//! it is a standby or demoted. The *role epoch* rises with each step, so shards can reject the
+//! commands of an earlier one.
+//!
 //! Has no state: the meta group has the step, so the next leader repeats it and continues.
 
 use std::time::Duration;
@@ -89,6 +93,8 @@ fn record<T>(context: &NodeContext, result: &anyhow::Result<T>) -> Duration {
         );
     }
     streak.record(result);
+
+    // The streak has an error only after some seconds of failures. Until then, retry quickly.
     streak.error().map_or(CHECK_INTERVAL, |_| RETRY_DELAY)
 }
 
@@ -103,23 +109,29 @@ pub async fn run_roles(context: NodeContext) {
     );
 }
 
-/// Lets a recovered shard of a primary accept writes. Its survivor may have missed the promotion, or
-/// the end of a demotion.
+/// Lets a shard of a primary accept writes after a recovery from the loss of its quorum. Its
+/// surviving replica may have missed the promotion, or the end of a demotion.
 ///
 /// # Errors
 /// When the shard does not answer.
 pub async fn activate_recovered(context: &NodeContext, shard: ShardId) -> anyhow::Result<()> {
     let meta = context.cluster.meta();
+
+    // With the default epoch the cluster has never changed its role, so all shards are primary.
     if meta.is_read_only() || meta.role_epoch == RoleEpoch::default() {
         return Ok(());
     }
     let slots = meta.map.shard(shard).context("the shard is merged")?.slots;
-    // The survivor may have applied a running split.
+    // The surviving replica may have applied a running split, and then has only the first half. So
+    // name only those slots, which it has in both cases.
     let split = meta
         .splits
         .get(&shard)
         .and_then(|split| slots.split(split.slot));
     let slots = split.map_or(slots, |(before, _)| before);
+
+    // `Discard` deletes the keys that only a standby has, and `Activate` allows writes. The default
+    // clock sets no bound for message ids.
     let clock = ShardClock::default();
     for step in [
         RoleStep::Discard { from: Bytes::new() },
@@ -141,10 +153,14 @@ async fn run_steps(context: &NodeContext) {
         let meta = changes.borrow_and_update().clone();
         if !is_leader(context) || !meta.is_read_only() {
             timer = FailoverTimer::default();
+
+            // Before the cluster exists, `wait_for_source` records its attempts in this streak.
             if meta.exists() {
                 context.archive.role_steps.end();
             }
             context.cluster.until_read_only(true).await;
+
+            // A read-only cluster does not wait above. Its other nodes poll for the leadership.
             sleep(CHECK_INTERVAL / 4).await;
             continue;
         }
@@ -154,11 +170,13 @@ async fn run_steps(context: &NodeContext) {
             () = until_next_step(context, &meta) => Ok(()),
         };
         let mut delay = record(context, &done);
+
+        // A failover is urgent, so it never gets the long delay of a step that keeps failing.
         let promotion = meta.standby.as_ref().and_then(|standby| standby.promotion);
         if promotion == Some(PromotionMode::Failover) {
             delay = CHECK_INTERVAL;
         }
-        // The step is retried in both cases.
+        // Continue after the delay, or earlier if the meta state changes.
         let _ = timeout(delay, changes.changed()).await;
     }
 }
@@ -181,6 +199,8 @@ async fn export_lag(context: &NodeContext) {
         let standby = meta.standby.as_ref();
         let through =
             standby.map(|standby| standby.replayed_through.unwrap_or(standby.position.at));
+
+        // The time 0 means that the standby has no position yet.
         let through = through.filter(|through| through.0 > 0);
         let lag_ms = through.map_or(0, |through| (now().0 - through.0).max(0));
         context.archive.metrics.standby_lag_s.set(lag_ms / 1000);

@@ -213,6 +213,7 @@ impl Copier {
             previous: existing.previous,
             segments: Mutex::new(existing.segments),
             segment_hashes: Mutex::new(existing.segment_hashes),
+            // The rate limit divides by this.
             bytes_per_s: command.bytes_per_s.max(1),
             next_transfer_at: Mutex::new(Instant::now()),
             slots: AtomicU64::default(),
@@ -294,7 +295,9 @@ impl Copier {
     ) -> anyhow::Result<ChunkLocation> {
         let mut location = ChunkLocation::default();
 
-        // `previous.bytes` is the size of its first file, so the difference is that of its deltas.
+        // Try a delta only if the store lacks the whole chunk, and the deltas so far are small.
+        // `previous.bytes` is the size of the first file, so the difference is the size of the
+        // deltas.
         if !self.chunks.contains_key(&chunk.name.to_string())
             && let Some(previous) = previous
             && previous.total_bytes() - previous.bytes <= DELTAS_BYTES_MAX
@@ -330,6 +333,7 @@ impl Copier {
             .backup_store
             .chunks_of(&self.cluster, std::slice::from_ref(&previous));
         let old = match self.backup_store.read_chunk(paths.concat()).await? {
+            // Unchanged since the base, although the base has it only as a file with deltas.
             Ok(old) if old.as_ref() == chunk.content() => return Ok(Some(previous)),
             Ok(old) => old,
             Err(error) => {
@@ -376,6 +380,7 @@ impl Copier {
                 known
             }
             None => {
+                // A replay has no cold tier. A segment that the archive lacks was lost before.
                 let SegmentSource::ColdTier(cold) = &self.source else {
                     return Ok(None);
                 };
@@ -434,7 +439,8 @@ impl Copier {
         Ok(())
     }
 
-    /// Waits until the rate limit allows a transfer of this many bytes.
+    /// Waits until the rate limit allows a transfer of this many bytes. Each call reserves the next
+    /// free period, so concurrent copies share the rate.
     async fn wait_for_rate_limit(&self, length: u64) {
         let begins_at = {
             let mut next = self.next_transfer_at.lock();
@@ -459,7 +465,9 @@ impl Copier {
     }
 }
 
-/// When the last erasure of users ended, or 0 if no snapshot records one. Also returns the snapshots.
+/// When the last erasure of users ended, or 0 if no snapshot records one. Also returns the
+/// snapshots. Only the shard with `ERASURE_SLOT` stores that time. The snapshots move to a blocking
+/// thread and back.
 pub(super) async fn last_erasure(
     snapshots: Vec<ShardSnapshot>,
 ) -> anyhow::Result<(i64, Vec<ShardSnapshot>)> {

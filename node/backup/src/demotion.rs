@@ -26,8 +26,8 @@ pub(super) async fn advance(
     demotion: &Demotion,
 ) -> anyhow::Result<()> {
     let (router, me) = (&context.router, meta.cluster_id.as_str());
-    // A running copy of the cluster's disks has a directory of its own. So its claims cannot stop a later
-    // demotion of the original.
+    // A cluster that was started from a snapshot of these disks has the same id, but gets a
+    // directory of its own. So its claims cannot stop a later demotion of the original.
     let directory = meta.backup_directory();
     let subject = Subject::Demotion(demotion.id);
 
@@ -43,6 +43,7 @@ pub(super) async fn advance(
             context.archive.checkpoint_now().await?;
             Some(DemotionStep::Demoted)
         }
+        // Wait for the claim of a standby. The caller repeats the step.
         DemotionStep::Demoted => match archive_store(context)?
             .claimant(&directory, subject)
             .await?
@@ -59,6 +60,7 @@ pub(super) async fn advance(
         }
         DemotionStep::Replaced { .. } => return Ok(()),
 
+        // An operator has cancelled the demotion. `claim` returns the cluster that came first.
         DemotionStep::Cancelling => {
             let cluster_id = archive_store(context)?
                 .claim(&directory, subject, me)
@@ -70,6 +72,7 @@ pub(super) async fn advance(
             })
         }
         DemotionStep::Resuming => {
+            // The default clock sets no bound, so each shard continues its own message ids.
             let clock = ShardClock::default();
             run_in_all(router, meta, |_| RoleStep::Activate { clock }).await?;
             None
@@ -78,6 +81,8 @@ pub(super) async fn advance(
 
     failpoint::hit("demotion.step");
     tracing::info!(next = ?step, "step of the demotion done");
+
+    // The epoch identifies this step, so that the meta group can ignore an outdated update.
     let (epoch, at) = (meta.role_epoch, now());
     propose(router, UpdateDemotion { epoch, step, at }).await
 }

@@ -1,6 +1,13 @@
 //! The ledger in an object store: the changes of accounts that a restore must not undo
 //! (decision 0144).
 //!
+//! A restore would otherwise bring back erased users, and lift later bans. Nodes append *objects*,
+//! each with some entries. An object is named by a number and its hash, and lists the objects with
+//! the previous number. Writers take no lock, so several objects may share a number.
+//!
+//! A backup names the last object at its start. A restore reads all objects with larger numbers,
+//! and applies their entries again.
+//!
 //! Has no state. Invariants: no object is changed or deleted; a damaged object is an error, and so is
 //! a missing one that a later object names.
 
@@ -85,8 +92,9 @@ impl Ledger {
         Ok(Vec::new())
     }
 
-    /// Fails while a copy of the cluster's disks contests the stores. An entry is final, and a restore of
-    /// the original must not erase the users whom the copy has erased.
+    /// Fails while a copy of the cluster's disks *contests* the stores: it runs as a second
+    /// cluster, and writes to them, too. An entry is final, and a restore of the original must not
+    /// erase the users whom the copy has erased.
     pub async fn check_uncontested(&self, context: &NodeContext) -> anyhow::Result<()> {
         let listed = self.store.markers();
         let (markers, meta) = listed.read(context.cluster.watch_meta()).await?;
@@ -97,8 +105,9 @@ impl Ledger {
         Ok(())
     }
 
-    /// Adds an object. The entries must be committed already: a backup that finds an object with the
-    /// same number counts them as its own.
+    /// Adds an object. The entries must be committed in their shards already. A restore skips all
+    /// objects up to the number that its backup names, so the state of that backup must have their
+    /// changes.
     pub async fn append(&self, entries: Vec<LedgerEntry>) -> anyhow::Result<()> {
         let previous = self.last_objects().await?;
         let nonce = rand::random();
@@ -130,8 +139,12 @@ impl Ledger {
             }
         }
         let mut names = objects_among(&files);
+
+        // Without its start, the store has another ledger or only the rest of this one.
         let has_start = after.is_some() || (named.is_none() && !names.is_empty());
 
+        // An operator accepts the loss of an object with an empty file `NAME.lost`. The object is
+        // then skipped, and reported as a gap.
         let is_needed = |name: &LedgerObjectName| {
             name.number >= first && !files.contains(&format!("{name}{LOST}"))
         };
@@ -146,7 +159,8 @@ impl Ledger {
         for object in objects {
             entries.extend(object.entries);
             for previous in object.previous {
-                // A listing may miss an object that was written meanwhile.
+                // The listing lacks an object that a later one names. It was written during the
+                // listing, or it is lost. `read_object` fails in the second case.
                 if is_needed(&previous) && !files.contains(&previous.to_string()) {
                     entries.extend(self.read_object(previous).await?.entries);
                 }
@@ -198,6 +212,7 @@ pub(super) async fn link(context: &NodeContext, backup_store: &str) -> LedgerLin
     LedgerLink {
         id,
         store: (!is_same_store(store, backup_store)).then(|| store.to_owned()),
+        // A restore continues after the number, so any object with that number serves.
         last_object: last.unwrap_or_default().first().map(ToString::to_string),
     }
 }
@@ -231,6 +246,8 @@ pub(super) async fn resolve(
         return Ok((ledger, Vec::new()));
     }
 
+    // Read each store that may have entries, once. The expected one comes first, because only the
+    // first store decides `has_start`.
     let linked = manifest
         .ledger
         .as_ref()
@@ -283,6 +300,7 @@ pub async fn read_ledger(ledger: &SourceLedger) -> anyhow::Result<LedgerContent>
 /// Sorts entries by time. Of a change that a user got several times in a row, only the last remains:
 /// uploads are repeated, and an erasure or a revocation makes two entries.
 fn without_repeats(mut entries: Vec<LedgerEntry>) -> Vec<LedgerEntry> {
+    // By user, and newest first, because `dedup_by` keeps the first of a run.
     entries.sort_by(|one, other| (&one.user, other.at).cmp(&(&other.user, one.at)));
     entries.dedup_by(|one, other| one.user == other.user && one.change == other.change);
     entries.sort_by_key(|entry| entry.at);

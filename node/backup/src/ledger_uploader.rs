@@ -1,5 +1,10 @@
 //! Uploads the entries of the ledger that wait in the shards which this node leads.
 //!
+//! The *ledger* lists the erasures and bans that a restore must apply again. The command that
+//! changes an account also stores a *job*, a record of pending work, in its shard. Each round here
+//! takes these jobs, uploads their entries as one object, and then ends them. A crash in between
+//! repeats the upload, which is harmless: readers drop repeated entries.
+//!
 //! Has no state: each entry is a job of its shard. Invariant: a job ends only when the store has its
 //! entry, or if the cluster keeps no ledger.
 
@@ -28,11 +33,14 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(20);
 const SHARD_ENTRIES_MAX: usize = 1_024;
 /// Maximum number of jobs that are ended at the same time.
 const COMMANDS_CONCURRENT_MAX: usize = 64;
-/// A wrong clock may have given an entry a time that is this far ahead. It is due nevertheless.
+/// Jobs are ordered by time, and a wrong clock may have dated an entry in the future. So all
+/// entries up to this far ahead count as due.
 const AHEAD_MS_MAX: i64 = 100 * 365 * 24 * 60 * 60 * 1_000;
 
 /// Uploads entries until the node stops, and records in `uploads` whether that works.
 pub async fn run_ledger_uploader(context: &NodeContext, uploads: &FailureStreak) {
+    // Cluster version 1 has no ledger. A standby, a demoted cluster and a running restore do no
+    // background work.
     let is_writing = |meta: &MetaState| {
         meta.cluster_version >= ClusterVersion::V2 && meta.runs_background_work()
     };
@@ -92,6 +100,7 @@ impl Uploader<'_> {
         finished.try_collect().await
     }
 
+    /// Takes the ledger jobs of the shards that this node leads.
     async fn claim(&self) -> anyhow::Result<Vec<Claim>> {
         let mut claims = Vec::new();
         for replica in LocalReplicas::all(&*self.context.replicas) {
@@ -111,8 +120,10 @@ impl Uploader<'_> {
         Ok(claims)
     }
 
+    /// Writes the entries as one object. Without a store it succeeds, so that their jobs end.
     async fn upload(&mut self, entries: Vec<LedgerEntry>) -> anyhow::Result<()> {
-        // An empty first object tells a ledger without entries from a missing one.
+        // The meta group's leader writes an empty first object. With it, a restore can tell a
+        // ledger without entries from a missing one.
         let must_begin = !self.is_begun && is_leader(self.context);
         let store = self.context.ledger_store.as_deref();
         let Some(store) = store.filter(|_| must_begin || !entries.is_empty()) else {
@@ -125,6 +136,8 @@ impl Uploader<'_> {
                 self.context.cluster.meta().ledger_id(),
             )?),
         };
+
+        // Entries are final, so they wait while a copy of the cluster's disks uses the same store.
         if !entries.is_empty() {
             ledger.check_uncontested(self.context).await?;
         }

@@ -23,7 +23,11 @@
 //! A running copy of the cluster's disks writes its backups and its archive to a directory of its own
 //! ([`ownership`]).
 //!
-//! Has no state. Invariants: a backup gets a manifest only when all files that it refers to exist;
+//! This file has what all modules share: the names of files, [`NodeContext`], and [`BackupStore`].
+//! A backup is complete when it has its *manifest*. That lists one *part* for each shard, and a
+//! part lists the files with the shard's data. These may belong to an earlier backup.
+//!
+//! Invariants: a backup gets a manifest only when all files that it refers to exist;
 //! files that a manifest refers to are not deleted, nor is any file during a backup; the name of a
 //! completed backup is never used again.
 
@@ -90,6 +94,7 @@ pub use crate::restorer::{RestoredState, fetch};
 pub use crate::source_files::copy_source_file;
 
 const MANIFEST: &str = "manifest.json";
+/// The marker file of a running backup.
 const IN_PROGRESS: &str = "making.json";
 /// The [`Verification`] of a backup.
 const VERIFIED: &str = "verification.json";
@@ -97,18 +102,24 @@ const VERIFIED: &str = "verification.json";
 const ARCHIVE_GAP: &str = "archive-gap";
 /// The directory of a backup with an empty file for each of its files that was found damaged.
 const DAMAGED: &str = "damaged";
-/// The directory with an empty file for each deleted backup. No backup can have this name.
+/// The directory with an empty file for each deleted backup, which keeps its name from being used
+/// again. No backup can have this name.
 const DELETED: &str = "_deleted";
 /// The directory with the claims that decide which cluster continues. No backup can have this name.
 const CLAIMS: &str = "_claims";
+/// The directory of a backup with its parts.
 const SLOTS: &str = "slots";
+/// The directory of a backup with its chunks of keys and values, and their deltas.
 const STATE: &str = "state";
+/// The directory with copies of cold tier segments, the files with old messages.
 const SEGMENTS: &str = "segments";
 /// The directory of the log archive. No backup can have this name.
 const LOG: &str = "_log";
 /// Interval at which a running backup refreshes its marker file.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5 * 60);
-/// A backup counts as abandoned if its marker file is older than this.
+/// A backup counts as abandoned if its marker file is older than this. A deletion may then remove
+/// its files, so this allows for many missed refreshes. The age also compares the store's clock
+/// with the cluster's.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 /// The parts of a node that backups, the log archive, standbys and the admin API work with.
@@ -128,7 +139,7 @@ pub struct NodeContext {
     pub cold: Option<Arc<ColdTier>>,
     /// Whether clients can upload files.
     pub has_uploads: bool,
-    /// The longest `orphan_ttl` of the node's stores.
+    /// The longest time after which the node deletes an unreferenced file in one of its stores.
     pub orphan_ttl: Duration,
     /// The URL of the store of the ledger, if the cluster keeps one.
     pub ledger_store: Option<Arc<str>>,
@@ -178,6 +189,8 @@ impl BackupStore {
     /// # Errors
     /// When the directory cannot be used, or an environment variable is invalid.
     pub fn open(store: &str) -> anyhow::Result<Self> {
+        // These are prefixes of the environment variables with credentials. The later one wins, so
+        // a backup store uses the settings of the cold tier unless it has its own.
         let purposes = [objects::COLD_VARIABLES, objects::BACKUP_VARIABLES];
         let opened = objects::open(store, &purposes);
         let (store, prefix) = opened.with_context(|| format!("cannot open {store}"))?;
@@ -199,6 +212,8 @@ impl BackupStore {
         }
     }
 
+    /// Reads a file whose damage must be an error, such as a claim. `None` only if it does not
+    /// exist.
     async fn read_json<T: DeserializeOwned>(&self, path: &Path) -> anyhow::Result<Option<T>> {
         let Some(bytes) = self.read(path).await? else {
             return Ok(None);
@@ -209,8 +224,12 @@ impl BackupStore {
             .with_context(|| format!("{path} is damaged"))
     }
 
-    /// Like [`Self::read_json`], but a damaged file counts as missing: one damaged backup must not stop
-    /// the work on all others. JSON of another shape may be from a later release.
+    /// Reads a file of a backup. A damaged one counts as missing, because one damaged backup must
+    /// not stop the work on all others. Damaged means that it is no JSON, or that its field `hash`,
+    /// if it has one, does not match.
+    ///
+    /// Valid JSON of another shape is an error instead. A later release may have written it, and a
+    /// deletion must not take the files of that backup for unused.
     async fn read_intact_json<T: DeserializeOwned>(
         &self,
         path: &Path,
@@ -218,7 +237,8 @@ impl BackupStore {
         self.read_listed_json(path, None).await
     }
 
-    /// The same for a file whose hash another one may list.
+    /// Like [`Self::read_intact_json`]. The file is also damaged if its bytes do not have `hash`,
+    /// which another file lists for it.
     async fn read_listed_json<T: DeserializeOwned>(
         &self,
         path: &Path,
@@ -252,6 +272,8 @@ impl BackupStore {
         }
     }
 
+    /// Writes or replaces a file. Adds no hash: only manifests and checkpoints have one, and they
+    /// have their own writers.
     async fn write_json(&self, path: &Path, value: &impl Serialize) -> anyhow::Result<()> {
         self.write(path, serde_json::to_vec_pretty(value)?.into())
             .await
@@ -277,8 +299,8 @@ impl BackupStore {
 
     fn part_path(&self, cluster: &str, name: &str, at_ms: i64, slots: (u16, u16)) -> Path {
         let (at, file) = (at_ms.to_string(), format!("{}-{}.json", slots.0, slots.1));
-        let [a, b, c, d] = part_directory(cluster, name, &at);
-        self.path(&[a, b, c, d, &file])
+        let [cluster, name, parts, attempt] = part_directory(cluster, name, &at);
+        self.path(&[cluster, name, parts, attempt, &file])
     }
 
     /// One part of a completed backup; `None` if it is missing or damaged.
@@ -289,6 +311,8 @@ impl BackupStore {
         slots: (u16, u16),
     ) -> anyhow::Result<Option<Part>> {
         let path = self.part_path(&manifest.cluster_id, name, manifest.at_ms, slots);
+
+        // Manifests of release 0.4 list no hashes. Their parts are checked only by their slots.
         let index = manifest.parts.binary_search(&slots).ok();
         let hash = index.and_then(|index| manifest.part_hashes.get(index));
         let part: Option<Part> = self.read_listed_json(&path, hash).await?;
@@ -318,7 +342,9 @@ impl BackupStore {
         Ok(done)
     }
 
-    /// What is known about the files of a backup.
+    /// What is known about the files of a backup. A damaged record counts as `Unverified`. That
+    /// hides no damage: `check_files` looks at the files and their marks of damage before a backup
+    /// is used.
     async fn verification(&self, cluster: &str, name: &str) -> anyhow::Result<Verification> {
         let path = self.path(&[cluster, name, VERIFIED]);
         Ok(self.read_intact_json(&path).await?.unwrap_or_default())

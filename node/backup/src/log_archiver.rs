@@ -6,6 +6,10 @@
 //! after it. Checkpoints are numbered from 1. Before cluster version 2 they are *dated*: their number is 0,
 //! and their times order them.
 //!
+//! A *gap* means that log entries are missing, so no earlier backup can be replayed past it. A
+//! *stall* is a period without checkpoints: no entry is missing, but no time within it can be
+//! restored.
+//!
 //! The meta group's leader runs the archiver. Owner of the state: the last checkpoint, which a new leader
 //! reads from the archive. Invariant: a checkpoint is written only when all log entries before it
 //! are in the archive, when the meta group has its hash, and only if its number is free. After a
@@ -43,7 +47,8 @@ use crate::{
     BackupRequest, BackupStore, LOG, NodeContext, Verification, make, self_hash, update_ownership,
 };
 
-/// Minimum interval between checkpoints while no shard changes.
+/// Minimum interval between checkpoints while no shard changes. It is also how far in the future a
+/// base backup may be dated, and still count as recent.
 const IDLE_MS: i64 = 60 * 1000;
 /// The archive has stalled if no attempt succeeds for this many intervals,
 const STALL_INTERVALS: u32 = 3;
@@ -229,13 +234,15 @@ impl LogArchiver {
             )
         };
 
+        // If a check has found a checkpoint lost, the archive is complete only from that number on.
         let lost_number = self.lost_number.load(Ordering::Relaxed).min(last.number);
         checkpoint.complete_since_number = checkpoint.complete_since_number.max(lost_number);
         let complete_since = |of: &Checkpoint| (of.complete_since_number, of.complete_since_ms);
         let has_gap = complete_since(&checkpoint) != complete_since(last);
 
-        if !differs_only_in_time(&checkpoint, last) || !(0..IDLE_MS).contains(&(at_ms - last.at_ms))
-        {
+        // An idle cluster writes few checkpoints. But it writes one if the clock was set back.
+        let is_last_recent = (0..IDLE_MS).contains(&(at_ms - last.at_ms));
+        if !differs_only_in_time(&checkpoint, last) || !is_last_recent {
             self.append(&backup_store, checkpoint).await?;
             tracing::debug!(number, at_ms, paused = ?pause, "archive checkpoint written");
             if has_gap {
@@ -286,9 +293,13 @@ impl LogArchiver {
 
     /// Starts a check of the base backups, unless one runs or the last one is recent.
     fn check_backups_if_due(&mut self) {
+        // A checkpoint without shards stands for an empty archive or a damaged last checkpoint. No
+        // backup could be checked against it.
         let Some(last) = self.last.as_ref().filter(|last| !last.shards.is_empty()) else {
             return;
         };
+
+        // `has_begun` means that the last check has failed.
         let has_failed = self.context.archive.base_backups.has_begun();
         let is_due = |last: Option<Instant>, interval: Duration| {
             last.is_none_or(|at| at.elapsed() >= interval.min(self.config.backup_interval))
@@ -402,7 +413,8 @@ impl BaseCheck {
             return Ok(true);
         };
         tracing::warn!(%broken, "the store has lost a checkpoint; starting a new base backup");
-        // Later checkpoints carry the number, so the recovery window begins after it.
+        // Later checkpoints carry the number, so the recovery window begins after it. A truncated
+        // chain records nothing: the archiver will use the lost numbers again.
         if let CheckpointId::Numbered(number) = broken.id
             && broken.cause != Cause::Truncated
         {
@@ -415,6 +427,7 @@ impl BaseCheck {
 /// The number of the checkpoint after `last`, or 0 if it is dated. The first checkpoint after an
 /// upgrade is still dated: its cluster version stops the readers of release 0.4 with an error.
 fn next_number(last: &Checkpoint, version: ClusterVersion) -> u64 {
+    // The time 0 means that the archive is empty, so no old reader has to be stopped.
     let is_first = last.at_ms == 0 && version >= ClusterVersion::V2;
     if last.number > 0 || is_first || last.cluster_version >= ClusterVersion::V2.0 {
         last.number + 1
@@ -458,12 +471,14 @@ fn next_checkpoint(
     shards: Vec<ShardCheckpoint>,
     archived: Vec<BackupArchived>,
 ) -> Checkpoint {
-    // The log of a merged shard is gone. The archive has all of it if the shard was prepared.
+    // A merge deletes the log of the absorbed shard. That is no gap if the shard was *prepared* at
+    // the last checkpoint: it had stopped for the merge, so the archive has all its entries.
     let no_shard_missing = last
         .shards
         .iter()
         .all(|old| old.is_prepared || shards.iter().any(|new| new.shard == old.shard));
-    // After a rewind, a log may have other entries than the archive.
+    // The history generation changes when a recovery may have lost entries. A log may then have
+    // other entries than the archive.
     let has_gap =
         archived.iter().any(|part| part.has_gap) || history_generation != last.history_generation;
     let is_continuous = !last.shards.is_empty() && no_shard_missing && !has_gap;
@@ -481,7 +496,8 @@ fn next_checkpoint(
         hash: segment.hash.clone(),
     });
 
-    // After a damaged checkpoint, nothing is known of the earlier times.
+    // The search for a target time can stop early only where the times are known to rise. After a
+    // damaged checkpoint, which has no shards, nothing is known of the earlier times.
     let rises = at_ms > last.at_ms && !last.shards.is_empty();
     Checkpoint {
         format: FORMAT,
@@ -529,6 +545,8 @@ async fn create_base_backup(
         }
     };
 
+    // A running copy of the cluster's disks may need the old backups. The new backup is complete,
+    // so this is no failure.
     if let Err(error) = backup_store.check_deletion(context).await {
         tracing::warn!(%error, "expired backups stay in the archive until the next base backup");
         return Ok(());

@@ -5,6 +5,10 @@
 //! the first one continues. The backup has the state of that time. So inboxes and conversations
 //! match, and clocks need not agree.
 //!
+//! This node coordinates. It has a stream to each node, itself included, and sends three commands:
+//! pause, take snapshots, copy. The shards continue after the second one. Each shard writes a
+//! *part*, the list of its files, and this node ends with the *manifest*, the list of the parts.
+//!
 //! Owner of the state: the running backup. It ends with the call. Copied files stay, and a backup
 //! with the same name uses them.
 
@@ -141,12 +145,16 @@ pub async fn make(
     };
     marker.refresh().await?;
 
+    // The newest backup is the *base*: the nodes reuse its files, and store only what has changed.
     let (base, previous) = backup_store.completed_backups(cluster).await?.pop().unzip();
-    // Before cluster version 2 a backup has no number: release 0.4 would give the next one 0 again.
+    // Before cluster version 2 a backup has no number. A node of release 0.4 might make the next
+    // backup, and would give it the number 0, which sorts first.
     let (mut number, mut checkpoint, mut ledger) = (0, None, None);
     if meta.cluster_version >= ClusterVersion::V2 {
         number = previous.as_ref().map_or(0, |previous| previous.number) + 1;
-        // Read before the snapshot, so that the backup has all changes of this checkpoint.
+        // A restore continues the log archive after this checkpoint, and the ledger of erasures and
+        // bans after this link. Read both before the snapshot, so that the backup has all their
+        // changes.
         let last = backup_store.last_checkpoint(cluster).await?;
         checkpoint = last.and_then(|last| last.link());
         ledger = Some(crate::ledger::link(context, &request.store).await);
@@ -184,9 +192,11 @@ pub async fn make(
         release: env!("CARGO_PKG_VERSION").to_owned(),
         at_ms: at.0,
         done_ms: now().0,
+        // The parts have log positions, so the log archive can be replayed after them.
         is_archive_base: true,
         is_automatic: request.is_automatic,
         omits_uploads: context.has_uploads,
+        // Tells the next backup which range of slots it must store without deltas.
         turn: previous.map_or(0, |previous| previous.turn_at(at.0)),
         erased_ms,
         number,
@@ -196,6 +206,7 @@ pub async fn make(
     };
     let manifest = backup_store.complete(manifest, name, &slots).await?;
 
+    // The manifest protects the files from now on. Then record which earlier backups lack files.
     backup_store.store.delete(&marker.path).await?;
     backup_store
         .record_damaged_backups(&manifest.cluster_id)
@@ -345,6 +356,7 @@ async fn try_snapshot_all(context: &NodeContext) -> anyhow::Result<ClusterSnapsh
     let taken = try_join_all(snapshots).await?;
     let pause = began.elapsed();
 
+    // Only one shard stores the time of the last erasure. The other nodes report 0.
     let erased_ms = taken.iter().map(|node| node.erased_ms).fold(0, i64::max);
 
     // A manifest without files serves only to check that the snapshots have each slot exactly once.
@@ -405,6 +417,8 @@ impl BackupStore {
             // A retry of the write finds the file, too.
             Err(object_store::Error::AlreadyExists { .. }) => {
                 let first = self.manifest(&cluster, name).await?;
+
+                // The time of the snapshots identifies this attempt.
                 let first = first.filter(|first| first.at_ms == manifest.at_ms);
                 first.with_context(|| format!("another backup has got the name {name} meanwhile"))
             }

@@ -2,6 +2,9 @@
 //! a backup, or as a standby. Only a new cluster follows that section. Without this check, an existing
 //! cluster would silently ignore a request to restore it.
 //!
+//! The node reports a difference as a problem. The section may stay in the configuration after the
+//! restore, so a section that describes the actual origin is no difference.
+//!
 //! Has no state: the meta group has the origin.
 
 use carillon_config::RestoreConfig;
@@ -12,8 +15,12 @@ use crate::restore_source::{configured_backup, target_ms};
 /// How the cluster began, human-readable, if the configuration asks for another origin.
 pub fn other_origin(config: &RestoreConfig, meta: &MetaState) -> Option<String> {
     let has_store = |store: &str| store.trim_end_matches('/') == config.store.trim_end_matches('/');
+
+    // The conversion fails only for a time before 1970, which then counts as none.
     let target = target_ms(config).ok().flatten();
 
+    // The cluster is a standby, or was one until its promotion. A restore that replaces a cluster
+    // is promoted, too, but it has `restored_from`, and is compared below.
     let standby = meta.standby.as_ref();
     let standby = standby.map(|one| (&one.store, &one.source_cluster_id));
     let promoted = meta.promotion.as_ref();
@@ -21,17 +28,22 @@ pub fn other_origin(config: &RestoreConfig, meta: &MetaState) -> Option<String> 
     if let Some((store, source)) = standby.or(promoted)
         && meta.restored_from.is_none()
     {
-        // `config.standby` does not count: the operator gives it only to the first members.
+        // `config.standby` is not compared: the Kubernetes operator sets it only on the first
+        // nodes.
         let has_source = configured_backup(config).is_none_or(|(named, _)| named == source);
         let fits = has_store(store) && has_source && target.is_none();
         return (!fits).then(|| format!("as a standby of cluster {source} in {store}"));
     }
 
+    // A cluster that is not created yet will follow the section, so nothing differs.
     let Some(from) = &meta.restored_from else {
         return meta.exists().then(|| "empty".to_owned());
     };
 
-    // The name of a backup identifies it, also in a copy of its store.
+    // The name of a backup identifies it, also in a copy of its store. With a target time, the
+    // cluster began from a backup that it created, so the name configured then counts, too. A
+    // section without a name means the newest backup, and fits only if the restore had no name
+    // either.
     let has_backup = match &config.backup {
         Some(backup) => *backup == from.backup || config.backup == from.configured_backup,
         None => from.configured_backup.is_none() && has_store(&from.store),
@@ -46,6 +58,7 @@ pub fn other_origin(config: &RestoreConfig, meta: &MetaState) -> Option<String> 
         return Some(format!("from a backup, but not in place of cluster {id}"));
     }
 
+    // The ledger lists the erasures and bans that a restore applies again, unless it is omitted.
     let step = meta.source_ledger.as_ref().map(|ledger| ledger.step);
     if config.omit_ledger && step.is_some_and(|step| step != LedgerStep::Omitted) {
         return Some("from a backup, without omitting the ledger".to_owned());

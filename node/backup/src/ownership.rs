@@ -1,7 +1,14 @@
 //! Keeps the backups and the log archive of a cluster apart from those of a running copy of its disks.
 //! [`Ownership`](carillon_control::map::Ownership) decides.
 //!
-//! Has no state. Invariant: the meta group has the hash of a numbered checkpoint before the store.
+//! Such a *copy*, for example a staging cluster from disk snapshots, has the same id and the same
+//! stores. It could delete files that the original needs, or continue its archive. So each cluster
+//! writes numbered *markers* to the stores, and an unknown marker starts a *contest*: neither
+//! deletes until an admin chooses one. A cluster that finds a checkpoint of the other *forks*: it
+//! continues in a directory of its own.
+//!
+//! Has no state. Invariant: the meta group *reserves* each numbered checkpoint, by recording its
+//! hash, before the store gets it. So the cluster recognizes its own checkpoints.
 
 use std::sync::Arc;
 
@@ -24,6 +31,7 @@ use crate::{BackupStore, NodeContext};
 /// # Errors
 /// When the meta group does not answer, or the cluster version is below 2.
 pub async fn update_ownership(router: &Router, change: OwnershipChange) -> anyhow::Result<bool> {
+    // The token is random, so that a copy with the same state does not write the same marker.
     let (token, at) = (rand::random(), now());
     let command = UpdateOwnership { change, token, at };
     let reply = router.meta(command, Instant::now() + COMMAND_TIMEOUT);
@@ -53,7 +61,8 @@ impl BackupStore {
         self.markers().check_deletion(meta).await
     }
 
-    /// Like [`Self::check_deletion`], but passes as soon as an admin has chosen this cluster.
+    /// Like [`Self::check_deletion`], but passes as soon as an admin has chosen this cluster. A
+    /// deletion also waits for `orphan_ttl` after that choice.
     pub(super) async fn check_sole_writer(&self, context: &NodeContext) -> anyhow::Result<()> {
         match self.check_deletion(context).await {
             Err(DeletionError::Blocked(DeletionBlocked::Waiting { .. })) => Ok(()),
@@ -74,6 +83,7 @@ impl BackupStore {
             update_ownership(&context.router, OwnershipChange::AddBackupStore { url }).await?;
         }
 
+        // A recorded contest is no obstacle: the meta group has then decided on the directory.
         let (markers, meta) = self.markers().read(context.cluster.watch_meta()).await?;
         let ownership = &meta.ownership;
         ensure!(
@@ -103,12 +113,15 @@ impl BackupStore {
         };
         match meta.ownership.judge_checkpoint(&checkpoint) {
             Verdict::Own => {
-                // The meta group no longer has the hash of so old a checkpoint.
+                // The meta group has only the hashes of the reserved checkpoint and of the one
+                // before it. An older one may be that of a copy, so the markers must show that
+                // there is none.
                 if last.number > 0 && last.number + 1 < meta.ownership.reserved.number {
                     self.check_sole_writer(context).await?;
                 }
                 Ok(last)
             }
+            // A copy wrote it before an admin chose this cluster.
             Verdict::Old => Ok(crate::chain::unusable(last.number, 0)),
             Verdict::Contested | Verdict::Foreign | Verdict::Taken => {
                 let fork = meta.ownership.fork;

@@ -5,6 +5,10 @@
 //! `PauseProposals`, then `TakeSnapshot` or `TakeCheckpoint`, then `Copy`. The pause ends with the second
 //! command, so clients do not wait for the copy.
 //!
+//! While all shards are paused, nothing changes in the cluster, so their snapshots or log positions
+//! are of one point in time. A pause ends when its `ProposalPause` is dropped. So any error or
+//! timeout here lets the shards continue.
+//!
 //! Owner of the state: the pauses and the snapshots of the shards. Until a snapshot is copied, the
 //! store keeps data that was deleted since. Everything ends with the call.
 
@@ -65,7 +69,7 @@ pub async fn take_part(
         Command::TakeSnapshot(_) => {}
         Command::TakeCheckpoint(request) => {
             let checkpoints = take_checkpoint(pauses, &events).await?;
-            // Copying starts only if all shards have a leader.
+            // The log archiver sends `Copy` only if the reported shards cover all slots.
             let Command::Copy(_) = next_command(&mut commands, NEXT_COMMAND_TIMEOUT).await? else {
                 bail!("the command after a checkpoint must be Copy");
             };
@@ -103,6 +107,8 @@ async fn take_snapshots(
         }
     });
     let slots = slots.collect();
+
+    // After an erasure of users, the backup must not build on old files with their data.
     let (erased_ms, snapshots) = last_erasure(snapshots).await?;
     let taken = SnapshotTaken { slots, erased_ms };
     send_event(events, Event::SnapshotTaken(taken)).await?;
@@ -130,6 +136,7 @@ async fn copy_snapshots(
         anyhow::Ok(())
     };
 
+    // The reports also show that this node is alive: the other node has a timeout for each event.
     let mut copying = std::pin::pin!(copying);
     let mut progress = interval(REPORT_INTERVAL);
     loop {
@@ -166,6 +173,8 @@ async fn send_event(events: &EventSender, event: Event) -> anyhow::Result<()> {
 /// Pauses the proposals of all shards that this node leads.
 async fn pause_proposals(context: &NodeContext) -> anyhow::Result<Vec<ProposalPause>> {
     let replicas = context.replicas.all();
+
+    // The meta group has no chat data, and is in no backup.
     let shards = replicas
         .iter()
         .filter(|replica| replica.shard() != META_SHARD);
@@ -173,6 +182,8 @@ async fn pause_proposals(context: &NodeContext) -> anyhow::Result<Vec<ProposalPa
     let pauses = pauses
         .await
         .context("proposed entries were not applied in time")?;
+
+    // A replica returns no pause if it does not lead, or is already paused.
     Ok(pauses.into_iter().flatten().collect())
 }
 
@@ -207,6 +218,7 @@ async fn take_checkpoint(
 
 /// The log position of a local shard.
 fn log_position(snapshot: &ShardSnapshot) -> anyhow::Result<ShardLogPosition> {
+    // A shard that has applied no entry is at index 0.
     let applied = snapshot.applied().cloned().unwrap_or_default();
     let applied = AppliedRecord::decode(applied)?.position();
     Ok(ShardLogPosition {

@@ -1,6 +1,11 @@
 //! Creates a backup of a past point in time, from the last base backup before it and the log
 //! archive.
 //!
+//! A *base backup* has the state and the log position of each shard. A *checkpoint* of the archive
+//! lists the log entries since the previous one. This module loads the base into a temporary store,
+//! replays the checkpoints through the target time, and writes the result as an ordinary backup. So
+//! a restore needs no other code for a point in time.
+//!
 //! Owner of the state: a copy of the cluster's state in the caller's directory, until the backup is
 //! complete. After an interruption, the next call uses the files that already exist in the store.
 
@@ -35,7 +40,9 @@ const STEPS_AHEAD: usize = 1;
 
 /// A step of the replay.
 enum Step {
+    /// Adds a shard with its state from the base backup.
     Begin(Box<Part>, Vec<SnapshotFile>),
+    /// Applies a file of log entries, with its name and its stored bytes.
     Apply(ChunkName, Bytes),
 }
 
@@ -75,7 +82,8 @@ pub(super) async fn find_base(
     backup_store.check_files(&base, &base_name).await?;
 
     let last = backup_store.last_checkpoint(cluster).await?;
-    // Without an intact last checkpoint, only the whole chain tells where the clock was set back.
+    // The last checkpoint says from which number on the times rise, so the search can stop early. A
+    // damaged one comes without shards. The search then reads the whole chain.
     let intact = last.filter(|last| !last.shards.is_empty());
     let rising_since_number = intact.map_or(u64::MAX, |last| last.rising_since_number);
     let mut search = Search::new(through_ms, base.at_ms, rising_since_number);
@@ -111,6 +119,8 @@ pub async fn create_backup_at(
     scratch: &Path,
 ) -> anyhow::Result<String> {
     let (base_name, base, checkpoints) = find_base(backup_store, cluster, base, through_ms).await?;
+
+    // The base backup already is the state of that time.
     let Some(last) = checkpoints.last() else {
         return Ok(base_name);
     };
@@ -137,11 +147,14 @@ pub async fn create_backup_at(
         let from = (base_name.as_str(), &base);
         let log_replay = LogReplay::begin(backup_store, from, scratch).await?;
         let replayed = log_replay.replay_through(&checkpoints).await;
-        // If the replay ended because of an error, this returns it.
+        // End the thread before any result is returned, because it uses `scratch`. If the replay
+        // has failed, `end` has the cause, so its error comes first.
         let snapshots = log_replay.end().await?;
         replayed?;
         write_backup(backup_store, from, last, &name, snapshots).await
     };
+
+    // Remove the directory after an error, too.
     let created = created.await;
     remove(scratch).await?;
 
@@ -215,6 +228,8 @@ impl LogReplay {
             let chunks = backup_store.chunks_of(&log_replay.cluster, &part.chunks);
             let directory = scratch.join(format!("slots-{}", range.0));
             let files = fetch_state(backup_store, chunks, slots, &directory, |_| true).await?;
+
+            // If the thread has failed, `end` returns its error.
             log_replay
                 .send_step(Step::Begin(Box::new(part), files))
                 .await;
@@ -282,6 +297,9 @@ async fn write_backup(
     snapshots: Vec<ShardSnapshot>,
 ) -> anyhow::Result<Manifest> {
     let (erased_ms, snapshots) = last_erasure(snapshots).await?;
+
+    // The copier takes the store and the directory from `from`, so these fields stay empty. It uses
+    // the files that the base and the archive already have.
     let order = BackupCopy {
         store: String::new(),
         directory: String::new(),
@@ -311,7 +329,9 @@ async fn write_backup(
         release: env!("CARGO_PKG_VERSION").to_owned(),
         at_ms: last.at_ms,
         done_ms: now().0,
+        // Its parts have no log positions, so nothing can be replayed after it.
         is_archive_base: false,
+        // The log archiver deletes it when it has expired.
         is_automatic: true,
         turn: base.turn_at(last.at_ms),
         erased_ms,

@@ -6,6 +6,9 @@
 //! start. If the file exists, the source stops serving. Each file can be created only once, so of two
 //! standbys only one takes over.
 //!
+//! A cluster that is restored to replace another one is promoted like a standby, and writes
+//! `primary.json`, too.
+//!
 //! Has no state: the meta group records what was found. Invariant: an outage of the store stops
 //! neither a running primary nor a failover.
 
@@ -69,7 +72,8 @@ async fn until_unclaimed(context: &NodeContext, meta: &MetaState) {
     let read = async || {
         let (store, me) = (archive_store(context)?, meta.cluster_id.as_str());
         let successor = store.claimant(me, Subject::Primary).await?;
-        // A disk that is not mounted has no claim, either.
+        // A `file://` store on a disk that is not mounted has no claim, either. So the absence of a
+        // claim counts only if the store has other files of this cluster.
         let is_empty = successor.is_none() && store.directories(&[me]).await?.is_empty();
         ensure!(!is_empty, "the store has no files of cluster {me}");
         Ok(successor)
@@ -78,6 +82,7 @@ async fn until_unclaimed(context: &NodeContext, meta: &MetaState) {
         let error = match in_time(read()).await {
             Ok(None) => return,
             Ok(Some(cluster_id)) => {
+                // This raises the role epoch, which ends the wait in `confirm_role`.
                 let recorded = record(context, meta, FoundClaim::Successor { cluster_id });
                 recorded.await.err()
             }
@@ -107,7 +112,7 @@ pub(super) async fn watch_own(context: &NodeContext) {
     while context.archive.store.is_some() {
         let meta = context.cluster.meta();
         let may_be_replaced = meta.exists() && !meta.is_standby() && meta.replaced_by().is_none();
-        // The problems of the archive show the errors of its store.
+        // An error is only logged: the archive uses the same store, and reports its failures.
         if may_be_replaced
             && is_leader(context)
             && let Err(error) = read_own(context, &meta).await
@@ -151,7 +156,9 @@ async fn read_own(context: &NodeContext, meta: &MetaState) -> anyhow::Result<()>
 /// When this node has no log archive, or its store does not answer.
 pub async fn delete_claims(context: &NodeContext) -> anyhow::Result<()> {
     let (store, meta) = (archive_store(context)?, context.cluster.meta());
-    // The cluster cannot serve while the claim exists, so it does not wait for `orphan_ttl`.
+    // No running copy of this cluster's disks may use the store. Other deletions also wait for
+    // `orphan_ttl` after such a copy was ruled out. This one does not, because the cluster cannot
+    // serve while the claim exists.
     in_time(store.check_sole_writer(context)).await?;
     for subject in [Subject::Primary, Subject::Standby] {
         let path = store.claim_path(&meta.cluster_id, subject);
@@ -182,12 +189,16 @@ pub(super) async fn claim_before_promotion(
                 "cluster {first} has taken over from the source already; create this cluster again as \
                  its standby. If that cluster is lost for good, delete {path} in the archive's store"
             );
+
+            // A replaced cluster may still run, and needs time to read the claim. A repeated step
+            // does not wait again once the claim is recorded.
             let origin = meta.restored_from.as_ref();
             if origin.is_some_and(|one| one.replaces.is_some()) && !meta.claims.is_source_claimed {
                 sleep(REPLACEMENT_DELAY).await;
             }
             record(context, meta, FoundClaim::OfSource).await
         }
+        // A failover must work without the store. `tell_source` writes the claim later.
         Err(error) => {
             let error = format!("{error:#}");
             tracing::warn!(
@@ -238,7 +249,8 @@ struct DueClaim<'a> {
 fn due_claim(meta: &MetaState) -> Option<DueClaim<'_>> {
     let (store, source, subject) = match (&meta.standby, &meta.promotion) {
         _ if meta.claims.is_source_claimed => return None,
-        // A restore that is withdrawn must leave nothing behind.
+        // A restored cluster that waits for its promotion may still be withdrawn. Its source must
+        // not then believe that it has a standby.
         (Some(one), _) if one.step == StandbyStep::Restored => return None,
         (Some(one), _) => (&one.store, &one.source_cluster_id, Subject::Standby),
         (None, Some(one)) => (&one.store, &one.source_cluster_id, Subject::Primary),
@@ -256,13 +268,16 @@ async fn write_claim(
     meta: &MetaState,
     due: DueClaim<'_>,
 ) -> anyhow::Result<()> {
-    // Not the store of the archive, whose cache has this cluster's own after the promotion.
+    // `Archive::backup_store` caches only one store, and after the promotion the archiver needs it
+    // for this cluster's own archive.
     let store = BackupStore::open(due.store)?;
     let first = in_time(store.claim(due.source, due.subject, &meta.cluster_id)).await?;
     if due.subject == Subject::Standby {
         return Ok(());
     }
     // Of two standbys that were promoted during an outage, the one with the first claim continues.
+    // The other one records that it is replaced. Its next pass then records `OfSource`, which ends
+    // the attempts.
     let claim = if first == meta.cluster_id || meta.replaced_by().is_some() {
         FoundClaim::OfSource
     } else {

@@ -1,6 +1,9 @@
 //! Repairs the cold tier: restores damaged or missing segments from any backup of the cluster, or
 //! from its log archive.
 //!
+//! A *segment* is a file with old messages. An admin starts the repair, and the caller passes the
+//! segments that shards refer to.
+//!
 //! Has no state. Segments never change, so any undamaged copy is correct.
 
 use std::collections::HashMap;
@@ -30,6 +33,8 @@ pub enum Outcome {
 type Copies = HashMap<String, Vec<Path>>;
 
 impl BackupStore {
+    /// Lists all files in any directory `segments` of the cluster. It reads no manifest, so it also
+    /// finds the copies of unfinished and deleted backups.
     async fn copies(&self, cluster: &str) -> anyhow::Result<Copies> {
         let mut copies = Copies::new();
         for file in self.files(&[cluster]).await? {
@@ -82,6 +87,8 @@ async fn check_segment(
         Err(error) if error.is_loss() => {}
         Err(error) => return Err(error.into()),
     }
+
+    // Take the first intact copy. One may be damaged, or deleted since the listing.
     let copies = copies.get(&segment.to_string());
     for path in copies.into_iter().flatten() {
         let Some(bytes) = backup_store.read(path).await? else {

@@ -1,6 +1,13 @@
 //! Replays log entries from the archive in a separate store, starting from a backup. The same
 //! commands give the same state, ids and times as on any replica.
 //!
+//! A restore to a point in time uses this: [`Replay::begin`] for each shard of the backup,
+//! [`Replay::apply`] for each file of the archive in order, and then [`Replay::end`]. Shards may
+//! split and merge on the way.
+//!
+//! The files of one checkpoint come from several nodes, so only the entries of each shard are in
+//! order. The entries of a new shard may thus come before the split that creates it.
+//!
 //! Owner of the state: the store in the caller's directory, which the caller deletes.
 
 use std::collections::BTreeMap;
@@ -35,6 +42,7 @@ pub struct Replay {
 struct Shard {
     state: ShardStore,
     clock: ShardClock,
+    /// The last applied log entry.
     index: u64,
 }
 
@@ -102,6 +110,8 @@ impl Replay {
             None => read?,
         }
 
+        // Nothing else slows the replay down, so it waits here until flushes and compactions have
+        // caught up.
         while self.store.is_write_stalled() {
             if self.store.flush_to_relieve_stall()? {
                 std::thread::sleep(WRITE_STALL_CHECK_INTERVAL);
@@ -135,6 +145,7 @@ impl Replay {
             None => return Ok(()),
         };
 
+        // The split has written the state of the new shard. Its log begins after index 0.
         let state = self.store.shard(new_shard, slots)?;
         let new = Shard {
             clock: state.clock(),
@@ -161,7 +172,8 @@ impl Replay {
     }
 }
 
-/// The applied record of a replayed shard.
+/// The bytes that the store keeps as the log position of a shard. No Raft group reads them here, so
+/// the index suffices.
 fn applied(index: u64) -> [u8; 8] {
     index.to_be_bytes()
 }
@@ -208,7 +220,8 @@ impl Shard {
 
         let merges = context.merge_state();
         self.index = index;
-        // The right shard is complete: the entry that prepared it for the merge is in an earlier checkpoint.
+        // This shard absorbs its right neighbour, which has replayed all its entries by now. A
+        // cluster commits a merge only after a checkpoint has the last entry of that neighbour.
         if let Some(right) = merged {
             self.clock = batch.commit_merge(&applied(index), self.clock, merges, &right)?;
             return Ok(Some(ShardChange::Absorbed(right.id)));

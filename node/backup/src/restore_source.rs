@@ -1,5 +1,13 @@
 //! Finds the backup from which a new cluster starts.
 //!
+//! The node that creates the cluster calls [`resolve_backup`] with the section `[restore]`, and the
+//! result tells all replicas what to fetch. So a missing or unsuitable backup fails before the
+//! cluster exists. [`check_restore`] is the dry run for an operator.
+//!
+//! With `restore.replaces_cluster`, the new cluster later writes a *claim*, a file that stops the
+//! replaced cluster. The *ledger* lists the erasures and bans after the backup, which the restore
+//! applies again.
+//!
 //! Has no state.
 
 use std::path::Path;
@@ -71,6 +79,8 @@ pub async fn resolve_backup(
             restored_through: TimestampMs(manifest.at_ms),
         })),
     };
+
+    // This only checks the ledger. The new cluster reads the entries again when it applies them.
     let (ledger, _) = ledger::resolve(config, own.ledger, &manifest).await?;
     if let Some(warning) = ledger.warning() {
         tracing::warn!(event = %warning, "restoring without the whole ledger");
@@ -86,8 +96,9 @@ pub async fn resolve_backup(
     })
 }
 
-/// The store with the log archive of a replaced cluster: that of this cluster's archive, unless it has
-/// no files of the replaced one.
+/// The store for the claim, which must be the store of the replaced cluster's log archive. That is
+/// taken to be the store of this cluster's archive, also if it does not answer. If it has no files
+/// of the replaced cluster, it is the store of the backup.
 async fn claim_store<'a>(
     config: &'a RestoreConfig,
     archive_store: Option<&'a str>,
@@ -181,7 +192,8 @@ pub async fn check_restore(
     Ok(lines)
 }
 
-/// Says how to get the changes after a backup, if the log archive has some.
+/// Says how to get the changes after a backup, if the log archive has some. It is only a hint, so
+/// an error of the store omits it.
 async fn unused_archive(backup_store: &BackupStore, manifest: &Manifest) -> Option<String> {
     let last = backup_store.last_checkpoint(&manifest.cluster_id).await;
     let last = last.ok()?.filter(|last| last.at_ms > manifest.at_ms)?;
@@ -199,7 +211,8 @@ async fn find(
     let store = &config.store;
     let Some((cluster, name)) = configured_backup(config) else {
         let newest = backup_store.newest_of_all(store).await?;
-        // The archive leads from any base backup to a target time.
+        // A damaged manifest has no date, so restoring the newest intact backup might silently lose
+        // data. With a target time that does not matter: the archive leads there from any base.
         if config.target_time.is_none()
             && let Some(damaged) = backup_store.with_damaged_manifest(&newest.0).await?
         {
@@ -247,7 +260,8 @@ pub(super) fn check(
     check_tenancy(name, manifest, tenancy)
 }
 
-/// Checks that a backup is of a cluster with this tenancy.
+/// Checks that a backup is of a cluster with this tenancy. The tenancy is the character that
+/// separates the tenant in ids. The stored ids and indexes depend on it.
 pub(super) fn check_tenancy(
     name: &str,
     manifest: &Manifest,

@@ -2,6 +2,10 @@
 //! slots before its Raft group starts. The cluster may have other shards than the backup, because
 //! the keys are found by slot.
 //!
+//! A backup has a *part* for each of its shards. A part lists *chunks*, files with sorted keys and
+//! values, and *segments*, files with old messages. A chunk may have *deltas*, the changes that
+//! later backups have added.
+//!
 //! Owner of the state: the downloaded files in the caller's directory. Invariant: all replicas of a
 //! shard start with the same keys, because a backup never changes.
 
@@ -91,6 +95,8 @@ pub(super) async fn fetch_state(
         .map(async |paths| backup_store.read_state(paths).await?)
         .buffered(FETCHES_CONCURRENT_MAX);
 
+    // A blocking thread writes while this task downloads. `buffered` keeps the chunks in key order,
+    // which the state files need.
     let (sender, mut chunks) = mpsc::channel::<Content>(1);
     let mut files = StateFiles::create(directory, FILE_BYTES_TARGET)?;
     let writing = tokio::task::spawn_blocking(move || {
@@ -143,7 +149,7 @@ impl BackupStore {
         &self,
         paths: Vec<ObjectPath>,
     ) -> anyhow::Result<anyhow::Result<Content>> {
-        // A chunk has at most one file for each stripe.
+        // All files are read at once: a chunk has at most 31 deltas.
         let files = try_join_all(paths.iter().map(|path| self.read(path))).await?;
         let decode = move || {
             let mut contents = Vec::new();
@@ -166,6 +172,9 @@ impl BackupStore {
         paths: Vec<ObjectPath>,
     ) -> anyhow::Result<anyhow::Result<Content>> {
         let content = self.read_chunk(paths.clone()).await?;
+
+        // The error does not say which file is bad, so each one is verified. Files of the state
+        // need no listed hash, because their names are their hashes.
         if content.is_err() {
             for path in &paths {
                 self.record_if_damaged(path, STATE, "").await;
@@ -231,6 +240,8 @@ impl BackupStore {
         }
         let path = self.path(&[cluster, &segment.backup, SEGMENTS, &segment.name]);
         let (stored, hash) = (self.read(&path).await?, segment.hash.clone());
+
+        // Without a listed hash, only the segment's own checksums can tell.
         let is_intact = move |bytes: &Bytes| match hash.as_str() {
             "" => carillon_cold_format::check(bytes).is_ok(),
             hash => hash == hash_of(bytes),

@@ -1,5 +1,9 @@
 //! What standbys and demotions share: commands that change the role of shards, and claims.
 //!
+//! A *standby* replays the log archive of another cluster until it is promoted. A *demotion* stops
+//! the writes of a primary. Each shard stores its *role*, which says whether it accepts writes. The
+//! leader of the meta group changes the roles in steps, and a new leader repeats the current step.
+//!
 //! A *claim* is a file in the store of a log archive that names one cluster, such as the standby that has
 //! taken over. The *role epoch* rises with each step, so a shard can reject the commands of an earlier step.
 //!
@@ -50,6 +54,8 @@ pub(super) async fn run_in_shard(
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         match router.command_at(slots.first, &command, deadline).await?? {
             RoleProgress::Done { clock } => return Ok(clock),
+            // One command does a limited amount of work, so repeat it. A deletion continues at
+            // `next`, and a replay at the position that the shard has stored.
             RoleProgress::Partial { from: next } => {
                 if let RoleStep::Clear { from } | RoleStep::Discard { from } = &mut command.step {
                     *from = next;
@@ -58,6 +64,7 @@ pub(super) async fn run_in_shard(
             RoleProgress::Outdated => {
                 bail!(OutdatedStep(slots))
             }
+            // The archived entries do not continue the state that the standby's shard has.
             RoleProgress::Diverged => {
                 let why = format!("the log archive does not fit the state of slots {slots}");
                 return Err(NeedsBackup(why).into());
@@ -66,7 +73,8 @@ pub(super) async fn run_in_shard(
     }
 }
 
-/// Runs a step in all shards, with the current epoch. Returns a clock after those of all shards.
+/// Runs a step in all shards, with the current epoch. Returns a clock after those of all shards. A
+/// promotion gives that clock to each shard, so that no message id is used twice.
 pub(super) async fn run_in_all(
     router: &Router,
     meta: &MetaState,
@@ -154,7 +162,7 @@ impl BackupStore {
         let once = PutMode::Create.into();
         match self.store.put_opts(&path, bytes.into(), once).await {
             Ok(_) => Ok(me.to_owned()),
-            // A retry of the write finds the file, too.
+            // Another cluster came first, or this is a retry of a write that had succeeded.
             Err(object_store::Error::AlreadyExists { .. }) => {
                 let first = self.claimant(cluster, subject).await?;
                 first.with_context(|| format!("{path} is being written"))

@@ -29,6 +29,9 @@ pub(super) fn parse_checked<T: DeserializeOwned>(bytes: &[u8]) -> serde_json::Re
     let Ok(fields) = serde_json::from_slice::<Value>(bytes) else {
         return Ok(None);
     };
+
+    // A file without the field passes: release 0.4 wrote none, and other kinds of files have none.
+    // The hash is of the raw JSON, so it includes fields that `T` does not know.
     if let Some(hash) = fields.get(HASH)
         && *hash != hash_of_fields(&fields)?
     {

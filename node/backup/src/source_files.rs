@@ -2,6 +2,10 @@
 //! log entries and keys go into the standby's shards, and segments into its cold tier. All nodes share this
 //! work, and none writes a file to its disk.
 //!
+//! The leader of the standby's meta group calls `copy_on_next_node` for each file. That sends a
+//! request to some node, which runs [`copy_source_file`]. Log entries are only *staged* here:
+//! stored under keys of their own, until a later step replays them.
+//!
 //! Has no state. Files may be copied in any order, and more than once.
 
 use std::collections::BTreeSet;
@@ -48,7 +52,7 @@ pub(super) async fn copy_on_next_node(
     let first = turns.fetch_add(1, Ordering::Relaxed);
     let mut attempts = 0;
     loop {
-        // This node is always among them.
+        // This node is always among them, so the list is not empty.
         let nodes = Vec::from_iter(context.cluster.reachable_nodes());
         let node = nodes[(first + attempts) % nodes.len()];
         attempts += 1;
@@ -67,6 +71,8 @@ async fn copy_on(
     request: CopySourceFileRequest,
 ) -> anyhow::Result<CopySourceFileResponse> {
     let client = context.calls.client(node)?;
+
+    // A copy may take long, so no timeout limits it here. The wait ends when the node is down.
     let unreachable = async {
         while context.cluster.is_up(node) {
             sleep(NODE_CHECK_INTERVAL).await;
@@ -135,6 +141,9 @@ pub async fn copy_source_file(
     for delta in &request.deltas {
         paths.push(backup_store.path(&[source, &delta.backup, STATE, &delta.name]));
     }
+
+    // `read_state` also marks a damaged file, so that the standby does not choose its backup again.
+    // Log entries belong to no backup.
     let read = if kind == SourceFileKind::State {
         backup_store.read_state(paths).await?
     } else {
@@ -152,6 +161,8 @@ pub async fn copy_source_file(
         Err(error) => return Ok(lost(format!("{path} is damaged: {error:#}"))),
     };
 
+    // The epoch identifies the standby's step. A shard rejects these commands if it is at a later
+    // one.
     let (router, epoch) = (&*context.router, RoleEpoch(request.role_epoch));
     let mut commands = Vec::new();
     for Put { slots, pairs, .. } in puts {
@@ -203,7 +214,8 @@ fn convert_chunk(
             Bytes::copy_from_slice(key)
         };
 
-        // A command has keys of only one shard.
+        // Extend the last command if the key fits, keeps its slots ascending, and belongs to the
+        // same shard of the standby. The standby may have other shards than the source.
         let bytes = key.len() + value.len();
         let shard = routing.get(usize::from(slot.0));
         match contents.puts.last_mut() {

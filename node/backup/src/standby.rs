@@ -6,6 +6,11 @@
 //! copies their segments. Then the meta group commits the last checkpoint as the position, and the shards
 //! replay through it. So all shards can reach the position without the archive, and none passes it.
 //!
+//! A *checkpoint* is the log position of every shard of the source at one time. A *switchover*
+//! promotes the standby at the *final* checkpoint of a source that has stopped its writes, and
+//! loses nothing. The standby first *claims* that checkpoint with a file in the store, so that the
+//! source cannot resume. A *failover* promotes it at the last checkpoint that it can get.
+//!
 //! The usual steps are `AwaitingBackup`, `Clearing`, `Loading`, and then `Replaying` and `Staging` in turn.
 //! A switchover ends with `Claiming` and `Promoting`, and a failover only with `Promoting`.
 //!
@@ -121,6 +126,7 @@ impl<'a> Follower<'a> {
             standby,
             source: &standby.source_cluster_id,
             timer,
+            // A random start, so that rounds with one file do not all use the same node.
             turns: AtomicUsize::new(rand::random::<u16>().into()),
         }
     }
@@ -128,6 +134,7 @@ impl<'a> Follower<'a> {
     /// Executes the current step, and advances the standby if the step is done.
     pub async fn advance(&self) -> anyhow::Result<()> {
         let next = tokio::select! {
+            // A stalled failover comes first, because the step may fail at once at each attempt.
             biased;
             () = self.until_failover_stalls() => {
                 tracing::warn!("failover gets no further checkpoint; promoting at the last one");
@@ -154,6 +161,7 @@ impl<'a> Follower<'a> {
         self.update(step, position).await
     }
 
+    /// Records the next step in the meta group. No step means that the promotion is complete.
     async fn update(
         &self,
         step: Option<StandbyStep>,
@@ -173,6 +181,9 @@ impl<'a> Follower<'a> {
     /// progress.
     async fn until_failover_stalls(&self) {
         use StandbyStep::{AwaitingBackup, Claiming, Staging};
+
+        // In these steps all shards are at the position, so the standby could be promoted now. In
+        // the others it must first finish its replay or its load.
         let is_at_position = self.standby.replayed_through.is_some()
             && matches!(
                 self.standby.step,
@@ -194,6 +205,8 @@ impl<'a> Follower<'a> {
                     .shards
                     .iter()
                     .all(|shard| has_leader(shard.shard_id));
+
+                // The time counts as a stall only while the archive is the sole obstacle.
                 if !is_at_position || is_merging || !is_whole {
                     self.timer.record_progress();
                 } else if progress_at.elapsed() >= FAILOVER_STALL_MAX {
@@ -215,12 +228,14 @@ impl<'a> Follower<'a> {
                     .next_base(*after, "the standby cannot replay", None)
                     .await;
             }
-            // Recovered shards may have lost entries.
+            // Shards of the standby were recovered after the loss of their quorum, and may lack
+            // entries. The standby must load a backup again, and any one will do.
             _ if standby.rewound_at != meta.rewound_at => return Ok(awaiting(TimestampMs(0))),
             StandbyStep::Staging { merged } => {
                 return match self.stage(merged).await {
-                    // The position stays valid, and a missing file may return.
                     Err(error) if error.is::<NeedsBackup>() => {
+                        // Stay in this step until a later backup exists: the position is still
+                        // valid for a failover, and a missing file may return.
                         let why = error.to_string();
                         let cause = error
                             .downcast_ref::<ChainBreak>()
@@ -230,6 +245,7 @@ impl<'a> Follower<'a> {
                     next => next,
                 };
             }
+            // Each shard must contain whole shards of the backup. The controller merges them first.
             StandbyStep::Clearing { .. } if !meta.fits_source() => Ok(Next::Wait),
             StandbyStep::Clearing { backup } => {
                 run_in_all(router, meta, |_| RoleStep::Clear { from: Bytes::new() }).await?;
@@ -256,7 +272,9 @@ impl<'a> Follower<'a> {
     /// Whether a base backup is after the standby's position, whose time is `after`. Any one is after
     /// the time 0. `cause` has stopped the standby, if that was a break of the chain.
     fn is_after(&self, base: &Manifest, after: TimestampMs, cause: Option<Cause>) -> bool {
-        // After these two breaks the source has used checkpoint numbers again, so only the times tell.
+        // Usually the place in the chain decides, because a clock may be wrong. But after the
+        // source has lost or replaced checkpoints, it uses their numbers again. Then only the times
+        // tell.
         if after.0 == 0 || matches!(cause, Some(Cause::Truncated | Cause::Foreign)) {
             return base.at_ms > after.0;
         }
@@ -292,7 +310,8 @@ impl<'a> Follower<'a> {
         let (version, tenancy) = (self.meta.cluster_version, self.meta.tenancy);
         check(&name, &manifest, version, tenancy, has_cold_tier)?;
         backup_store.check_files(&manifest, &name).await?;
-        // The current state is deleted next, and a failover could still use it.
+        // The next step deletes the current state, which a failover could still use. So first read
+        // the whole backup, to be sure that it can replace that state.
         if self.standby.replayed_through.is_some() {
             backup_store.ensure_intact(&manifest, &name).await?;
         }
@@ -323,6 +342,8 @@ impl<'a> Follower<'a> {
         for &slots in manifest.parts.iter().skip(loaded as usize) {
             loads.push(self.load_part(&manifest, name, slots));
         }
+
+        // `buffered` returns the parts in order, so a count is enough for a new leader to continue.
         let mut loads = stream::iter(loads).buffered(self.context.cluster.nodes_up());
         let mut parts = loaded;
         while loads.try_next().await?.is_some() {
@@ -355,6 +376,8 @@ impl<'a> Follower<'a> {
         let chunks = Vec::from_iter(chunks);
         self.copy_chunks(chunks, COPIES_PER_NODE_MAX).await?;
 
+        // Last, store the log position and the clock of the source's shard, where its replay
+        // begins.
         let slots = shard.position.slots;
         let key = Bytes::copy_from_slice(&SlotKeys(slots.first).source_shard());
         let pairs = vec![(key, shard.encoded())];
@@ -385,6 +408,7 @@ impl<'a> Follower<'a> {
             return Ok(Next::Step(StandbyStep::Claiming));
         }
 
+        // A failover first takes what the archive had at the request.
         let is_at_end = checkpoints.is_empty() && broken.is_none();
         if self.timer.update(is_failover(self.meta)).is_some()
             && (is_at_end || self.has_reached_failover_target(&backup_store).await?)
@@ -403,7 +427,8 @@ impl<'a> Follower<'a> {
             return Ok(Next::Wait);
         };
 
-        // If the source has merged shards, the standby must merge its own before it replays the round.
+        // If the source has merged shards, the standby must merge its own before it replays the
+        // round. `merged` asks the controller for that. If it has been asked already, wait.
         let absorbed = position.merged_at(&target);
         if self.meta.first_slots().any(|slot| absorbed.contains(&slot)) {
             if absorbed == merged {
@@ -506,6 +531,7 @@ impl<'a> Follower<'a> {
     }
 
     async fn replay(&self) -> anyhow::Result<Next> {
+        // A shard of the standby replays all shards of the source that begin within its slots.
         let shards = &self.standby.position.shards;
         let replay = |slots: SlotRange| {
             let mut targets = shards.clone();
@@ -539,13 +565,15 @@ impl<'a> Follower<'a> {
     async fn promote(&self) -> anyhow::Result<Next> {
         let (router, meta) = (&self.context.router, self.meta);
         primary_fence::claim_before_promotion(self.context, meta, self.standby).await?;
-        // The ids of the shards here may be those of other shards of the source. With one clock for
-        // all, no message id is used twice.
+        // `Discard` deletes the staged entries, and returns a clock after those of all shards. The
+        // ids of the shards here may be those of other shards of the source. So all continue from
+        // that clock, and no message id is used twice.
         let clock = run_in_all(router, meta, |_| RoleStep::Discard { from: Bytes::new() }).await?;
         failpoint::hit("standby.discarded");
         run_in_all(router, meta, |_| RoleStep::Activate { clock }).await?;
         failpoint::hit("standby.activated");
-        // Before the first send is accepted, so that none has to wait for the filters.
+        // The word filters came with the replayed state. Publish them to the nodes before the first
+        // send is accepted, so that no send has to wait for them.
         let query = query::Filters { slot: FILTERS_SLOT };
         let filters = router
             .query(query, Instant::now() + COMMAND_TIMEOUT)

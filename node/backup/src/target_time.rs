@@ -1,6 +1,10 @@
 //! Finds the checkpoint for the target time of a restore, and tells whether it is the state of that
 //! time. Pure.
 //!
+//! A *checkpoint* of the log archive is the state of the cluster at one time, and a restore replays
+//! them after a *base backup*. A *stall* is a time in which the cluster could write no checkpoint.
+//! A target within a stall is an error, because the earlier checkpoint would silently lack changes.
+//!
 //! The order of checkpoints is that of their chain. Their times usually rise, but a clock may have
 //! jumped and returned. So each checkpoint has a period in which it was current, and the target must
 //! be in exactly one period. For example, checkpoints at 10:00:00 and 10:00:05 give the first one the period
@@ -21,11 +25,14 @@ const NAMES_WITHIN_MS: i64 = 1_000;
 /// this interval.
 const AFTER_END_MS_MAX: i64 = 60_000;
 /// Dated checkpoints record no stall, so the search assumes one between two that are further apart.
+/// They are the checkpoints with the number 0, from before cluster version 2. The value is the
+/// interval of an idle cluster plus a margin.
 const DATED_DISTANCE_MS_MAX: i64 = 70_000;
 
 /// Says how to restore the last good checkpoint. The time is in whole seconds, unless that would name
 /// the next checkpoint.
 pub(super) fn advice_to_accept(last_good_ms: i64, next_ms: Option<i64>) -> String {
+    // Round up to a whole second, which still selects the last good checkpoint.
     let rounded_ms = last_good_ms + (-last_good_ms).rem_euclid(NAMES_WITHIN_MS);
     let names_next = next_ms.is_some_and(|next_ms| next_ms <= rounded_ms);
     let time = time_of(if names_next { last_good_ms } else { rounded_ms });
@@ -36,7 +43,8 @@ pub(super) fn advice_to_accept(last_good_ms: i64, next_ms: Option<i64>) -> Strin
 pub(super) struct Search {
     target_ms: i64,
     base_ms: i64,
-    /// See [`Checkpoint::rising_since_number`], of the archive's last checkpoint.
+    /// From the checkpoint with this number on, the times only rise. So the search can stop at the
+    /// first of them that is after the target.
     rising_since_number: u64,
     seen: Vec<Checkpoint>,
 }
@@ -76,9 +84,13 @@ impl Search {
         let from_ms = self.time_ms(count);
         let named_ms = from_ms + NAMES_WITHIN_MS;
         let end_ms = match self.seen.get(count) {
+            // The last checkpoint before a gap: it serves only a target that names it.
             None if is_broken => named_ms,
+            // The last checkpoint of the archive: the cluster may have been idle since.
             None => from_ms + AFTER_END_MS_MAX + 1,
+            // The clock was set back, so it is unknown how long this state was current.
             Some(next) if next.at_ms < from_ms => named_ms,
+            // The period ends at the next checkpoint, or where a stall before that one began.
             Some(next) => {
                 let is_far = next.at_ms - next.previous_ms > DATED_DISTANCE_MS_MAX;
                 let assumed = (next.number == 0 && is_far).then_some(from_ms);
@@ -98,6 +110,9 @@ impl Search {
     pub fn finish(mut self, broken: Option<ChainBreak>) -> anyhow::Result<Vec<Checkpoint>> {
         let (target_ms, counts) = (self.target_ms, 0..=self.seen.len());
         let has_target = |count: &usize| self.period(*count, broken.is_some()).contains(&target_ms);
+
+        // The exact time of a checkpoint always selects it. That is how an operator chooses between
+        // two states, as the error below advises.
         let fitting = match counts
             .clone()
             .rfind(|count| self.time_ms(*count) == target_ms)

@@ -1,6 +1,13 @@
 //! Checks the files of a backup. Backups share files, and a store may lose some, for example to an
 //! expiry rule. So nothing relies on a file only because an earlier backup has named it.
 //!
+//! There are two depths. `check_files` only compares listings and sizes, so it is cheap. `verify`
+//! reads every byte. A damaged file gets a *mark*, an empty file in the directory `damaged`, so
+//! that later cheap checks know of it.
+//!
+//! A backup's *parts* list its files: *chunks* of keys and values, their *deltas*, and *segments*
+//! with old messages. A file's *owner* is the backup whose directory has it.
+//!
 //! Has no state: the results of verifications are files in the store.
 
 use std::collections::hash_map::Entry;
@@ -157,8 +164,9 @@ impl BackupStore {
         let cluster = manifest.cluster_id.as_str();
         let (parts, mut problems) = self.intact_parts(manifest, name).await?;
         for file in self.unusable(cluster, &files_of(&parts)).await? {
-            // The list may be slightly outdated.
             let path = self.file_path(cluster, &file);
+
+            // The listing may be slightly outdated, so ask for the file and for its mark again.
             let found = self.store.head(&path).await;
             let is_there = found.is_ok_and(|found| found.size == file.bytes);
             if !is_there
@@ -173,8 +181,9 @@ impl BackupStore {
         }
 
         let was_damaged = self.verification(cluster, name).await? == Verification::Damaged;
+        let is_damaged = !problems.is_empty();
         // The stored result is outdated: damage has appeared, or has been repaired.
-        if was_damaged == problems.is_empty() {
+        if was_damaged != is_damaged {
             self.record_damaged_backups(cluster).await;
         }
         ensure_restorable(name, &problems)
@@ -209,6 +218,7 @@ impl BackupStore {
                 let was_damaged = self.verification(cluster, &name).await? == Verification::Damaged;
                 let changed = match (was_damaged, is_damaged) {
                     (false, true) => Verification::Damaged,
+                    // The files are back, but this check has not read them.
                     (true, false) => Verification::Unverified,
                     _ => continue,
                 };
@@ -230,7 +240,8 @@ impl BackupStore {
         };
         let marker = self.path(&[cluster.as_str(), owner, DAMAGED, name]);
         let recorded = async {
-            // A standby meets the file again at each retry, and the record lists all backups.
+            // A standby meets the same file at each retry. Skip a marked one, because
+            // `record_damaged_backups` lists the files of all backups.
             let is_recorded = self.store.head(&marker).await.is_ok();
             if !is_recorded && self.verify_file(path, kind, hash).await?.is_some() {
                 self.write(&marker, Bytes::new()).await?;
@@ -289,6 +300,7 @@ impl BackupStore {
         report(0, total, None);
         while let Some(results) = read.try_next().await? {
             for (file, problem) in results {
+                // `insert` is false for a file that was reported before.
                 let problem = problem.filter(|_| damaged.insert(file.clone()));
                 if problem.is_some() {
                     is_intact = false;
@@ -351,6 +363,8 @@ impl BackupStore {
     ) -> anyhow::Result<Option<String>> {
         let cluster = manifest.cluster_id.as_str();
         let (_, damaged_parts) = self.intact_parts(manifest, name).await?;
+
+        // Without the log positions in its parts, nothing can be replayed after this backup.
         if !manifest.is_archive_base || !damaged_parts.is_empty() {
             return Ok(None);
         }
@@ -371,6 +385,8 @@ impl BackupStore {
         // A restart of the chain is no loss of the store: the source has recorded the gap itself, or the
         // archive began after this backup.
         let broken = broken.filter(|broken| broken.cause != Cause::Restarted);
+
+        // A break after the next base backup concerns that backup.
         let broken = broken.filter(|broken| end.is_none_or(|end| broken.id <= end));
         let lost = self.first_lost_file(manifest, name, &checkpoints, report);
         let gap = lost.await?.or(broken.as_ref().map(ToString::to_string));
@@ -424,6 +440,8 @@ impl BackupStore {
         let (mut files, mut added, mut good_ms) = (Vec::new(), BTreeSet::new(), manifest.at_ms);
         for checkpoint in checkpoints {
             let (id, times) = (CheckpointId::of(checkpoint), (good_ms, checkpoint.at_ms));
+
+            // Files of log entries have the format of chunks, so they are verified as `STATE`.
             for file in &checkpoint.files {
                 let path = self.checkpoint_path(cluster, id, file);
                 files.push((times, path, STATE, String::new()));
@@ -471,6 +489,9 @@ impl BackupStore {
             Some(chunk) => self.verify_chunk(paths.clone(), chunk).await?,
             None => None,
         };
+
+        // A segment is read here for the first time. The files of a chunk are read again only if
+        // the chunk is bad, to find out which of them is damaged.
         if chunk.is_none() || of_chunk.is_some() {
             for (index, path) in paths.iter().enumerate() {
                 problems[index] = self

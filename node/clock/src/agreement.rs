@@ -4,6 +4,10 @@
 //! [`Agreement`] changes the offset. An answer only says that another clock lies in a span, which
 //! is as wide as the round trip. So a slow link proves less, but never that a right clock is wrong.
 //!
+//! All offsets here are relative to this node's monotonic clock. A *jump* is a sudden move of the
+//! wall clock against it. A *gap* is a long time without an update, as after a pause of the
+//! process. After either, the time is not trusted until the next comparison.
+//!
 //! For example, a request leaves at monotonic time 100, and the answer "5,000" arrives at 130. The offset
 //! of the other clock then lies in the span from 4,870 to 4,900. The **reference nodes** are the nodes
 //! whose clocks count.
@@ -116,6 +120,7 @@ impl Estimate {
 
     /// The cluster time, since 1970.
     pub fn time_ms(&self, now: Reading) -> i64 {
+        // So the cluster time of a healthy node is exactly its wall clock.
         if (now.wall_offset_ms() - self.offset_ms).abs() <= SAME_MS_MAX {
             now.wall_ms
         } else {
@@ -242,6 +247,8 @@ impl Agreement {
 
     /// Records the answer of another node. It takes effect with the next update.
     pub fn record(&mut self, node: NodeId, answer: ClockAnswer, now: Reading) {
+        // The request must be from after the last jump or gap. One from the future belongs to an
+        // earlier process of this node.
         let is_current = (self.asked_from_ms..=now.monotonic_ms).contains(&answer.asked_ms);
         if !is_current || !self.references.contains(&node) {
             return;
@@ -328,7 +335,9 @@ impl Agreement {
         let quorum = self.references.len() / 2 + 1;
         let spare = clocks.len().checked_sub(quorum)?;
 
-        // A quorum of the clocks is surely at or after `lows[spare]`, and at or before `highs[quorum - 1]`.
+        // A quorum of the clocks is surely at or after `lows[spare]`, and at or before
+        // `highs[quorum - 1]`. If all of three nodes answer, that is the median. If two do, it is
+        // the whole range between their clocks.
         let mut lows: Vec<i64> = clocks.iter().map(|span| span.low_ms).collect();
         let mut highs: Vec<i64> = clocks.iter().map(|span| span.high_ms).collect();
         lows.sort_unstable();
@@ -353,19 +362,24 @@ impl Agreement {
     fn follow(&mut self, majority: Majority, now: Reading) {
         let (offset_ms, wall_ms) = (self.estimate.offset_ms, now.wall_offset_ms());
         let possible = majority.possible;
-        // A slow link may support a wrong wall clock. That is no reason to leave a possible time.
+        // Use this node's wall clock if a majority supports it, and it is near the cluster time or
+        // the cluster time has become impossible. Support alone is not enough: the wide span of a
+        // slow link may support a wrong wall clock.
         let prefers_wall = majority.supports_wall
             && ((wall_ms - offset_ms).abs() <= millis(self.config.offset_max)
                 || possible.distance_ms(offset_ms) > 0);
         let target_ms = possible.nearest(if prefers_wall { wall_ms } else { offset_ms });
 
         match &mut self.basis {
+            // A start with clocks that disagree: wait for more answers, then take the earliest.
             Basis::Unknown { waiting_since_ms } if !majority.agrees => {
                 if lasted_ms(waiting_since_ms, true, now) >= Some(DISPUTE_MS_MAX) {
                     self.estimate.offset_ms = possible.low_ms;
                     self.basis = Basis::Assumed;
                 }
             }
+            // A start with some nodes missing: wait for them. The `return` keeps the time
+            // unconfirmed meanwhile.
             Basis::Unknown { waiting_since_ms } if !majority.is_complete => {
                 if lasted_ms(waiting_since_ms, true, now) < Some(SILENCE_MS_MAX) {
                     return;
@@ -373,6 +387,7 @@ impl Agreement {
                 self.estimate.offset_ms = target_ms;
             }
             Basis::Unknown { .. } | Basis::Assumed => self.estimate.offset_ms = target_ms,
+            // A running node follows the majority, but follows a large jump only after a delay.
             Basis::Confirmed | Basis::Interrupted { .. } => {
                 if !self.delays_jump(target_ms, now) {
                     self.estimate.offset_ms = target_ms;

@@ -4,6 +4,11 @@
 //! (`docs/internals/decisions/0053-cluster-time.md`). [`Agreement`] decides, `machine` reads the
 //! clocks, and `carillon-peer` asks the other nodes.
 //!
+//! The cluster time is the monotonic clock plus an offset, which only a *comparison* changes:
+//! [`begin_comparison`] here, [`answer`] on the other nodes, and [`record`] for each answer. The
+//! time is *trusted* unless a start, a jump or a pause came after the last comparison. Code that
+//! stores a time or deletes by age uses [`trusted_now`].
+//!
 //! Owner of the state: one value for the process. Before [`start`], as in the tests of other
 //! crates, the cluster time is the wall clock.
 
@@ -36,7 +41,8 @@ struct Clock {
 }
 
 impl Clock {
-    /// Calls `action` between two updates, and publishes the result.
+    /// Calls `action` between two updates, and publishes the result. The first update notices a
+    /// jump before the action uses the state. The second one takes in what the action has recorded.
     fn update<T>(&self, action: impl FnOnce(&mut Agreement, Reading) -> T) -> T {
         let mut agreement = self
             .agreement
@@ -61,6 +67,8 @@ impl Clock {
     /// The current estimate and time. Notices a jump of the clocks before anything uses the time.
     fn read(&self) -> (Estimate, TimestampMs) {
         let (mut estimate, mut now) = (*self.estimate.borrow(), self.machine.read_quickly());
+
+        // Usually the published estimate holds, so a read needs neither the mutex nor an update.
         if !estimate.holds_at(now) {
             (estimate, now) = self.update(|agreement, now| (agreement.estimate(), now));
         }
@@ -134,7 +142,7 @@ pub async fn until_trusted() {
     until_trust_is(true).await;
 }
 
-/// Waits until the time needs a comparison.
+/// Waits until the time needs a comparison. Returns at once before [`start`].
 pub async fn until_untrusted() {
     until_trust_is(false).await;
 }

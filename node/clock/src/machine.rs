@@ -1,4 +1,8 @@
 //! Reads the clocks of the machine.
+//!
+//! The cluster time needs three: the wall clock, which may jump; the monotonic clock, which stands
+//! still while the machine sleeps; and the time asleep. The last one tells a sleep from a wrong
+//! jump of the wall clock.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
@@ -27,7 +31,8 @@ impl MachineClocks {
         self.origin_ms + millis(self.started.elapsed())
     }
 
-    /// Reads the wall clock and the monotonic clock, but not the time asleep.
+    /// Reads the wall clock and the monotonic clock, but not the time asleep. That saves a system
+    /// call on each read of the time. `slept_ms` is 0, and must not be used.
     pub(super) fn read_quickly(&self) -> Reading {
         Reading {
             monotonic_ms: self.monotonic_ms(),
@@ -40,12 +45,18 @@ impl MachineClocks {
     pub(super) fn read(&self) -> Reading {
         let read = || {
             let reading = self.read_quickly();
+
+            // This includes a constant from the origins of the two clocks, so only the difference
+            // between two readings has a meaning.
             let slept_ms = boot_ms().map_or(0, |boot_ms| boot_ms - reading.monotonic_ms);
             Reading {
                 slept_ms,
                 ..reading
             }
         };
+
+        // If the thread is interrupted between two clocks, the delay looks like a jump or a sleep.
+        // So repeat until the monotonic clock has not moved. The last attempt counts in any case.
         let mut attempts = (1..READ_ATTEMPTS_MAX).map(|_| read());
         let whole = attempts.find(|reading| reading.monotonic_ms == self.monotonic_ms());
         whole.unwrap_or_else(read)

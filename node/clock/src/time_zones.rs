@@ -1,10 +1,14 @@
 //! The time zones of users' settings.
+//!
+//! Quiet hours need a user's local time. The zones come from the database that is bundled with the
+//! program, so the result does not depend on the files of a machine.
 
 use carillon_types::TimestampMs;
 use jiff::Timestamp;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
-/// The zone with a name of the IANA database; empty: UTC.
+/// The zone with a name of the IANA database; empty: UTC. `None` for any other name, including the
+/// placeholder `Etc/Unknown`.
 pub fn find(name: &str) -> Option<TimeZone> {
     match name {
         "" => Some(TimeZone::UTC),

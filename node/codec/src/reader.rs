@@ -1,4 +1,9 @@
 //! The reader of binary forms.
+//!
+//! Implementations of [`Decode`] read their parts with it. The bytes come from a disk or another
+//! node, and may be damaged. So no method panics, lengths are checked before anything is allocated,
+//! and the recursion is limited. A *varint* is a number in LEB128: seven bits in each byte, lowest
+//! first, with the top bit set while more bytes follow.
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -67,7 +72,8 @@ impl<'a> Reader<'a> {
     }
 
     /// Creates a reader of `data` that skips contents: all values of the type [`Bytes`] are empty.
-    /// Ids and texts are copied.
+    /// Ids and texts are copied. That saves the copy of a message's body for a caller that needs
+    /// only its other fields.
     #[inline]
     pub fn without_contents(what: &'static str, data: &'a [u8]) -> Self {
         Reader {
@@ -76,8 +82,9 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The same reader for values that are not stored ones. Each id must follow all rules of its type.
-    /// It is copied, so that it does not keep a shared buffer alive.
+    /// The same reader for values from outside the state, such as queries and page tokens. Each id
+    /// must then follow all rules of its type, while a stored id is checked less strictly. It is
+    /// copied, so that it does not keep a shared buffer alive.
     #[must_use]
     pub fn checking_ids(self) -> Self {
         Reader {
@@ -98,7 +105,9 @@ impl<'a> Reader<'a> {
         self.needed_version = self.needed_version.max(version);
     }
 
-    /// The newest cluster version that a value has needed so far; 0: none.
+    /// The newest cluster version that a value has needed so far; 0: none. The cluster version
+    /// selects the formats that all nodes understand. So decoding a command also tells whether the
+    /// cluster may use it yet.
     pub fn needed_version(&self) -> u32 {
         self.needed_version
     }
@@ -162,6 +171,8 @@ impl<'a> Reader<'a> {
         for index in 0..VARINT_BYTES_MAX {
             let byte = self.u8()?;
             let bits = u64::from(byte & 0x7f);
+
+            // Nine bytes have 63 bits, so the tenth may add only one.
             if index == VARINT_BYTES_MAX - 1 && byte > 1 {
                 return Err(self.corrupt("a number exceeds 64 bits"));
             }
@@ -178,6 +189,8 @@ impl<'a> Reader<'a> {
     #[inline]
     pub fn flags<const COUNT: usize>(&mut self) -> Result<[bool; COUNT], DecodeError> {
         let bits = self.varint()?;
+
+        // An unknown flag may announce a field of unknown length, so it cannot be ignored.
         if bits >> COUNT != 0 {
             return Err(self.corrupt("unknown flag"));
         }

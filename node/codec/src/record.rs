@@ -1,4 +1,8 @@
 //! Records: values with a version.
+//!
+//! A record is a whole value of the state, or a whole message between nodes. Its first byte lets an
+//! older release report a newer format instead of misreading it. Decoding fails unless it uses all
+//! bytes.
 
 use bytes::{BufMut, Bytes, BytesMut};
 

@@ -1,4 +1,12 @@
 //! The binary forms of the types of the standard library, and of [`Bytes`].
+//!
+//! These forms are on disk, so they never change. Integers are varints, and lists and texts begin
+//! with their length. Inside a derived struct, a `bool` or an `Option` uses a bit of the struct's
+//! flags instead of the form here.
+//!
+//! Damaged bytes must not overflow the stack. So `Box` and `Vec`, through which a type can contain
+//! itself, count the depth with `Reader::nested`. `Arc` does not, so no type may contain itself
+//! only through an `Arc`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -28,6 +36,7 @@ impl Decode for u64 {
 impl Encode for i64 {
     #[inline]
     fn write(&self, out: &mut BytesMut) {
+        // Zigzag encoding maps 0, -1, 1, -2 to 0, 1, 2, 3, so small negative numbers stay short.
         put_varint(out, ((*self << 1) ^ (*self >> 63)) as u64);
     }
 }
@@ -235,8 +244,11 @@ impl<T: Encode> Encode for Vec<T> {
 impl<T: Decode> Decode for Vec<T> {
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let count = reader.count()?;
-        let first = count.min(LIST_BYTES_MAX / size_of::<T>().max(1));
-        let mut items = Vec::with_capacity(first);
+
+        // `count` is at most the number of remaining bytes, but an item may be far larger in
+        // memory.
+        let capacity = count.min(LIST_BYTES_MAX / size_of::<T>().max(1));
+        let mut items = Vec::with_capacity(capacity);
         reader.nested(|reader| {
             for _ in 0..count {
                 items.push(T::read(reader)?);

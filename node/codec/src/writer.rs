@@ -1,4 +1,8 @@
 //! Functions that write the parts of a binary form.
+//!
+//! Implementations of `Encode` and the derived code call them. A *varint* is a number in LEB128:
+//! seven bits in each byte, lowest first, with the top bit set while more bytes follow. The *flags*
+//! of a struct are one bit for each `bool`, optional or defaulted field.
 
 use bytes::{BufMut, BytesMut};
 
@@ -25,6 +29,7 @@ pub fn put_varint(out: &mut BytesMut, mut value: u64) {
 /// The length of a value as a varint, in bytes.
 #[inline]
 pub fn varint_length(value: u64) -> usize {
+    // `| 1` gives the value 0 one significant bit, and so one byte.
     (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
 }
 

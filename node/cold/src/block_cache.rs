@@ -1,6 +1,11 @@
 //! A disk cache for blocks from the object store. Users who read old messages again do not wait for
 //! the store, even after a restart of the node.
 //!
+//! A *block* is a compressed piece of a *segment*, a file with old messages. Segments never change,
+//! so a cached file is never outdated. Each file has the consecutive blocks of one read, and is
+//! named `SEGMENT-OFFSET-COUNT`. The in-memory cache holds only the sizes, and decides which files
+//! to evict. Files are not synced, because the reader verifies the checksum of each block.
+//!
 //! Owner of the state: the files of one directory. They can be lost: missing or damaged blocks are
 //! read from the store again. Invariant: apart from files that are being written, they use at most
 //! the configured size.
@@ -35,6 +40,8 @@ fn key(name: &str) -> Option<BlocksKey> {
     parts.next().is_none().then_some(key)
 }
 
+/// Weighs an entry by the size of its file. The minimum is 1, because an entry without weight is
+/// never evicted.
 #[derive(Clone)]
 struct Sizes;
 
@@ -65,6 +72,7 @@ pub struct DiskBlockCache {
 
 impl DiskBlockCache {
     /// Opens the cache with the files in a directory. Creates the directory if it does not exist.
+    /// The cache owns the directory, so it deletes all files with other names.
     pub fn open(directory: &Path, bytes_max: u64) -> io::Result<Arc<Self>> {
         std::fs::create_dir_all(directory)?;
         let directory = directory.to_owned();
@@ -103,7 +111,8 @@ impl DiskBlockCache {
         });
     }
 
-    /// Deletes all blocks. Blocks the thread.
+    /// Deletes all blocks. Blocks the thread. An erasure of users calls this, because the blocks
+    /// may have their messages.
     pub fn clear(&self) -> io::Result<()> {
         self.files.clear();
         for file in std::fs::read_dir(&self.directory)? {

@@ -1,5 +1,8 @@
 //! Requests to compact the segments of a shard now, so that erased messages leave the object store.
 //!
+//! A *segment* is a file with old messages, and never changes. To *compact* it means to write its
+//! remaining messages to a new one. That takes longer than a call may, so the caller polls.
+//!
 //! The caller gives each request a number, and repeats its call with that number until the request is done.
 //!
 //! Owner of the state: [`CompactionRequests`], the pending requests of each shard. The leader of a
@@ -24,19 +27,22 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 /// request is done: the number of segments that could not be compacted because they are damaged.
 #[derive(Default)]
 pub struct CompactionRequests {
+    /// `None` while a request is pending.
     results: Mutex<BTreeMap<(ShardId, u64), Option<u32>>>,
     is_new: Notify,
     is_done: Notify,
 }
 
 impl CompactionRequests {
+    /// Returns the result of a request that is done. Otherwise adds the request, and wakes the job.
     fn request_one(&self, shard: ShardId, request: u64) -> Option<u32> {
         let mut results = self.results.lock();
         if let Some(Some(damaged)) = results.get(&(shard, request)) {
             return Some(*damaged);
         }
         if results.len() >= REQUESTS_MAX {
-            // The callers will repeat their requests.
+            // Nothing else removes results. Clearing loses no request, because the callers repeat
+            // theirs. At worst a shard is checked once more.
             results.clear();
         }
         results.insert((shard, request), None);
@@ -46,6 +52,8 @@ impl CompactionRequests {
 
     async fn request_and_wait(&self, shard: ShardId, request: u64) -> Option<u32> {
         let deadline = Instant::now() + WAIT_MAX;
+
+        // Each `notified` is created before the result is read, so no completion is missed.
         let mut done = self.is_done.notified();
         let mut damaged = self.request_one(shard, request);
         while damaged.is_none() {
@@ -75,7 +83,8 @@ impl CompactionRequests {
     }
 
     /// Completes requests for a shard. `damaged` is the number of segments that could not be
-    /// compacted.
+    /// compacted. `requests` must be what `waiting` returned before the compaction began: a later
+    /// request may concern messages that it has missed.
     pub fn done(&self, shard: ShardId, requests: &[u64], damaged: u32) {
         let mut results = self.results.lock();
         for request in requests {

@@ -1,5 +1,10 @@
 //! The cold tier: old messages in segments in an object store.
 //!
+//! A *segment* is an immutable file of compressed *blocks*. To *offload* is to move a *range*,
+//! consecutive messages of one conversation, from a shard's state to a segment. The state then
+//! keeps only the location and the checksums of its blocks, so a read needs one request and no
+//! index.
+//!
 //! The replicated state of a shard lists its blocks in the cold tier (`carillon_core::tiers`).
 //! This crate reads blocks for clients that request old messages, and writes segments
 //! ([`upload`]). The [`worker`] selects the messages to offload, compacts segments
@@ -131,6 +136,7 @@ fn blocks_of(
 ) -> Result<Arc<[Block]>, carillon_cold_format::SegmentError> {
     let mut rest = bytes;
     let blocks = place.blocks.iter().map(|size| {
+        // Missing bytes must not cause a panic. `Block::read` rejects the short block.
         let length = (size.bytes as usize).min(rest.len());
         let (stored, after) = rest.split_at(length);
         rest = after;
@@ -158,9 +164,13 @@ pub struct ColdTier {
     upload_lock: tokio::sync::Mutex<()>,
     compaction_requests: CompactionRequests,
     lost: LostSegments,
+    /// The recent failures of reads and of uploads, for the status of the cluster.
     reads: FailureStreak,
     uploads: FailureStreak,
+    /// See [`Self::set_foreign`].
     is_foreign: AtomicBool,
+    /// Objects by which the cluster detects a running copy of its disks, which may still need a
+    /// segment. Each deletion checks them.
     markers: Arc<objects::Markers>,
 }
 
@@ -306,8 +316,9 @@ impl ColdTier {
             }));
         }
 
-        // Check this here: a value that cannot be decoded would end the process once it is in the
-        // state.
+        // Decode each value once as a test. The caller may put it back into the state, where a
+        // value that cannot be decoded would end the process. Part 0 is the message, and the others
+        // are its contents before edits.
         for value in &values {
             let decoded = match value.part {
                 0 => MessageRecord::decode(&value.value).map(drop),
@@ -336,6 +347,8 @@ impl ColdTier {
         let read = timeout(READ_LIMIT, self.store.get_range(&path, range)).await;
         let why = match read {
             Ok(Ok(bytes)) => {
+                // The store has answered, so its streak of failures ends, even if the bytes are
+                // damaged.
                 self.reads.end();
                 self.metrics.blocks_read.inc_by(place.blocks.len() as u64);
                 let blocks = blocks_of(place, &bytes).map_err(|why| self.damaged(place, &why))?;
@@ -370,6 +383,7 @@ impl ColdTier {
         })
     }
 
+    /// Counts and remembers a damaged segment, and returns the error.
     fn damaged(&self, place: &SegmentLocation, why: &dyn std::fmt::Display) -> ColdError {
         self.metrics.damaged.inc();
         self.record_loss(ColdError::Damaged {

@@ -1,6 +1,11 @@
 //! Tracks the segments that are *lost*: missing or damaged in the object store. It tells a loss from a
 //! failure of the store, which a retry can overcome. `ListProblems` shows both.
 //!
+//! A *segment* is a file with old messages. The difference matters: backups and readers continue
+//! without a lost segment, but fail during an outage. So a missing file is a loss only if the node
+//! surely looks in the right place. It does not if its store is *foreign*, that is, not the one
+//! that the cluster has recorded.
+//!
 //! Owner of the state: the lost segments that this node has noticed. The node saves them with the
 //! findings of its scrub, the background check of its data.
 
@@ -18,7 +23,8 @@ use tokio::time::timeout;
 
 use crate::{ColdError, ColdTier, FOREIGN, READ_LIMIT, SEGMENTS};
 
-/// Maximum number of lost segments that a node remembers.
+/// Maximum number of lost segments that a node remembers. Further ones still cause errors, but are
+/// neither listed nor logged.
 const LOST_MAX: usize = 10_000;
 
 /// The lost segments. Each has the attributes of its damaged file, if known, so that a review reads the file
@@ -132,12 +138,15 @@ impl ColdTier {
         let lost = self.lost.0.lock().clone();
         for (segment, known) in lost {
             let Ok(path) = self.path(segment) else { return };
+
+            // Still missing, unreachable, or the same damaged file as at the last review.
             let file = self.store.head(&path).await.ok();
             if file.is_none() || file == known {
                 continue;
             }
             match self.inspect(segment).await {
                 Ok(Some(_)) => self.lost.remove(segment),
+                // Remember this damaged file. After any other result the next review tries again.
                 Err(error) if error.is_loss() => _ = self.lost.0.lock().insert(segment, file),
                 _ => {}
             }
@@ -152,7 +161,8 @@ impl ColdTier {
     /// Tries the store, and records the result.
     pub async fn probe(&self) {
         let Ok(folder) = self.folder() else { return };
-        // It is also missing before the first upload, so only a read of a segment can tell.
+        // A listing of a missing directory succeeds, and would hide an unmounted disk. But the
+        // directory is also missing before the first upload, so it is no failure either.
         if self.missing_directory().await.is_some() {
             return;
         }

@@ -1,4 +1,11 @@
 //! What the background jobs need to select, compact and delete segments. Has no state.
+//!
+//! A *segment* is an immutable file with old messages in the object store. It ends with an index of
+//! its conversations, and a trailer that locates the index.
+//!
+//! A cluster that runs from a copy of these disks uses the same store, and may need other segments.
+//! The two detect each other by *markers*, small objects in the store, and then neither deletes. A
+//! *foreign* store is not the one that the cluster has recorded, so the node only reads there.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +48,7 @@ impl ColdTier {
         self.metrics.upload_failures.inc();
     }
 
-    /// Reads the index of a segment.
+    /// Reads the index of a segment. Records no loss.
     ///
     /// # Errors
     /// When the store does not return it, or it is damaged.
@@ -55,7 +62,8 @@ impl ColdTier {
             Err(object_store::Error::NotFound { .. }) => return Err(self.missing(segment).await),
             file => file.map_err(failed)?.size,
         };
-        // Azure does not support reads relative to the end.
+        // Azure does not support reads relative to the end, so the range comes from the length. A
+        // file that is too short fails in `Trailer::read`.
         let end_at = length.saturating_sub(Trailer::BYTES as u64);
         let end = self.store.get_range(&path, end_at..length).await;
         let damaged = |at: u64, why: SegmentError| ColdError::Damaged {
@@ -71,6 +79,7 @@ impl ColdTier {
     }
 
     /// The segments of this cluster that were uploaded before a time, in milliseconds since 1970.
+    /// Files with other names are ignored, so they are never deleted.
     ///
     /// # Errors
     /// When the store does not answer.

@@ -37,7 +37,8 @@ pub const SEGMENT_BYTES: usize = 32 << 20;
 const OFFLOADS_CONCURRENT_MAX: usize = 8;
 /// Timeout for offloading one range.
 pub(crate) const OFFLOAD_LIMIT: Duration = Duration::from_secs(10);
-/// Messages are offloaded to a segment only while it is younger than `cold.orphan_ttl` divided by this.
+/// Messages are offloaded to a segment only while it is younger than `cold.orphan_ttl` divided by
+/// this. The rest of that time is the margin for commands in flight, and for clocks that differ.
 const REFERRED_TO_WITHIN_PARTS: u32 = 4;
 
 /// The messages for one segment, by conversation.
@@ -52,7 +53,8 @@ struct UploadedRange {
 
 impl ColdTier {
     /// Offloads the messages of one conversation at the minimum age, regardless of the configured
-    /// age. Returns the number of offloaded messages.
+    /// age. Returns the number of offloaded messages. With `webhooks_enabled`, entries stay until
+    /// their events are sent.
     ///
     /// # Errors
     /// When the object store rejects the upload, or the shard accepts no range of a segment.
@@ -64,7 +66,8 @@ impl ColdTier {
         router: &Router,
     ) -> anyhow::Result<u64> {
         let which = OffloadCriteria {
-            // Duplicates of a retried send must be detected, so recent messages stay.
+            // A retried send is recognized only while its message is in the state, so recent
+            // messages stay. The zero leaves out the other minimum, `clients.inbox_ttl`.
             before: clock::ago(ColdConfig::offload_after_min(Duration::ZERO)),
             hot_entries_min: self.config.hot_entries_min,
             range_entries_min: MESSAGE_RANGE_ENTRIES_MIN,
@@ -72,6 +75,7 @@ impl ColdTier {
         };
         let (mut offloaded, mut after) = (0, Seq(0));
         loop {
+            // Each pass builds one segment. The lock keeps only one in memory on this node.
             let upload_lock = self.upload_lock.lock().await;
             let (scan, of) = (reader.clone(), conversation.clone());
             let gather = move || {
@@ -92,7 +96,8 @@ impl ColdTier {
             let due: u64 = ranges.iter().map(messages_of).sum();
             let gathered = BTreeMap::from([(conversation.clone(), ranges)]);
             let moved = self.upload_and_offload(reader, gathered, router).await?;
-            // For example, the followers' disks are full. A count of 0 would say that nothing is due.
+            // The shard may reject all commands, for example if the followers' disks are full. That
+            // must be an error, because a count of 0 would say that nothing is due.
             ensure!(
                 moved > 0 || due == 0,
                 "the shard has accepted none of the ranges"
@@ -116,6 +121,8 @@ impl ColdTier {
         router: &Router,
     ) -> anyhow::Result<u64> {
         let (began, wall) = (Instant::now(), SystemTime::now());
+
+        // The id is the time followed by random bits, so it is unique, and tells the segment's age.
         let random = rand::random::<u128>() >> (u128::BITS - TIME_SHIFT);
         let segment = SegmentId((clock::now().0 as u128) << TIME_SHIFT | random);
         let written = tokio::task::spawn_blocking(move || build_segment(segment, gathered)).await?;
@@ -190,6 +197,7 @@ async fn offload_range(reader: &ShardReader, router: &Router, uploaded: Uploaded
         conversation: conversation.clone(),
         first: range.first,
         last: range.last,
+        // The shard rejects the command if the messages have changed since they were copied.
         checksum: range.checksum(),
         location: place.clone(),
     };
@@ -209,6 +217,7 @@ async fn offload_range(reader: &ShardReader, router: &Router, uploaded: Uploaded
     }
 }
 
+/// Part 0 is a message. The other parts are its contents before edits, and do not count.
 fn messages_of(range: &MessageRange) -> u64 {
     let messages = range.values.iter().filter(|value| value.part == 0);
     messages.count() as u64
@@ -223,13 +232,14 @@ fn build_segment(
     let mut parts = Vec::new();
     for (conversation, ranges) in gathered {
         for range in ranges {
-            // Keep a range in one block if it fits.
+            // Keep a range in one block if it fits, so that a read of it fetches few bytes.
             if writer.block_bytes() + range.bytes() > carillon_cold_format::BLOCK_BYTES {
                 writer.end_block();
             }
             let first = writer.block();
             let mut last = first;
             for value in &range.values {
+                // Ask before the push, which may end the block.
                 last = writer.block();
                 let part = match value.part {
                     0 => Part::Message,

@@ -1,4 +1,8 @@
 //! URLs of object stores.
+//!
+//! The cold tier, uploaded files, backups and the ledger each name a store: a bucket of S3, Google
+//! Cloud Storage or Azure, or a directory. A directory works only in development mode, where all
+//! nodes run on one machine.
 
 use std::path::Path;
 
@@ -13,7 +17,8 @@ pub fn directory(store: &str) -> Option<&Path> {
     store.strip_prefix(FILE_SCHEME).map(Path::new)
 }
 
-/// What is wrong with the URL of a store that all nodes use, or `None`.
+/// What is wrong with the URL of a store that all nodes use, or `None`. The text continues a
+/// sentence that begins with the name of the field.
 pub fn problem(store: &str, mode: Mode) -> Option<String> {
     match directory(store) {
         Some(_) if mode == Mode::Production => Some(

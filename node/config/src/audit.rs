@@ -1,4 +1,7 @@
 //! `[audit]`: the audit log.
+//!
+//! The audit log stores the calls of API keys and operators. Equal calls within a *window* share
+//! one record, so a busy backend does not write a record for each call.
 
 use std::time::Duration;
 

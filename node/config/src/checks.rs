@@ -1,4 +1,9 @@
 //! Validation of a configuration.
+//!
+//! `Config::load` calls `validate` after parsing, so a node never starts with values that would
+//! fail later. This file checks the rules between sections, and the sections without a validation
+//! of their own. A *founder* is one of the nodes that create the cluster. A *joiner* has a section
+//! `[join]`, and gets its id from an existing cluster.
 
 use std::time::Duration;
 
@@ -11,7 +16,8 @@ use crate::{Config, ConfigError, Join, Mode};
 const MEMTABLE_BYTES_MIN: u64 = 512 << 10;
 /// A disk with a lower rate cannot keep up with any cluster.
 const COMPACTION_RATE_BYTES_PER_S_MIN: u64 = 8_000_000;
-/// With a smaller queue every large message would cause a `Resync`.
+/// With a smaller queue, every large message would overflow it, and make the client read its missed
+/// messages again (`Resync`).
 const SESSION_QUEUE_BYTES_MIN: u64 = 64 << 10;
 /// Minimum of heartbeats and timeouts: shorter heartbeats and answers are not possible.
 const TIMEOUT_MIN: Duration = Duration::from_millis(100);
@@ -47,6 +53,8 @@ impl Config {
         if let Some(twice) = ids.windows(2).find(|pair| pair[0] == pair[1]) {
             return invalid("initial_peers", format!("names node {} twice", twice[0]));
         }
+
+        // The list is not empty, because it names this node. It is sorted, so a 0 comes first.
         if ids[0] == 0 {
             return invalid(
                 "initial_peers",
@@ -100,6 +108,8 @@ impl Config {
             }
         }
 
+        // `expose_dev` opens only the ports for clients and browsers, never those for nodes and
+        // operators.
         let unless_exposed =
             |address: Option<std::net::SocketAddr>| address.filter(|_| !self.listen.expose_dev);
         for (field, address) in [
@@ -145,6 +155,8 @@ impl Config {
             let problem = "needs listen.web, where browsers connect";
             return invalid("advertise.public_web", problem.into());
         }
+
+        // Clients get this text, so it may have only the characters of a host and a port.
         let is_valid = |address: &str| {
             address.len() <= NODE_TEXT_BYTES_MAX
                 && address
@@ -166,6 +178,8 @@ impl Config {
         Ok(())
     }
 
+    /// A *tenant* is one customer of an app: the part of a user's id before the separator.
+    /// `tenancy()` has no separator if the configured character is not allowed.
     fn validate_tenants(&self) -> Result<(), ConfigError> {
         let Some(separator) = self.cluster.tenant_separator else {
             return Ok(());
@@ -218,6 +232,8 @@ impl Config {
         let Some(webhooks) = &self.webhooks else {
             return Ok(());
         };
+
+        // No events are valid if the section only configures the review of messages.
         if webhooks.events.is_empty() && webhooks.review.is_none() {
             let problem = "is empty: remove the field for the default events, or the whole section";
             return invalid("webhooks.events", problem.into());
@@ -415,7 +431,8 @@ impl Config {
     /// Checks the fields of `[raft]` that decide how commands become log entries.
     fn validate_batching(&self) -> Result<(), ConfigError> {
         let invalid = |field, problem: String| Err(ConfigError::Invalid { field, problem });
-        // A call on a conversation row waits only a second for its delivery.
+        // Deliveries to inboxes may wait for this interval. A call that changes a conversation in a
+        // user's list waits only a second for its delivery, so the interval must be far shorter.
         if self.raft.deferral_interval > Duration::from_millis(250) {
             return invalid("raft.deferral_interval", "must be at most 250ms".into());
         }
@@ -466,6 +483,8 @@ impl Config {
         }
         self.validate_webhooks()?;
         crate::push::validate(self.push.as_ref(), self.webhooks.as_ref())?;
+
+        // Building these three validates them. The results are not needed here.
         self.clients.rate_limits()?;
         self.clients.consent_rules()?;
         self.clients.locked_fields()?;

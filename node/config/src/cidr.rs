@@ -1,4 +1,6 @@
 //! Ranges of IP addresses.
+//!
+//! The configuration names trusted proxies and allowed push endpoints so.
 
 use std::net::IpAddr;
 
@@ -30,6 +32,8 @@ impl Cidr {
 
     /// Whether the range has this address. A range of IPv4 has no address of IPv6.
     pub fn contains(&self, address: IpAddr) -> bool {
+        // The leading zeros of the XOR are the bits that both addresses begin with. So the bits
+        // after the prefix do not matter: `10.1.2.3/16` is `10.1.0.0/16`.
         let equal_bits = match (self.address, address) {
             (IpAddr::V4(own), IpAddr::V4(other)) => {
                 (own.to_bits() ^ other.to_bits()).leading_zeros()

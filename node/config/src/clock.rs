@@ -1,4 +1,8 @@
 //! `[clock]`: bounds for the wall clock of a node.
+//!
+//! Nodes do not use their wall clock directly, but the *cluster time*: the time that a majority of
+//! the wall clocks considers possible. These bounds say when a node's own clock counts as wrong,
+//! and how fast the cluster time follows a jump of the majority.
 
 use std::time::Duration;
 

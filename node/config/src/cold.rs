@@ -1,4 +1,8 @@
 //! `[cold]`: offloading of old messages to an object store.
+//!
+//! To *offload* is to move messages from the nodes' disks, the *hot tier*, to *segments*: immutable
+//! files in the store, the *cold tier*. To *compact* a segment is to rewrite it without its deleted
+//! messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -116,6 +120,8 @@ pub enum Kind {
 }
 
 impl Kind {
+    /// The setting that applies to a kind. Threads follow groups, and the posts of users follow
+    /// channels. `None`: never offloaded.
     fn of(kind: ConversationKind) -> Option<Self> {
         match kind {
             ConversationKind::Direct => Some(Kind::Direct),
@@ -171,7 +177,8 @@ impl ColdConfig {
         }
     }
 
-    /// The minimum age for offloading.
+    /// The minimum age for offloading. A device that returns within `inbox_ttl` fetches the
+    /// messages that its inbox refers to, so these must still be on the nodes.
     pub fn offload_after_min(inbox_ttl: Duration) -> Duration {
         inbox_ttl.max(AFTER_MIN)
     }
@@ -214,6 +221,8 @@ impl ColdConfig {
             return invalid("cold.scan_interval", "is 0s, must be more".into());
         }
 
+        // An upload must get its references well within this time, or its file could be deleted.
+        // Tests need a short one.
         let min = match mode {
             Mode::Production => Duration::from_secs(60 * 60),
             Mode::Development => Duration::from_secs(1),

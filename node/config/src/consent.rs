@@ -1,6 +1,11 @@
 //! The keys of `[clients]` that protect users from strangers: the defaults of consent, the limits
 //! of new contacts, groups and stored bytes, and the calls, ids and kinds that are reserved for
 //! application backends.
+//!
+//! *Consent* is a user's choice of who may send them a first message (`can_message`), or add them
+//! to groups (`can_add`). An *application backend* is the app's own server, with an API key.
+//! `Caller::Anyone` is a client in development mode, which has no authentication. The gateway asks
+//! [`ConsentRules`] for each call.
 
 use carillon_auth::caller::Caller;
 use carillon_proto::methods::{CHAT, Method};
@@ -135,6 +140,8 @@ impl ConsentRules {
 
     /// Whether the caller may not begin this conversation, which its first use would create.
     pub fn denies_beginning(&self, caller: &Caller, id: &ConversationId) -> bool {
+        // Only these two kinds begin without a call that creates them; `reserves_kind` covers the
+        // others. Notes, a user's conversation with themselves, are always allowed.
         let has_kind = |kind: &ConversationKind| match kind {
             ConversationKind::Direct => id.is_direct() && !id.is_notes(),
             ConversationKind::Posts => id.is_posts(),
@@ -189,6 +196,9 @@ impl ClientConfig {
                 "has {count} entries, must have at most {RESERVED_PREFIXES_MAX}"
             )));
         }
+
+        // The beginning of a valid group id is a valid group id itself. The empty prefix reserves
+        // all ids.
         let begins_ids = |prefix: &String| {
             prefix.is_empty() || ConversationId::copied(prefix).is_ok_and(|id| id.is_group())
         };

@@ -1,4 +1,9 @@
 //! `[console]`: the login to the web console.
+//!
+//! The console is the web interface for operators, moderators and support agents. People sign in
+//! with an API key, a link, or at an OpenID Connect provider (`oidc`). A session is a signed
+//! cookie, so all nodes need the same `session_keys`. Settings that would have no effect are
+//! errors, so that an operator does not rely on a login that is off.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -105,6 +110,7 @@ impl ConsoleConfig {
         let (oidc, url) = (self.oidc.as_ref(), self.url.as_deref());
         let has_login = self.session_keys.is_some() || url.is_some() || oidc.is_some();
         let is_development = mode == Mode::Development;
+        let has_roles = !self.roles.is_empty();
         let is_value = |value: &String| !value.is_empty();
         let is_mapping =
             |one: &RoleMapping| !one.values.is_empty() && one.values.iter().all(is_value);
@@ -155,7 +161,7 @@ impl ConsoleConfig {
                 "is empty: set the id of the console at the identity provider",
             ),
             (
-                oidc.is_some() != self.roles.is_empty(),
+                oidc.is_some() == has_roles,
                 "console.roles",
                 "must be set together with console.oidc: a person without a role has no access",
             ),

@@ -1,4 +1,7 @@
 //! Server-side encryption of S3 buckets, and `[backups]`.
+//!
+//! The nodes encrypt nothing themselves: they ask S3 to encrypt what they write. A setting that
+//! would have no effect is an error, so that an operator does not take plain data for encrypted.
 
 use serde::Deserialize;
 
@@ -74,7 +77,7 @@ impl Config {
                 Some(cold.store.as_str()),
             )?;
         }
-        // Each backup names its store.
+        // Each backup request names its own store, so there is no URL to check here.
         check("backups.encryption", self.backups.encryption.as_ref(), None)
     }
 }

@@ -3,6 +3,11 @@
 //! state would fill it, and a node that cannot flush ends. With less memory, the kernel would kill
 //! all nodes at about the same time, because their caches fill at the same rate.
 //!
+//! The node calls `fit` at its start, then `fit_default_streams` with the machine's memory, and
+//! then `fit_memory` if its cgroup has a limit. `fit` and `fit_memory` only lower values, also
+//! those that the operator has set. The *reserve* is the disk space that a node keeps free by
+//! rejecting new data.
+//!
 //! Invariant: on any disk, the writes that continue while commands are rejected fit into the
 //! [reserve](crate::reserve).
 
@@ -19,10 +24,10 @@ const MEMTABLE_PARTS: u64 = 128;
 const FLUSH_PARTS: u64 = 16;
 /// Maximum size of the entries that the log retains for lagging replicas of one shard, as such a part.
 const KEPT_PARTS: u64 = 256;
-/// With a warm disk: maximum size of the state on the first disk. The log, compactions and new
-/// replicas need the rest.
+/// With a second, *warm* disk for rarely read state: maximum size of the state on the first disk,
+/// as such a part. The log, compactions and new replicas need the rest.
 const HOT_PARTS: u64 = 2;
-/// None of the sizes above becomes smaller than this.
+/// No size that is fitted with these parts becomes smaller than this, except `hot_bytes`.
 const BYTES_MIN: u64 = 1 << 20;
 
 /// Maximum size of the block cache, of the shards' caches, and of the log entries in memory: the

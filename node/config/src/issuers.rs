@@ -1,4 +1,9 @@
 //! `[[auth.issuers]]`: identity providers, and other issuers of user tokens.
+//!
+//! An *issuer* signs the tokens (JWTs) with which users authenticate. The nodes verify them with
+//! its key set, from a file or a URL. `auth.jwks` configures one more issuer, whose tokens need not
+//! name it. Two issuers may both have a user `ann`, so each puts its *user prefix* before its ids,
+//! as in `acme:ann`.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -63,6 +68,8 @@ pub fn key_url(text: &str) -> Option<Uri> {
     (is_safe && !has_user).then_some(url)
 }
 
+/// Whether a text is a name followed by `:`. The name has no `:`, so no such prefix begins with
+/// another one.
 fn is_prefix(text: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let name = text.strip_suffix(':').unwrap_or_default();
@@ -70,6 +77,8 @@ fn is_prefix(text: &str) -> bool {
 }
 
 impl IssuerConfig {
+    /// The settings for the verification of tokens. The entry must be validated: a file would hide
+    /// the fields for fetching.
     pub(crate) fn settings(&self, clock_skew: Duration) -> IssuerSettings {
         let source = match &self.jwks {
             Some(path) => KeySource::File(path.clone()),
@@ -169,6 +178,8 @@ pub(crate) fn validate(
         if let Some((field, problem)) = one.first_violation(all.len() == 1 && !has_jwks) {
             return invalid(field, format!("in entry {entry}, {problem}"));
         }
+
+        // A token selects its issuer by `iss`, so that must be unique.
         let is_repeated = all[..index].iter().any(|other| other.issuer == one.issuer);
         if is_repeated || jwks_issuer == Some(one.issuer.as_str()) {
             let problem = format!("in entry {entry}, is that of another entry or of auth.issuer");

@@ -1,4 +1,8 @@
 //! `[ledger]`: the store for the changes of accounts that a restore must not undo.
+//!
+//! A backup has the users who were erased or banned after it. So the nodes also write these changes
+//! to the *ledger*, and a restore applies them again. Without this section the ledger is in the
+//! store of the log archive. Without both, the cluster keeps none.
 
 use serde::Deserialize;
 

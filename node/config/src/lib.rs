@@ -317,6 +317,8 @@ impl PlacementConfig {
         if text.is_empty() {
             return Err(ConfigError::ZonesMissing(file.clone()));
         }
+
+        // Lines without a space are ignored.
         let mut lines = text.lines().filter_map(|line| line.split_once(' '));
         let (_, zone) = lines.find(|(name, _)| name == host).ok_or_else(|| {
             let problem = format!("has no line for host {host}");
@@ -635,6 +637,7 @@ impl Default for TracingConfig {
 /// `cluster.next_version`: then the node also supports the version after it.
 pub fn newest_version() -> ClusterVersion {
     match failpoint::hit_io("cluster.next_version") {
+        // An active failpoint returns an error. Here that is only a switch.
         Ok(()) => ClusterVersion::MAX,
         Err(_) => ClusterVersion::MAX.next(),
     }
@@ -708,6 +711,8 @@ fn without_input(error: config::ConfigError) -> config::ConfigError {
                     "{field} has an unknown value; see docs/reference/configuration.md"
                 ));
             }
+
+            // Keep the text before and after the quoted input.
             let before = text.split_once(" \"").map(|(before, _)| before);
             let after = text.rsplit_once("\", expected").map(|(_, after)| after);
             match before.zip(after) {

@@ -1,5 +1,8 @@
 //! `[[clients.limits]]`: rate limits of single users, conversations and methods, instead of the
 //! general ones.
+//!
+//! [`ClientConfig::rate_limits`] checks the entries and combines them with the general limits. The
+//! gateway enforces the result. Each entry names exactly one user, conversation or method.
 
 use carillon_proto::methods::{CHAT, Method};
 use carillon_proto::policy::Quota;
@@ -44,6 +47,7 @@ impl LimitConfig {
             ((Some(user), None, None), sends_per_s, calls_per_s)
                 if sends_per_s.or(calls_per_s).is_some() =>
             {
+                // The id is parsed only to validate it. The limits are looked up by its bytes.
                 UserId::copied(user).map_err(|error| error.to_string())?;
                 let share = UserRateLimits {
                     sends_per_s,

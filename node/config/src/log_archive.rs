@@ -1,4 +1,7 @@
 //! `[log_archive]`: continuous log archiving to an object store.
+//!
+//! A **checkpoint** stores the log position of every shard at one point in time. A restore loads a
+//! backup, and replays the archived logs through a checkpoint.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! `[media]`: storage for files that clients upload.
+//!
+//! The store is a bucket, which clients reach directly with signed URLs. This file validates the
+//! section, and computes how much a caller may upload in a day.
 
 use std::path::Path;
 use std::time::Duration;
@@ -86,11 +89,12 @@ impl MediaConfig {
         address::directory(&self.store)
     }
 
-    /// The budget of a caller; `None`: no limit. Application backends have none.
+    /// The budget of a caller; `None`: no limit. Application backends and operators have no limit.
     pub fn budget(&self, caller: &Caller) -> Option<UploadBudget> {
         let usual = LARGEST_FILES_PER_DAY * self.upload_bytes_max;
         let bytes_per_day = match caller {
             Caller::User(_) | Caller::Console(_) => self.upload_bytes_per_day.unwrap_or(usual),
+            // Authentication is off, so only a configured budget applies.
             Caller::Anyone => self.upload_bytes_per_day?,
             Caller::Backend(_) | Caller::Operator(_) | Caller::Local => return None,
         };
@@ -127,6 +131,7 @@ impl MediaConfig {
             );
             return invalid("media.upload_bytes_max", problem);
         }
+        // Such a budget would never admit a file of the maximum size. 0 means no limit.
         if let Some(per_day) = self.upload_bytes_per_day
             && (1..self.upload_bytes_max).contains(&per_day)
         {

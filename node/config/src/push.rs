@@ -1,4 +1,8 @@
 //! `[push]`: notifications, and the keys for their providers.
+//!
+//! A **provider**, such as APNs, FCM or a browser's push service, passes notifications to devices.
+//! Devices choose their Web Push URLs. So a node sends to a private network only if
+//! [`AllowedHosts`] has the host; otherwise a user could make it call internal services.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -125,6 +129,7 @@ pub struct AllowedHosts {
 impl AllowedHosts {
     /// Whether the list has the host of a URL: a name, or an address.
     pub fn has_host(&self, host: &str) -> bool {
+        // A URL has an IPv6 address in brackets.
         match host.trim_matches(['[', ']']).parse::<IpAddr>() {
             Ok(address) => self.has_address(address),
             Err(_) => self
@@ -191,6 +196,7 @@ impl PushConfig {
 
         let allowed = self.allowed_hosts()?;
         if let Some(WebPushConfig { subject, .. }) = &self.web {
+            // Finds the host in `mailto:NAME@HOST` or `https://HOST/…`. A public one has a dot.
             let mail = subject.strip_prefix("mailto:");
             let mail = mail.and_then(|address| Some(address.split_once('@')?.1));
             let page = subject.strip_prefix("https://");
@@ -218,6 +224,7 @@ impl PushConfig {
 impl PushAppConfig {
     fn validate(&self, allowed: &AllowedHosts) -> Result<(), ConfigError> {
         let id = &self.id;
+        // An app's id is no host name, but it has the same characters.
         if !is_host_name(id) || id.len() > APP_ID_BYTES_MAX {
             let problem = format!(
                 "must be the bundle id or the package name, such as com.example.chat: 1 to \
@@ -250,6 +257,7 @@ impl PushAppConfig {
         }
 
         for (field, url) in urls {
+            // The requests carry the app's credentials, so only a listed host may omit TLS.
             let is_valid = url.parse::<Uri>().is_ok_and(|uri| {
                 let is_listed = uri.host().is_some_and(|host| allowed.has_host(host));
                 let scheme = uri.scheme_str();

@@ -1,4 +1,7 @@
 //! `[raft]`: timing and sizes of replication.
+//!
+//! A shard's leader collects commands into batches, and each batch becomes one log entry. Longer
+//! waits give fewer entries, at the cost of latency.
 
 use std::time::Duration;
 
@@ -71,6 +74,8 @@ impl RaftConfig {
             heartbeat: self.heartbeat_interval,
             election_timeout_min: self.election_timeout_min,
             election_timeout_max: self.election_timeout_max,
+            // A read waits for a majority, so it gets at least as long as a follower waits for its
+            // leader.
             read_timeout: defaults.read_timeout.max(self.election_timeout_max),
             ..defaults
         }

@@ -22,9 +22,11 @@ const WORK_MS_DEFAULT: u32 = 100;
 const WORK_MS_PER_CALL: u32 = WORK_MS_DEFAULT / CALLS_DEFAULT;
 /// Frames per second that a node reads from the streams of a user, besides those for messages.
 const FRAMES_BASE: u32 = 1_000;
-/// Further frames for each message that the user may send. The largest one counts as 17.
+/// Further frames for each message that the user may send. The gateway counts each 4 KiB as one
+/// more frame, so the largest message counts as 17.
 const FRAMES_PER_SEND: u32 = 50;
-/// The bytes that a user stores through a node before they count against the daily budget.
+/// The bytes that a user stores through a node before they count against the daily budget of stored
+/// bytes. Small writes thus need no command that charges that budget in the user's shard.
 const STORAGE_ALLOWANCE: Rate = Rate {
     per_second: 16,
     burst: 256 << 10,
@@ -140,8 +142,9 @@ pub struct RateLimits {
 }
 
 impl RateLimits {
-    /// The rate for a caller; `id` is the key of the limit. `None` means no limit. Without
-    /// authentication, only configured limits apply.
+    /// The rate for a caller; `None` means no limit. `id` is the user's or the conversation's id, a
+    /// [`device_key`] or a [`method_key`]. Without authentication, only configured limits apply.
+    /// Application backends and operators have no limits.
     pub fn rate(&self, what: RateLimitKey<'_>, caller: &Caller, id: &[u8]) -> Option<Rate> {
         let is_user = match caller {
             Caller::User(_) | Caller::Console(_) => true,
@@ -154,7 +157,7 @@ impl RateLimits {
         let (configured, usual) = match what {
             RateLimitKey::Send => (own.sends_per_s.or(self.sends_per_s), SENDS_DEFAULT),
             RateLimitKey::Call => (own.calls_per_s.or(self.calls_per_s), CALLS_DEFAULT),
-            // A user's own limit also applies to each of the user's devices.
+            // An override replaces the device's limit, so one device may use the user's whole rate.
             RateLimitKey::DeviceSend if own.sends_per_s.is_some() => return None,
             RateLimitKey::DeviceCall if own.calls_per_s.is_some() => return None,
             RateLimitKey::DeviceSend => (self.device_sends_per_s, DEVICE_SENDS_DEFAULT),
@@ -166,9 +169,12 @@ impl RateLimits {
                 (configured, CONVERSATION_SENDS_DEFAULT)
             }
             RateLimitKey::Work => {
+                // Without authentication, the default applies only if calls have a limit, too.
                 let limits_calls = own.calls_per_s.or(self.calls_per_s).is_some_and(|n| n > 0);
                 let default = (is_user || limits_calls).then_some(WORK_MS_DEFAULT);
                 let general = self.work_ms_per_s.or(default)?;
+                // A user with an override of calls gets enough work for them. If the calls or the
+                // work have no limit, that user's work has none.
                 let scaled = match own.calls_per_s {
                     Some(calls) if calls == 0 || general == 0 => 0,
                     Some(calls) => general.max(calls.saturating_mul(WORK_MS_PER_CALL)),
@@ -178,6 +184,7 @@ impl RateLimits {
             }
             RateLimitKey::Storage => return Some(STORAGE_ALLOWANCE),
             RateLimitKey::Frame => {
+                // A user whose messages have no limit has none for frames.
                 let sends = self.rate(RateLimitKey::Send, caller, id)?.per_second;
                 let frames = sends.saturating_mul(FRAMES_PER_SEND);
                 (Some(frames.saturating_add(FRAMES_BASE)), 0)

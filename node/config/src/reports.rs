@@ -1,4 +1,7 @@
 //! The rules for reports: `clients.reports_per_day`, and their webhook event.
+//!
+//! With a **report**, a user asks the moderators to look at messages or a profile. The daily budget
+//! keeps one user from flooding their queue.
 
 use carillon_auth::caller::Caller;
 
@@ -22,6 +25,7 @@ impl ReportRules {
     pub fn budget(&self, caller: &Caller) -> Option<u32> {
         let usual = matches!(caller, Caller::User(_)).then_some(REPORTS_DEFAULT);
         let budget = self.reports_per_day.or(usual);
+        // 0 means no limit. `apply_to` exempts application backends and operators.
         budget.filter(|budget| *budget > 0 && ConsentRules::apply_to(caller))
     }
 }

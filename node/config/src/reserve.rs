@@ -1,4 +1,8 @@
 //! The disk reserve of a node: free space for commands that free more, or stop an attacker.
+//!
+//! A node must exit if a write finds the disk full. So it rejects clients' new data when less than
+//! the reserve is free. It must still write log segments and flush its state from memory, so the
+//! default reserve is large enough for both.
 
 use crate::{DiskConfig, LogConfig, StoreConfig};
 
@@ -8,8 +12,8 @@ const RESERVE_PARTS: u64 = 50;
 const RESERVE_BYTES_MAX: u64 = 4 << 30;
 /// The default reserve holds at least this many log segments, and [`RESERVE_FLUSHES`] flushes.
 const RESERVE_SEGMENTS: u64 = 2;
-/// The number of flushes of the state that the default reserve holds. Three may be in memory when the node
-/// rejects all commands, at half of the reserve.
+/// The number of flushes of the state that the default reserve holds. At half of the reserve, the
+/// node rejects all commands. Up to three flushes may then wait in memory, and must still fit.
 const RESERVE_FLUSHES: u64 = 8;
 
 /// Computes the reserve of a node.
@@ -17,6 +21,7 @@ const RESERVE_FLUSHES: u64 = 8;
 pub struct Reserve {
     /// The configured reserve; 0 derives it from the disk's size.
     configured_bytes: u64,
+    /// The lower bound of the default. It does not apply to a configured reserve.
     least_bytes: u64,
 }
 

@@ -1,4 +1,9 @@
 //! `[restore]`: the backup that a new cluster starts with.
+//!
+//! A **standby** is a read-only cluster that keeps replaying the log archive of another one, its
+//! source. A **promotion** makes it accept writes. The **ledger** lists erasures, deletions, bans
+//! and revocations in an object store. A restore applies it again, so that an old backup does not
+//! undo them.
 
 use std::time::SystemTime;
 

@@ -1,4 +1,8 @@
 //! `[search]`: the full-text index of messages.
+//!
+//! An **attribute** is a named value that an app adds to a message. Searches can filter and sort
+//! only by those that this section **declares** with a type. A **stem** is what the forms of a word
+//! share, such as `invoice` and `invoices`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 //! `[tls]` and `[auth]`: certificates of the node, and authentication of clients.
+//!
+//! This file only describes the sections, and converts them for `carillon_auth`, which reads the
+//! files and checks the credentials.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -118,6 +121,8 @@ impl AuthConfig {
     }
 
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
+        // These fields describe only the tokens of `jwks`. Without it they would have no effect,
+        // although they seem to restrict the tokens of `issuers`.
         let has_own_claim = self.user_claim != USER_CLAIM && !self.issuers.is_empty();
         for (field, is_set) in [
             ("auth.issuer", self.issuer.is_some()),

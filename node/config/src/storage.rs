@@ -1,4 +1,8 @@
 //! `[log]`, `[store]` and `[disk]`: sizes of the data on a node.
+//!
+//! The **log** has the Raft entries of all shards of a node, in files called segments. The
+//! **state** is the result of applying them. A **flush** writes the state to disk, and only then
+//! may the log purge these entries.
 
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
@@ -32,7 +36,8 @@ pub struct LogConfig {
     pub retained_bytes_max: u64,
 }
 
-/// Size of the garbage at which the log rewrites old files, in segments.
+/// Size of the garbage at which the log rewrites old files, in segments. Garbage is purged entries
+/// that stay on disk because their segment has other entries that are still needed.
 const GARBAGE_SEGMENTS: u64 = 4;
 
 impl LogConfig {
@@ -43,6 +48,8 @@ impl LogConfig {
         LogOptions {
             segment_bytes: self.segment_bytes,
             memory_tail_bytes_max: self.memory_bytes_max as u64,
+            // A small disk has smaller segments and so less garbage. Larger ones do not raise the
+            // limit.
             garbage_bytes_max: garbage_bytes_max.min(defaults.garbage_bytes_max),
             ..defaults
         }

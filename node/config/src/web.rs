@@ -1,4 +1,7 @@
 //! `[web]`: access for browsers.
+//!
+//! The node compares the `Origin` header of a browser with `origins`. An entry in another spelling
+//! would never match, so validation rejects it at the start.
 
 use http::Uri;
 use serde::Deserialize;
@@ -51,8 +54,10 @@ pub(crate) fn is_origin(text: &str) -> bool {
         // Packaged apps and browser extensions have schemes of their own.
         _ => None,
     };
+    // Browsers omit the default port, and send no user name. Wildcards are not supported.
     let has_usual_port = usual.is_some() && authority.port_u16() == usual;
     let is_named = !has_usual_port && !authority.as_str().contains(['@', '*']);
+    // The comparison rejects upper case, and anything after the port, even a slash.
     is_named && text == format!("{scheme}://{authority}").to_lowercase()
 }
 

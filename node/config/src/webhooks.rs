@@ -1,4 +1,7 @@
 //! `[webhooks]`: events and reviews for the application backend.
+//!
+//! An **event** tells the backend what has happened, afterwards. A **review** asks it before a text
+//! is stored, while the sender waits, so its timeout is shorter.
 
 use std::path::PathBuf;
 use std::time::Duration;

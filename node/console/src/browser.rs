@@ -1,5 +1,8 @@
 //! Protects the console in the browser. It rejects requests from other sites, which could use a person's
 //! session. Its headers keep scripts in users' messages from running in the page.
+//!
+//! [`protect`] wraps every route of the console. The browser adds the session cookie to requests
+//! that other pages cause, so only the `Origin` header tells them from the console's own.
 
 use std::sync::Arc;
 
@@ -35,7 +38,8 @@ pub(crate) async fn protect(
     mut request: Request,
     next: Next,
 ) -> Response {
-    // A person acts only under their own name, so their records must not name another one.
+    // With this header, a caller names the person for whom it acts in the audit log. Here the
+    // session names the person, so the header must not name another one.
     request.headers_mut().remove(ACTOR_METADATA_KEY);
     let is_development = console.security.tls().is_none();
     let problem = problem(
@@ -54,12 +58,14 @@ pub(crate) async fn protect(
     response
 }
 
-/// Why a request is rejected. Browsers send `Origin` with each request that can change something.
-/// Other clients send none, and no site can use their cookies.
+/// Why a request is rejected; none if it is allowed. `url` is the configured address of the console
+/// behind a proxy. A request without `Origin` is allowed: browsers send it with each request that
+/// can change something, and no site can use the cookies of other clients.
 fn problem(headers: &HeaderMap, is_development: bool, url: Option<&str>) -> Option<&'static str> {
     let host = headers.get(header::HOST).map(HeaderValue::to_str);
     let host = host.and_then(Result::ok).unwrap_or_default();
-    // Without TLS, any site can point its own name to this machine.
+    // Without TLS, any site can point its own name to this machine (DNS rebinding). Its `Origin`
+    // would then match `Host`, and development mode needs no login.
     let authority = host.parse::<Authority>();
     if is_development && !authority.is_ok_and(|authority| LOCAL.contains(&authority.host())) {
         return Some("in development mode, open the console at localhost or 127.0.0.1");
@@ -76,10 +82,11 @@ fn problem(headers: &HeaderMap, is_development: bool, url: Option<&str>) -> Opti
 }
 
 /// Sets a cookie that scripts cannot read. A lifetime of 0 deletes it.
+/// `SameSite=Lax` lets it arrive with the redirect from an identity provider.
 pub(crate) fn set_cookie(response: &mut Response, name: &str, value: &str, lifetime_s: u64) {
     let cookie =
         format!("{name}={value}; Max-Age={lifetime_s}; Path=/; HttpOnly; Secure; SameSite=Lax");
-    // The values are base64url.
+    // This cannot fail, because the values are base64url.
     if let Ok(cookie) = HeaderValue::from_str(&cookie) {
         response.headers_mut().append(header::SET_COOKIE, cookie);
     }

@@ -1,7 +1,10 @@
 //! Passes the console's calls to the API, and opens the stream of a support agent.
 //!
-//! The policy of each method says which roles may call it, and how much of what users wrote the response may
-//! keep. This module checks the first, and removes the rest from the response.
+//! The policy of each method says which roles may call it, and how much **content**, what users
+//! wrote, the response may keep. This module checks the role before the call, and removes the other
+//! content after it. `Shown` keeps all content, and `WithReason` does so if the person gives a
+//! reason for the audit log. `OfSupport` keeps that of support conversations, and `Hidden` keeps
+//! none.
 
 use std::sync::Arc;
 
@@ -46,6 +49,7 @@ async fn try_answer(console: &Console, request: Request) -> Result<Vec<u8>, Stat
     let (caller, session) = console.identify(&request)?;
     let (mut parts, body) = request.into_parts();
     let method = method_at(parts.uri.path())?;
+    // The body is parsed before the role is checked, so that the record of a denial has its target.
     let mut request = parse(method, read_json(&parts, body).await?)?;
 
     let allowed = permissions::authorize(&session, method).and_then(|content| {
@@ -69,6 +73,7 @@ async fn try_answer(console: &Console, request: Request) -> Result<Vec<u8>, Stat
     // The moderator of a decision is always the person who is signed in. Only some requests have this field.
     let _ = request.try_set_field_by_name("moderator", Value::String(session.name.clone()));
 
+    // Reads share one recent observation of the cluster. Changes need a new one.
     let admin = if method.is_read() {
         console.admin.reads.clone()
     } else {
@@ -77,6 +82,7 @@ async fn try_answer(console: &Console, request: Request) -> Result<Vec<u8>, Stat
     let mut response = services.call(admin, (method, &parts), &request).await?;
 
     redact(&session, (method, content), &request, &mut response);
+    // The page may load files only from the console's own origin, not from the object store.
     if matches!(method.name(), "GetMediaUrls" | "ReadMedia") {
         let user = parts.headers.get(USER_METADATA_KEY);
         let user = user.and_then(|user| user.to_str().ok()).unwrap_or_default();
@@ -121,18 +127,21 @@ fn require_reason(headers: &HeaderMap, request: &mut DynamicMessage) -> Result<(
     Err(Failure::new(Reason::ReasonRequired, message))
 }
 
+/// Removes from a response what the method's policy and the person's roles do not allow.
 fn redact(
     session: &ConsoleSession,
     (method, content): (&Method, Content),
     request: &DynamicMessage,
     response: &mut DynamicMessage,
 ) {
+    // An agent may read the support conversations of other users. Their shards check the team.
     let is_open = |id: &str| session.may_answer(id);
     match content {
         Content::Shown | Content::WithReason => {}
+        // The request names one such conversation, so the whole response belongs to it.
         Content::OfSupport if is_about(request, &is_open) => {}
         Content::OfSupport => hide_content(response, &is_open),
-        // The admin API has no content.
+        // The admin API has no content. But only admins may see ids of users and conversations.
         Content::Hidden if method.service() == "Admin" => {
             if !session.has_any(&[ConsoleRole::Admin]) {
                 hide_chat_ids(response);
@@ -163,9 +172,11 @@ fn open(
         services.record_denial(&caller, (method, &parts), None, &failure);
         return Err(failure);
     }
-    // The inbox also has the agent's other conversations. Their entries stay, or it would have gaps.
+    // The stream delivers the agent's inbox, which also has their private conversations. These
+    // entries lose only their content, because the client would take a missing entry for a gap.
     let filter: FrameFilter = Box::new(move |frame: &[u8]| {
         let Ok(mut frame) = DynamicMessage::decode(method.descriptor().output(), frame) else {
+            // A frame that cannot be redacted becomes an empty one, so that nothing leaks.
             return Vec::new();
         };
         hide_content(&mut frame, &|id| session.may_answer(id));

@@ -18,12 +18,14 @@ use prost_reflect::{DynamicMessage, Value};
 
 use crate::{Console, failed};
 
+/// Part of the signature, so that no other signed token, such as a session, passes as a file's.
 const PURPOSE: &str = "file";
 const PATH: &str = "/media/";
 /// The types that a browser may show. None of them can contain a script.
 const SHOWN_TYPES: &str = "image/avif image/gif image/jpeg image/png image/webp audio/aac audio/mp4 \
                            audio/mpeg audio/ogg audio/wav audio/webm video/mp4 video/webm";
 
+/// Identifies a person. Two ways to sign in may give different people the same name.
 fn owner(session: &ConsoleSession) -> String {
     format!("{}/{}", session.login, session.name)
 }
@@ -39,12 +41,14 @@ impl Console {
         request: &DynamicMessage,
         response: &mut DynamicMessage,
     ) {
-        // The port has checked it. Without it the URLs are relative.
+        // `browser::protect` has checked the origin. Without the header, the URLs are relative.
         let origin = headers.get(header::ORIGIN).map(HeaderValue::to_str);
         let origin = origin.and_then(Result::ok).unwrap_or_default();
+        // The tokens expire with the store's URLs that they replace.
         let expires_at_ms = response.get_field_by_name("expires_at_ms");
         let expires_at_ms = expires_at_ms.and_then(|at| at.as_i64()).unwrap_or(0);
         let expires_at_s = expires_at_ms.unsigned_abs().div_ceil(1_000);
+        // The request's `urls` are the permanent addresses of the files, which the tokens name.
         let (keys, files) = (
             self.security.session_keys(),
             request.get_field_by_name("urls"),
@@ -89,6 +93,8 @@ pub(crate) async fn download(State(console): State<Arc<Console>>, request: Reque
         Ok(found) => found,
         Err(failure) => return failed(failure),
     };
+    // The uploader has chosen the type, and an HTML or SVG file would run in the console's origin.
+    // So any type that is not listed becomes a download, and the policy below forbids scripts.
     let essence = mime_type.split(';').next().unwrap_or_default().trim();
     let (kind, disposition) = match SHOWN_TYPES.split(' ').find(|shown| *shown == essence) {
         Some(shown) => (shown, "inline"),

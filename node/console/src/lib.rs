@@ -48,7 +48,7 @@ const JSON: (HeaderName, &str) = (header::CONTENT_TYPE, "application/json");
 
 /// The admin API behind a console.
 pub struct AdminServices {
-    /// Answers the calls with side effects, from new statuses.
+    /// Answers the calls with side effects. It asks the nodes for their current status each time.
     pub changes: Arc<dyn AdminApi>,
     /// Answers the others. All open consoles share its observation of the cluster.
     pub reads: Arc<dyn AdminApi>,
@@ -110,6 +110,7 @@ impl Console {
             .route("/login", get(oidc::begin))
             .route(oidc::CALLBACK_PATH, get(oidc::finish))
             .route("/media/{token}", get(files::download))
+            // The WebSocket of a support agent: the only stream that the console serves.
             .route("/carillon.v1.Chat/Connect", get(calls::connect))
             .route("/{service}/{call}", post(calls::answer))
             .layer(from_fn_with_state(console.clone(), browser::protect))

@@ -1,4 +1,8 @@
 //! Applies the policy of a method to the roles of a person.
+//!
+//! Each method of the API declares a **policy**: the console roles that may call it, and how much
+//! of what users wrote its response keeps. A method without roles is closed to the console.
+//! [`authorize`] enforces the roles; [`methods_of`] only tells the page what to offer.
 
 use carillon_api::error::{Failure, Reason};
 use carillon_auth::console::ConsoleSession;

@@ -1,6 +1,9 @@
 //! Removes from a response what a person must not see. It goes by types and by the names of fields,
 //! so a new method needs no code here.
 //!
+//! Within a closed type, a text is hidden unless its name says that it is an id. So a field that is
+//! added later is hidden by default.
+//!
 //! *Content* is what users have written. A conversation is *open* if the person may read its content, such as
 //! a support conversation for its agents. A *closed* type or field has content.
 
@@ -17,7 +20,8 @@ const CLOSED_TYPES: [&str; 6] = [
     "carillon.v1.SupportStatus",
     "carillon.v1.WebhookEvent",
 ];
-/// In other types, these fields are content or give access to it.
+/// In other types, these fields are content or give access to it. A short name matches in every
+/// type, and a full name only in one.
 const CLOSED_FIELDS: [&str; 4] = [
     "announcement",
     "carillon.v1.Conversation.attributes",
@@ -25,6 +29,7 @@ const CLOSED_FIELDS: [&str; 4] = [
     "invite_code",
 ];
 
+/// Whether a field can hold what a user wrote. A map counts, because its keys can, too.
 fn is_text(field: &FieldDescriptor) -> bool {
     field.is_map() || matches!(field.kind(), Kind::String | Kind::Bytes)
 }
@@ -69,6 +74,7 @@ pub(crate) fn is_about(message: &DynamicMessage, is_open: &dyn Fn(&str) -> bool)
     id.is_some_and(|id| id.as_str().is_some_and(is_open))
 }
 
+/// `is_closed` says that an enclosing message has a closed type, which extends to all within it.
 fn hide_within(message: &mut DynamicMessage, is_closed: bool, is_open: &dyn Fn(&str) -> bool) {
     if is_about(message, is_open) {
         return;
@@ -85,14 +91,14 @@ fn hide_within(message: &mut DynamicMessage, is_closed: bool, is_open: &dyn Fn(&
 }
 
 /// Removes the ids of users and conversations from a response of the admin API. The ids of nodes
-/// and shards are numbers.
+/// and shards are numbers, so they stay. So do those of clusters.
 pub(crate) fn hide_chat_ids(message: &mut DynamicMessage) {
     let is_hidden = |field: &FieldDescriptor| {
         let name = field.name();
         is_text(field) && (name == "users" || (is_id(field) && !name.ends_with("cluster_id")))
     };
     clear(message, is_hidden, &hide_chat_ids);
-    // Only some types have this field.
+    // The flag tells the page that ids are missing on purpose. Only some types have it.
     let _ = message.try_set_field_by_name("ids_hidden", Value::Bool(true));
 }
 

@@ -1,4 +1,8 @@
 //! `/session`: shows, begins and ends the session of a browser.
+//!
+//! A session is only a signed cookie with the person's name and roles. No node stores it, so the
+//! console also works while the cluster has no quorum. A **link** is a token for one login, which
+//! `carillon console` gets from a node with an operator's certificate.
 
 use std::sync::Arc;
 
@@ -27,12 +31,14 @@ impl Console {
         let caller = guard::caller(&self.security, request)?;
         let session = match &caller {
             Caller::Console(session) => session.clone(),
+            // Only a node in development mode admits a caller without a credential.
             Caller::Anyone => {
                 let roles = &ConsoleRole::ALL;
                 let mut session = ConsoleSession::new(Login::Development, "anyone", "", roles);
                 session.expires_at_s = now_s() + self.config.session_ttl.as_secs();
                 Arc::new(session)
             }
+            // The console's port accepts no other credential than the cookie.
             _ => return Err(Failure::internal("the caller has no session")),
         };
         Ok((caller, session))
@@ -116,7 +122,7 @@ pub(crate) async fn create(
     }
 }
 
-/// Deletes the cookie.
+/// Deletes the cookie. A copy of it stays valid until it expires, because no node stores sessions.
 pub(crate) async fn delete() -> Response {
     let mut response = ([JSON], "{}").into_response();
     set_cookie(&mut response, SESSION_COOKIE, "", 0);

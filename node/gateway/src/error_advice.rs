@@ -3,6 +3,10 @@
 //!
 //! Invariant: the reason stays, and the text depends only on the request and the reason. So it
 //! reveals nothing that the reason does not. Has no state.
+//!
+//! Posts are the conversation `posts:<user>`, which others follow. A thread has the replies to one
+//! message, and its *parent* is that message's conversation. Failed calls and sends of `Chat` pass
+//! through [`reworded`]. In its tables the first matching row wins.
 
 use carillon_api::error::{Failure, Reason};
 use carillon_core::{CommandError, ConversationId};
@@ -25,6 +29,8 @@ pub(crate) fn reworded(mut failure: Failure, call: &str, conversation_id: &[u8])
         }
         _ => None,
     };
+
+    // Several errors share a reason, so only the text tells whether this is a general one.
     if let Some(advice) = advice
         && GENERAL.iter().any(|one| one.to_string() == failure.message)
     {

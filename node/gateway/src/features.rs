@@ -1,5 +1,8 @@
 //! The features that `Welcome` and `GetServerInfo` announce: what the finalized cluster version has
 //! and the operator has configured. `docs/sdks/protocol/versions.md` describes them to clients.
+//!
+//! Clients test for these names instead of comparing releases. During a rolling upgrade the cluster
+//! version stays low until all nodes have the new release, so no node announces what another lacks.
 
 use carillon_config::{Config, ReviewKind};
 use carillon_core::version::ClusterVersion;

@@ -1,6 +1,9 @@
 //! The history generation: a text that changes with each event that can rewind history, such as a
 //! restore. The cursors, positions and revisions of one generation mean nothing in another.
 //!
+//! After a rewind the cluster gives the same numbers to other messages. So a client names the
+//! generation of its data, and the node rejects a call that could hit the wrong message.
+//!
 //! Has no state. Invariant: a stream or a call reads the generation before its data. So data from
 //! before a rewind never has the generation from after it.
 
@@ -10,7 +13,8 @@ use carillon_proto::errors::Reason;
 use carillon_routing::cluster::Cluster;
 use http::HeaderMap;
 
-/// Whether a client's generation is another one than the cluster's. An empty one is not known.
+/// Whether a client's generation is another one than the cluster's. An empty one is unknown, and
+/// matches all: the client has named none, or this node does not know its cluster yet.
 pub(super) fn is_other(of_client: &[u8], of_cluster: &str) -> bool {
     !of_client.is_empty() && !of_cluster.is_empty() && of_client != of_cluster.as_bytes()
 }

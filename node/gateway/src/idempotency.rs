@@ -1,6 +1,12 @@
 //! The header `Idempotency-Key`, with which a change takes effect once although its client repeats it.
 //! `carillon_core::retries::idempotency` describes what the shards do with it.
 //!
+//! The dispatcher calls [`KeyHeaders::of`], then `bind` with the request, and runs the call in the
+//! resulting [`Keyed`]. Each command of the call is then a *step*: its shard stores the reply under
+//! the key, and returns it to later attempts. A key that is *closed* in a slot (a hash range of
+//! ids) lets no later attempt begin a change there. A key has a time so that shards need not keep
+//! it without limit.
+//!
 //! Has no state.
 
 use std::collections::BTreeSet;
@@ -80,6 +86,9 @@ impl KeyHeaders {
         let tenancy = self.gateway.limits.tenancy;
         let slots = user.map_or_else(BTreeSet::new, |user| slots_of(tenancy, user, &request));
         let (name, user) = (caller.name(), user.map(UserId::as_str));
+
+        // All nodes must compute the same hash for the attempts of a call, also across releases.
+        // 128 of its bits suffice to tell keys apart.
         let call = json!([text, name, user, method.name(), request]).to_string();
         let mut hash = [0; 16];
         hash.copy_from_slice(&digest(&SHA256, call.as_bytes()).as_ref()[..16]);
@@ -107,7 +116,8 @@ pub(crate) struct Keyed {
 }
 
 impl Keyed {
-    /// Runs a call of `Backend` or `Moderation`. Only shards reject these for a cause that can end.
+    /// Runs a call of `Backend` or `Moderation`. Its key is never closed: if the cause of a
+    /// rejection can end, a shard has made that rejection, and has stored it as a step.
     pub async fn run<F: Future>(self, call: F) -> F::Output {
         with_key(self.key, call).await.0
     }
@@ -128,8 +138,11 @@ impl Keyed {
                 Ok::<_, Failure>(router.command_at(slot, &command, deadline).await??)
             };
             match try_join_all(self.slots.into_iter().map(close)).await {
-                // The client would retry until the disk has space, and never learn the cause.
+                // A full disk has rejected the closing, so the call returns its own error. With the
+                // disk's error, the client would retry until the disk has space, and never learn
+                // the cause.
                 Err(full) if full.value("limit") == Some(disk::RESERVE_LIMIT) => {}
+                // Any other failure replaces the answer, because the rejection is not final yet.
                 closed => drop(closed?),
             }
         }
@@ -168,6 +181,9 @@ fn slots_of(tenancy: Tenancy, user: &UserId, request: &Value) -> BTreeSet<Slot> 
     let mut slots = BTreeSet::from([user.slot()]);
     let mut conversation = text("conversationId").to_owned();
     direct::resolve(user, &mut conversation);
+
+    // A request names a conversation, or another user, or creates a group whose id is derived from
+    // its `request_id`. The names of the fields are those of JSON.
     if let Ok(conversation) = ConversationId::parse(conversation) {
         slots.insert(conversation.slot());
     } else if let Ok(other) = UserId::copied(text("userId")) {

@@ -28,6 +28,11 @@
 //! and it does not use them: it reaches them through the router, and they reach the streams through
 //! the trait [`Sessions`].
 //!
+//! Terms: an *inbox* is a user's numbered list of everything new. A *sink* gets a shard's reply to
+//! a command. A *standby* is a read-only cluster that replays another one, and a *demoted* cluster
+//! has stopped its writes so that a standby can take over. The *history generation* is a text that
+//! changes whenever data is rewound, as by a restore.
+//!
 //! Owner of the state: each folder has a struct that owns its state. [`Gateway`] creates these
 //! structs, and gives unary calls access to them.
 
@@ -328,14 +333,18 @@ impl Gateway {
     }
 
     /// Rejects the calls that this cluster cannot answer while it is a standby, demoted, or being
-    /// restored.
+    /// restored. `method` is `None` for an unknown call, which counts as a write.
     fn check_standby(&self, method: Option<&Method>, is_user: bool) -> Result<(), Failure> {
         let meta = self.cluster.meta();
+
+        // The ledger lists the erasures and bans since the backup. Until they are applied again,
+        // even a read could return erased data.
         if meta.awaits_ledger() {
             let message = "the restored cluster still applies later erasures and bans; try again";
             return Err(Failure::new(Reason::NoLeader, message));
         }
-        // Backends still read, to export the changes that a failover has lost.
+        // A standby has replaced this cluster, so users must go there. Backends still read, to
+        // export the changes that a failover has lost.
         if is_user && meta.replaced_by().is_some() {
             return Err(Failure::replaced());
         }
@@ -345,12 +354,15 @@ impl Gateway {
         }
         // This node does not know yet whether a standby has taken over. An admitted call would wait
         // for its shard, and could run there before a demotion, or before the erasures and bans
-        // after a restore.
+        // after a restore. Only a backend's read passes, and only if this node has the cluster's
+        // state, which the checks above need.
         if (is_user || !is_read || !meta.exists()) && self.awaits_role.load(Ordering::Acquire) {
             let message =
                 "this node has not confirmed yet that its cluster is the primary; try again";
             return Err(Failure::new(Reason::NoLeader, message));
         }
+
+        // A standby that has not replayed anything yet has no consistent state to read.
         match &meta.standby {
             Some(standby) if standby.replayed_through.is_none() => Err(Failure::standby_behind()),
             _ => Ok(()),
@@ -421,6 +433,8 @@ impl Gateway {
     /// users, and rejects new ones.
     pub fn set_cut_off(&self, shards: BTreeSet<ShardId>) {
         let cut_off = &self.streams.cut_off;
+
+        // This stores the set, and wakes the watchers only if it differs from the old one.
         cut_off.send_if_modified(|known| std::mem::replace(known, shards) != *known);
     }
 

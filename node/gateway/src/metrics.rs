@@ -1,5 +1,10 @@
 //! Metrics of the gateway, registered once and shared. Labels are static, so the number of series
 //! is bounded.
+//!
+//! Errors fall into three classes. A *rejection* is the client's fault, or only sends it elsewhere.
+//! A *failure* is a valid request that the cluster could not serve, and counts against its
+//! availability. A *server error* is a failure that suggests a defect. A send counts the same
+//! whether it came as a frame or as the call `SendMessage`.
 
 use std::time::Duration;
 
@@ -11,7 +16,8 @@ use carillon_proto::v1::RequestError;
 use carillon_telemetry::metrics::DurationHistogram;
 use tonic::Code;
 
-/// Timeouts of calls with a shorter deadline than this do not count as server errors.
+/// Timeouts of calls with a shorter deadline than this do not count as server errors. Otherwise any
+/// client could cause such errors with a tiny deadline.
 const FAIR_TIMEOUT: Duration = Duration::from_secs(1);
 /// The unary call that also counts as a send.
 const SEND_METHOD: &str = "SendMessage";
@@ -238,6 +244,7 @@ impl GatewayMetrics {
     }
 
     fn count_call(&self, method: &'static str, code: Code) {
+        // `requests` adds the sends by their outcomes, and must not count this call twice.
         if method != SEND_METHOD {
             self.calls_answered.inc();
         }
@@ -245,7 +252,8 @@ impl GatewayMetrics {
     }
 }
 
-/// Whether an error means that this node or a shard failed.
+/// Whether an error means that this node or a shard failed. `timeout` is `None` if the caller has
+/// set no deadline.
 fn is_server_error(error: &RequestError, timeout: Option<Duration>) -> bool {
     match Code::from_i32(error.code) {
         Code::Internal | Code::Unknown | Code::DataLoss => true,

@@ -1,5 +1,10 @@
 //! Searches the name index of all shards, in the order of its keys.
 //!
+//! The index has a key for each word of the name of a user or a public group. Each key begins with
+//! a slot, one of the 4,096 hash values of ids. So matches are spread over all shards, and their
+//! order says nothing about relevance. A search walks the slots in order until its page is full.
+//! The calls that search users, members and groups use it.
+//!
 //! Has no state.
 
 use bytes::Bytes;
@@ -26,11 +31,13 @@ pub(crate) struct NamePosition(Bytes);
 
 impl Default for NamePosition {
     fn default() -> Self {
+        // The two bytes of slot 0, which precede all keys.
         Self(Bytes::from_static(&[0, 0]))
     }
 }
 
 impl NamePosition {
+    /// A position comes from a client's page token, so decoding checks it.
     fn check(&self) -> Result<(), &'static str> {
         match slot_of(&self.0) {
             Some(slot) if slot.0 < SLOTS && self.0.len() <= KEY_BYTES_MAX => Ok(()),
@@ -42,6 +49,7 @@ impl NamePosition {
 /// Where a search continues whose first page has the whole names.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Decode, Encode)]
 pub(crate) struct RankedPosition {
+    /// The key after which the other hits continue.
     after: NamePosition,
     /// The first page had all whole names up to this key.
     whole_through: NamePosition,
@@ -65,6 +73,7 @@ fn name_of(hit: &NameHit) -> &str {
     }
 }
 
+/// The position after the last hit; without hits, the start of the index.
 fn position_after(hits: &[NameHit]) -> NamePosition {
     let after = |hit: &NameHit| NamePosition(hit.key.clone());
     hits.last().map_or_else(NamePosition::default, after)
@@ -84,6 +93,9 @@ impl Gateway {
     ) -> Result<(Vec<NameHit>, Option<RankedPosition>), Failure> {
         let query = NameQuery::new(&search.query);
         let is_whole = |hit: &NameHit| query.rank(name_of(hit)) == NameRank::WholeName;
+
+        // Only the first page looks ahead. A query that is not specific, such as one letter, does
+        // not.
         let seeks_whole_names = position.is_none() && limit > 0 && query.is_specific();
         let RankedPosition {
             after,
@@ -109,7 +121,9 @@ impl Gateway {
                 .0;
         }
 
-        // Whole names take the places of other hits, which move to the next page.
+        // Whole names take the places of other hits, which move to the next page. So that page
+        // starts after the last other hit that stays, or from the start if none does.
+        // `whole_through` keeps it from repeating the whole names.
         if !later.is_empty() {
             let (mut whole, mut others): (Vec<_>, Vec<_>) = hits.into_iter().partition(is_whole);
             whole.append(&mut later);
@@ -139,6 +153,9 @@ impl Gateway {
     ) -> Result<(Vec<NameHit>, Option<NamePosition>), Failure> {
         let (mut hits, mut bytes) = (Vec::new(), 0);
         let mut start = slot_of(&position.0).map_or(0, |slot| slot.0);
+
+        // If users are searchable by default, each slot has two lists: those who have agreed, and
+        // those who have not chosen. The caller pays for one seek in each list and slot.
         let has_two_lists = search.index == NameIndex::Profiles { by_default: true };
         let lists = 1 + usize::from(has_two_lists);
 
@@ -172,6 +189,9 @@ impl Gateway {
                     position = NamePosition(hit.key.clone());
                     hits.push(hit);
                 }
+
+                // This shard has stopped early. Hits of later shards would skip its rest, so the
+                // page ends here, even if it is short.
                 if let Some(key) = page.next {
                     return Ok((hits, Some(NamePosition(key))));
                 }

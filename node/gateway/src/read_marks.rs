@@ -6,6 +6,11 @@
 //! 2. The user's shard stores the position, and says whether the user gives receipts.
 //! 3. The conversation's shard stores the receipt.
 //!
+//! The *position* is private to the user, and gives the unread count. It is in the user's *row*,
+//! the entry of the conversation in their list. The *receipt* shows the position to the other
+//! members, and starts the expiry of messages that disappear after reading. A *live message* is a
+//! copy that a stream gets before the inbox has it.
+//!
 //! Has no state. Invariant: a receipt that starts the expiry of a message is stored before the mark
 //! is answered. Any later mark of the user replaces another receipt that was lost.
 
@@ -76,8 +81,9 @@ impl ReadMarks {
         };
 
         let is_private = mark.is_private || marked.hides_receipts;
-        // Direct conversations have no events during a block. In groups, a user who blocks too many
-        // users to name them gives no live receipts.
+        // The users whom the reader blocks must get no event. A direct conversation needs no list,
+        // because it has no events during a block. In groups, a user who blocks too many users to
+        // name them gives no live receipts.
         let blocked = if mark.conversation.is_direct() {
             Some(Vec::new())
         } else {
@@ -104,6 +110,9 @@ impl ReadMarks {
 
         let state = conversation_state(&mark.conversation, &marked.state);
         let (read_seq, mut unread) = (state.read_seq, state.unread);
+
+        // The group is or was large. Its messages of that time are in no inbox, so the row has not
+        // counted them.
         if marked.state.row.timeline_only_through != Seq(0) {
             unread += self.unread_outside_inbox(mark, read_seq, deadline).await?;
         }
@@ -153,6 +162,10 @@ impl ReadMarks {
         let check = router
             .counted_query(query, deadline, work::add_query)
             .await?;
+
+        // A rejected check does not fail the mark: the user's shard still accepts a position that
+        // its row has, as for a former member. Without a confirmed position, an expiry cannot be
+        // ruled out.
         let verified_end = check.as_ref().ok().map(|check| check.last_seq);
         let found = check.as_ref().ok().filter(|check| seq <= check.last_seq);
         let may_start_expiry = found.is_none_or(|found| found.awaits_readers);
@@ -162,7 +175,8 @@ impl ReadMarks {
             conversation: mark.conversation.clone(),
             marker: ReadMarker { seq, verified_end },
         };
-        // The user's first delivery creates the row. For a new member it follows the marked entry.
+        // The user's first delivery creates the row, and for a new member it comes after the marked
+        // entry. So while deliveries are pending, the command may have to wait for the row.
         let result = if found.is_some_and(|found| found.delivered_through < found.last_seq) {
             let (user, conversation) = (&mark.user, &mark.conversation);
             let executed = self
@@ -180,6 +194,8 @@ impl ReadMarks {
             {
                 Ok(None)
             }
+            // The user's shard knows only the end of its row. The client gets the conversation's
+            // end, or the error of the check.
             Err(CommandError::SeqBeyondEnd { .. }) => {
                 let end = check?.last_seq;
                 Err(CommandError::SeqBeyondEnd { end }.into())

@@ -2,6 +2,10 @@
 //! node that tries a new release). The [`Scheduler`] decides. This module gives it the streams and
 //! the reports of the other nodes, and executes its plans.
 //!
+//! Each second, a node makes a *plan*, a list of streams with their targets, and sends the other
+//! nodes a *report* of its load and readiness. A redirect ends a stream and names the node to
+//! connect to. A *pinned* client is never redirected.
+//!
 //! Owner of the state: the mutex around the scheduler. No session is locked while it is held.
 
 use std::collections::VecDeque;
@@ -63,6 +67,7 @@ impl Redirects {
         }
     }
 
+    /// The scheduler's clock: the seconds since the start of this node.
     fn now_s(&self) -> u64 {
         self.started.elapsed().as_secs()
     }
@@ -137,7 +142,8 @@ impl Redirects {
         let Ok(mut report) = NodeReport::decode(body) else {
             return tracing::debug!(peer = node.0, "ignored malformed report of streams");
         };
-        // A node that has just started may not know its state yet.
+        // A node that has just started may not know yet that it is draining or lost. So the
+        // cluster's record overrides its report.
         let state = self.cluster.meta().node_state(node);
         if state.is_none_or(|state| state.is_draining() || state == NodeState::Lost) {
             report.readiness = Readiness::Unavailable;
@@ -161,7 +167,8 @@ impl Redirects {
                 _ = ticks.tick() => {
                     let is_overloaded = overload.is_shedding() || has_crowd();
                     let readiness = self.readiness(*ready.borrow(), is_overloaded);
-                    // Only a plan records a new readiness.
+                    // A new plan waits until the last one is done. But only `plan` passes the
+                    // readiness to the scheduler for its report, so a change of it forces one.
                     if reported.replace(readiness) != Some(readiness) || planned.is_empty() {
                         planned.extend(self.plan(readiness));
                     }
@@ -170,7 +177,8 @@ impl Redirects {
                 () = tokio::time::sleep(BATCH_INTERVAL), if !planned.is_empty() => {}
             }
             if has_crowd() {
-                // The crowd is at the other nodes, too, and a redirected device would join it.
+                // The crowd, the many clients that were turned away, is at the other nodes, too. A
+                // redirected device would join it, so the planned redirects wait.
                 continue;
             }
             // A redirected stream exists until its device has a new one.
@@ -203,6 +211,8 @@ impl Redirects {
             let target = scheduler.others().find(|(id, _)| *id == redirect.target);
             planned.push((redirect, target.and_then(|(_, report)| address(report))));
         }
+
+        // If this node is drained, its sessions name these nodes to their clients.
         let next_nodes = scheduler.targets().filter_map(|(_, one)| address(one));
         let next_nodes = next_nodes.collect();
         drop(scheduler);
@@ -232,7 +242,8 @@ impl Redirects {
         let report = self.scheduler.lock().report(self.now_s());
         let peers = self.cluster.linked_peers().into_iter();
         for link in peers.filter_map(|peer| self.cluster.relay(peer)) {
-            // The next report replaces one that the link rejects.
+            // The next report replaces one that the link rejects. The frame is about no shard and
+            // gets no answer, so `META_SHARD` and the correlation id 0 are placeholders.
             let _ = link.send(STREAMS, META_SHARD, 0, |body| report.encode(body));
         }
     }

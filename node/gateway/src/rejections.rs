@@ -2,6 +2,9 @@
 //!
 //! Invariant: an entry names only a user whom its caller may act as, so no caller can displace the
 //! entries of others. Of a request it takes only valid ids.
+//!
+//! These entries are in the node's memory, and developers list them with `ListRecentErrors` to
+//! learn why a user's calls fail. Each function here serves one point at which a call can fail.
 
 use bytes::Bytes;
 use carillon_api::error::{Failure, Reason};
@@ -50,6 +53,8 @@ impl RequestIds {
     }
 }
 
+/// The bytes of a top-level field. `None` if it is missing, or the start of the request ends within
+/// it.
 fn find_field(mut encoded: &[u8], wanted: u32) -> Option<&[u8]> {
     loop {
         let (tag, wire_type) = decode_key(&mut encoded).ok()?;
@@ -71,6 +76,9 @@ pub(crate) fn record(mut entry: RecentError, user: Option<&UserId>, ids: &Reques
     if let Some(user) = user {
         user.as_str().clone_into(&mut entry.user_id);
     }
+
+    // `@bob` is short for the user's direct conversation with bob. The entry has the full id, by
+    // which it is searched.
     let conversation = match ids.conversation.strip_prefix(b"@") {
         Some(other) => {
             let other = UserId::parse(Bytes::copy_from_slice(other)).ok();
@@ -95,6 +103,7 @@ pub(crate) fn record_failed_call(
     user: Option<&UserId>,
     ids: &RequestIds,
 ) {
+    // An error without one of the known reasons, such as one of the transport, gets no entry.
     let Some(reason) = Reason::parse(Code::from_i32(error.code), &error.reason) else {
         return;
     };
@@ -120,11 +129,15 @@ pub(crate) fn record_unadmitted<B>(
     };
     let user = match caller {
         Some(Caller::User(token)) => UserId::copied(&token.user_id).ok(),
+        // Other callers name their user in a header. After `NotAllowed` they may not act as that
+        // user.
         Some(_) if failure.reason != Reason::NotAllowed => named_user(request.headers()),
+        // Without a caller, the credential was invalid, unless an overload came before its check.
         None if failure.reason != Reason::Overloaded => return,
         _ => None,
     };
     let kind = match method.quota() {
+        // A stream is not charged as a call or a send; its frames are.
         Quota::None => Kind::Stream,
         Quota::Sends => Kind::Send,
         Quota::Calls => Kind::Call,

@@ -6,6 +6,11 @@
 //! 3. It charges the size of the request to the user. A read then waits for its turn.
 //! 4. The handler decodes the request, and encodes the response.
 //! 5. It records the outcome in the audit log, the metrics and the recent errors.
+//!
+//! `Chat` is the service of users, `Backend` and `Moderation` are those of the application backend,
+//! and the admin API is that of operators. A *meter* charges the estimated processor time of a call
+//! to its user. The *guard* is the layer in front of a port, which has already looked at the
+//! credential.
 
 mod audit;
 mod grpc;
@@ -46,14 +51,15 @@ use crate::{Gateway, backend, history, tenants};
 fn class(method: Option<&Method>) -> CallClass {
     match method {
         Some(method) if method.descriptor().is_server_streaming() => CallClass::Stream,
-        // SDKs make this call before a change.
+        // SDKs make this call before a change, so shedding it as a read would block writes, too.
         Some(method) if method.name() == "GetServerInfo" => CallClass::Write,
         Some(method) if method.is_read() => CallClass::Read,
         _ => CallClass::Write,
     }
 }
 
-/// A page may exceed its size by one message, and also contains ids and counts.
+/// Maximum size of a response of `Chat`. It is well above a page, which may exceed its size by one
+/// message, and also contains ids and counts.
 const RESPONSE_BYTES_MAX: usize = 4 * PAGE_BYTES_MAX as usize;
 
 /// Reads the encoded request of a call. The dispatcher polls it only for an admitted call.
@@ -101,6 +107,8 @@ impl Dispatcher {
         timeout: Option<Duration>,
         message: RequestMessage,
     ) -> Running {
+        // The path is `/<service>/<method>`. An unknown method is admitted first like any other, so
+        // that only an authorized caller learns that it is unknown.
         let admitted = match head.uri().path().split('/').nth(1) {
             Some(ADMIN) => self.admit_operator(method, &head),
             Some(BACKEND) => self.admit_backend(method, &head, Caller::may_manage_users),
@@ -146,6 +154,7 @@ impl Dispatcher {
 
         let metrics = &self.gateway.metrics;
         match &answer {
+            // The metrics and recent errors are about applications, not operators.
             _ if method.is_of(ADMIN) => {}
             Ok(_) => metrics.call_succeeded(method.name(), began.elapsed()),
             Err(status) => {
@@ -239,6 +248,7 @@ impl Dispatcher {
     fn admit_operator(&self, method: Option<&Method>, request: &Request<()>) -> Admitted {
         let caller = guard::caller(&self.gateway.admission.security, request)?;
         let access = match method {
+            // A viewer may make these calls, even if they are no reads.
             Some(method) if method.policy().rights == Rights::Viewer => Access::Read,
             method => access(method),
         };
@@ -278,6 +288,9 @@ impl Dispatcher {
         let admitted = self.gateway.overload.admit(|| class(method));
         let admitted = admitted.and_then(|()| {
             let caller = self.authorize_chat(method, request)?;
+
+            // A read-only cluster rejects writes. The header names the history generation of the
+            // client's data, and is rejected after a rewind such as a restore.
             let is_user = matches!(caller, Caller::User(_) | Caller::Anyone);
             self.gateway.check_standby(method, is_user)?;
             history::check_header(&self.gateway.cluster, request.headers())?;
@@ -316,7 +329,11 @@ impl Dispatcher {
         request: &mut Request<()>,
     ) -> Result<Caller, Failure> {
         let caller = guard::caller(&self.gateway.admission.security, request)?;
+
+        // `admit_chat` needs the caller for its records, also if a check below fails.
         request.extensions_mut().insert(caller.clone());
+
+        // This is development mode, which has no credentials.
         if caller == Caller::Anyone {
             return Ok(caller);
         }
@@ -385,12 +402,14 @@ fn pay_request(meter: Option<&Meter>, method: &Method, message: &[u8]) -> Result
     let prepay = |each, items| meter.map_or(Ok(()), |meter| meter.prepay(work::price(each, items)));
     prepay(
         REQUEST_KIB_PRICE,
+        // The size in KiB, beyond the free part.
         message.len().saturating_sub(UNCHARGED_BYTES) >> 10,
     )?;
     let fields = request_size::count_fields(&method.descriptor().input(), message)?;
     prepay(FIELD_PRICE, fields)
 }
 
+/// `Connect` is the only method in which the client streams.
 fn is_connect(method: Option<&Method>) -> bool {
     method.is_some_and(|method| method.descriptor().is_client_streaming())
 }

@@ -52,6 +52,7 @@ impl ListenQueue {
     /// Waits for the next connection. Cancel-safe.
     pub async fn accept(&self) -> Accepted {
         if let Some(overload) = &self.overload {
+            // `try_accept` never yields, so this lets other tasks run while the queue stays full.
             coop::consume_budget().await;
             if self.is_overdue() {
                 self.flush(overload).await;
@@ -59,6 +60,8 @@ impl ListenQueue {
                 self.backlog.lock().get_or_insert((Instant::now(), 0)).1 += 1;
                 return accepted;
             }
+
+            // The queue was empty or has just been flushed, so the backlog has ended.
             *self.backlog.lock() = None;
         }
         self.listener.accept().await
@@ -66,6 +69,8 @@ impl ListenQueue {
 
     /// Returns `None` if the queue is empty.
     fn try_accept(&self) -> Option<Accepted> {
+        // A task without budget in the runtime would get `Pending`, which looks like an empty
+        // queue.
         coop::unconstrained(self.listener.accept()).now_or_never()
     }
 
@@ -75,6 +80,8 @@ impl ListenQueue {
         })
     }
 
+    /// Accepts and closes the waiting connections. It stops after one full queue, so that it also
+    /// ends while new connections keep arriving.
     async fn flush(&self, overload: &OverloadMonitor) {
         for closed in 1..=LISTEN_QUEUE_MAX {
             let Some(Ok(_)) = self.try_accept() else {

@@ -4,6 +4,12 @@
 //! connection evicts one that no authenticated call uses: an anonymous one of the address that has
 //! most of them, or an idle one.
 //!
+//! A connection is *anonymous* until its first call with a valid credential. It counts in one
+//! *group*: first that of its address, then that of its user. Connections of backends, operators,
+//! nodes and proxies are *trusted*, and share one group. The group also selects the *allowance*,
+//! from which a connection renews its *read credit*: the frames that it may send without a
+//! successful response.
+//!
 //! Owner of the state: [`Connections`], behind one lock. Calls take it only when they change the
 //! client of their connection, at most twice in its life, or the address of an anonymous one.
 //!
@@ -91,12 +97,15 @@ type Key = (Group, u64);
 
 #[derive(Default)]
 struct Table {
+    /// All connections. Those of addresses sort before those of clients, and the oldest of a group
+    /// comes first.
     open: BTreeMap<Key, Arc<Connection>>,
     /// The number of connections of each address.
     counts: HashMap<Group, usize>,
     /// The oldest connection of each address, by that number and then by age. The last one is
     /// evicted first.
     ranking: BTreeSet<(usize, Reverse<u64>, Group)>,
+    /// The number of anonymous connections.
     anonymous: usize,
     next_number: u64,
     /// Where the next search for an idle connection begins.
@@ -104,6 +113,7 @@ struct Table {
 }
 
 impl Table {
+    /// The entry of a group in `ranking`. `None` for the group of a client, which has no count.
     fn rank(&self, group: Group) -> Option<(usize, Reverse<u64>, Group)> {
         let count = *self.counts.get(&group)?;
         let ((_, oldest), _) = self.open.range(group.keys()).next()?;
@@ -113,6 +123,8 @@ impl Table {
     /// Adds a connection, or removes it with `None`. Returns the removed one.
     fn set(&mut self, key: Key, connection: Option<Arc<Connection>>) -> Option<Arc<Connection>> {
         let (group, adds) = (key.0, usize::from(connection.is_some()));
+
+        // The rank depends on the group's connections, so it must be removed before they change.
         if let Some(rank) = self.rank(group) {
             self.ranking.remove(&rank);
         }
@@ -138,7 +150,10 @@ impl Table {
     }
 
     /// An idle connection that has had an authenticated call.
+    /// Each search continues where the last one ended, so that busy connections at the start do not
+    /// hide all idle ones.
     fn idle_victim(&mut self) -> Option<Key> {
+        // The lowest key after those of all anonymous connections.
         let first = (Group::Client(0), 0);
         let from = self.searched_through.unwrap_or(first);
         let round = self.open.range(from..).chain(self.open.range(first..from));
@@ -193,6 +208,7 @@ impl Connections {
 
     /// Whether the next connection may open before the other tasks have run. Near a limit it may
     /// not: an evicted connection must close first, and a new one needs time for its first call.
+    /// Far from the limits, the other tasks run after each `batch_max` connections.
     pub(crate) fn may_open_at_once(&self, batch_max: u64) -> bool {
         let table = self.table.lock();
         let max = self.limits.connections_max;
@@ -238,6 +254,9 @@ impl Connections {
     /// proxy, and does not count for any of them.
     fn identify(&self, connection: &Connection, client: u64) {
         let mut table = self.table.lock();
+
+        // The key depends on the client, so the entry moves. An evicted connection has no entry,
+        // and gets no new one.
         let removed = table.set(connection.key(), None);
         let client = match connection.client.load(Ordering::Relaxed) {
             known if known == ANONYMOUS || known == client => client,
@@ -325,6 +344,7 @@ impl Connection {
 
     /// Counts a call until the result is dropped.
     pub fn begin_call(self: &Arc<Self>, client: Client<'_>) -> CallInFlight {
+        // `max` keeps the hash of a user apart from the two special values.
         let client = match client {
             Client::Anonymous => ANONYMOUS,
             Client::Trusted => TRUSTED,

@@ -25,6 +25,7 @@ const LINKS_PER_NAME_MAX: usize = 16;
 const OF_ADMINS: &[ConsoleRole] = &[ConsoleRole::Admin, ConsoleRole::Auditor];
 
 struct Link {
+    /// The hash of the token. The node does not keep the token itself.
     digest: String,
     expires_at: Instant,
     session: ConsoleSession,
@@ -44,6 +45,8 @@ impl ConsoleLinks {
             // The certificate names the host at which clients reach this node.
             let client = config.client_address();
             let host = client.rsplit_once(':').map(|(host, _)| host);
+
+            // A browser cannot open an unspecified address such as `0.0.0.0`.
             match host.filter(|_| listen.ip().is_unspecified()) {
                 Some(host) => format!("{scheme}://{host}:{}", listen.port()),
                 None => format!("{scheme}://{listen}"),
@@ -64,7 +67,9 @@ impl ConsoleLinks {
             return Err(Failure::new(Reason::NotSupported, message));
         };
         let roles = match caller {
+            // Development mode, where the console needs no session.
             Caller::Anyone => return Ok((url, String::new())),
+            // A local caller needs no certificate, and has the rights of an admin.
             Caller::Local => OF_ADMINS,
             Caller::Operator(owner) if owner.role == Role::Admin => OF_ADMINS,
             Caller::Operator(owner) if owner.role == Role::Viewer => &[ConsoleRole::Viewer],

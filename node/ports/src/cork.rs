@@ -66,6 +66,8 @@ impl<S> CorkedStream<S> {
     fn allocate(&mut self) {
         if self.buffer.capacity() == 0 {
             self.buffer.reserve(self.expected_bytes);
+
+            // The estimate decays, so that one large write does not enlarge all later buffers.
             self.expected_bytes -= self.expected_bytes / 8;
         }
     }
@@ -82,6 +84,8 @@ impl<S: AsyncWrite + Unpin> CorkedStream<S> {
             }
             self.buffer.advance(written);
         }
+
+        // Frees the memory, which `clear` would keep for each idle connection.
         self.buffer = BytesMut::new();
         self.yielded = false;
         Poll::Ready(Ok(()))

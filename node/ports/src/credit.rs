@@ -7,6 +7,10 @@
 //! address. Each connection also has a little of its own. So a client can connect and authenticate
 //! while another one behind the same load balancer floods the node.
 //!
+//! A *part* of a response is its one message, or one message of a stream. An *unwritten error* is
+//! an error response that is still in the node's memory, because its client does not read. `listen`
+//! spends the credit, and closes connections with too many of these errors.
+//!
 //! Invariant: no HTTP/2 frame costs more credit than it has bytes. So a read of as many bytes as
 //! there is credit overdraws it by one frame at most.
 
@@ -17,10 +21,12 @@ use std::time::Duration;
 pub(crate) const FRAME_HEADER_BYTES: usize = 9;
 /// Size of the preface that an HTTP/2 client sends before its first frame, in bytes.
 pub(crate) const PREFACE_BYTES: usize = 24;
+/// Types of HTTP/2 frames. A HEADERS frame begins a call.
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 
 /// The cost of a call. Any other frame costs 1.
+/// It equals the size of the smallest HEADERS frame, which is the most that the invariant allows.
 pub(crate) const CALL_COST: u32 = FRAME_HEADER_BYTES as u32;
 /// Number of bytes of a DATA frame that cost 1 more.
 const DATA_BYTES_PER_CREDIT: usize = 4 << 10;
@@ -60,6 +66,8 @@ pub(crate) struct Allowance {
 impl Allowance {
     /// Takes a batch of credit, if there is one. `now` is the time since the port opened.
     fn take_batch(&self, now: Duration) -> bool {
+        // A token bucket in one number: each batch moves `used_until_us` ahead by the time that
+        // earns it. The allowance is empty when that would be more than `BURST` after now.
         let [now_us, burst_us] = [now, BURST].map(|time| time.as_micros() as u64);
         let batch_us = u64::from(BATCH) * 1_000_000 / u64::from(ALLOWANCE_PER_S);
         let take = |used_until_us: u64| {
@@ -84,6 +92,7 @@ impl Allowance {
 
 /// The read credit of one connection.
 pub(crate) struct Credit {
+    /// Negative after a read that has cost more than was left.
     left: AtomicI32,
     /// The time until which the connection has got its own credit, in milliseconds since the port
     /// opened.
@@ -126,10 +135,14 @@ impl Credit {
         let now_ms = now.as_millis() as u64;
         let waited_ms = now_ms.saturating_sub(self.own_until_ms.load(Relaxed));
         let own = (waited_ms * OWN_CREDIT_PER_S / 1_000).min(BATCH.into());
+
+        // The time advances only with a whole credit, or frequent calls would round all of it away.
         if own > 0 {
             self.own_until_ms.store(now_ms, Relaxed);
             self.add(own as i64);
         }
+
+        // A debt may need several batches.
         while self.left() == 0 && allowance.take_batch(now) {
             self.add(BATCH.into());
         }
@@ -149,6 +162,7 @@ pub(crate) struct FrameCounter {
 impl Default for FrameCounter {
     fn default() -> Self {
         Self {
+            // The preface is no frame, so it is skipped like a payload.
             payload_bytes_missing: PREFACE_BYTES as u32,
             header: [0; 4],
             header_bytes: 0,
@@ -158,6 +172,7 @@ impl Default for FrameCounter {
 
 impl FrameCounter {
     /// The number of bytes that the next read may have with this credit.
+    /// The rest of the current payload is free, because its header has paid for the whole frame.
     pub fn read_bytes_max(&self, credit: u32) -> usize {
         let ahead = (credit > 0).then(|| credit as usize + FRAME_HEADER_BYTES);
         self.payload_bytes_missing as usize + ahead.unwrap_or(0)

@@ -3,6 +3,15 @@
 //! A connection costs memory and a file descriptor before its first byte. Only calls keep it open:
 //! bytes do not, because a client can send pings, or one byte of a header, without end.
 //! [`crate::connections`] limits their number. A connection without read credit is not read.
+//!
+//! [`GuardedListener`] accepts for one port, and the HTTP server reads and writes the resulting
+//! [`GuardedStream`]. No separate task watches a connection: each read and write checks for
+//! eviction and deadlines, and fails to make the server close it.
+//!
+//! A connection is *anonymous* until its first call with a valid credential, and *trusted* if it
+//! belongs to a backend, an operator, a node or a proxy. A full port *evicts* an unused connection
+//! for a new one. *Read credit* is what an untrusted client may still send without a successful
+//! response.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -94,6 +103,8 @@ struct Port {
 impl Port {
     /// Counts a pause of a connection without read credit. The result ends with it.
     fn pause(&self, connection: &Connection) -> Sleep {
+        // Warnings in this file appear only at the 1st, 2nd, 4th, … event, so that a flood does
+        // not fill the log.
         let total = self.metrics.connection_paused();
         if total.is_power_of_two() {
             let from = connection.addresses().client;
@@ -246,6 +257,7 @@ pub struct ConnectionInfo {
     /// The client that a trusted HTTP proxy has named for this request.
     forwarded_for: Option<IpAddr>,
     connection: Arc<Connection>,
+    /// The identity in the client certificate. The TLS handshake sets it.
     owner: Arc<OnceLock<Identity>>,
     port: Arc<Port>,
 }
@@ -302,11 +314,15 @@ impl Deadlines {
     /// The time of the next check. The connection has missed a deadline if that is not after `now`.
     /// `None` if it has no further deadlines.
     fn next(&self, protocol: Protocol, connection: &Connection, now: Instant) -> Option<Instant> {
+        // No call has begun since this deadline was set, so the headers are still missing.
         if let Some((due, calls_before)) = self.headers
             && calls_before == connection.calls_begun()
         {
             return Some(due);
         }
+
+        // A connection that is not idle, or not stalled, counts from `now`. That only sets the time
+        // of the next check.
         let idle_since = connection.idle_since().unwrap_or(now);
         match protocol {
             Protocol::Peer { .. } | Protocol::Http2 { .. } => {
@@ -349,7 +365,9 @@ pub struct GuardedStream {
     is_http2: bool,
     /// The bytes that have shown the protocol. The next read returns them.
     unread: Bytes,
+    /// Once set, all further reads and writes fail.
     closed_because: Option<CloseReason>,
+    /// Only for [`Protocol::Peer`]: what is still missing of [`HTTP2_BEGIN_BYTES`].
     preface_bytes_missing: u8,
     frames: FrameCounter,
     /// Ends when a connection without read credit may ask again.
@@ -386,6 +404,8 @@ impl GuardedStream {
         let mut start = [0_u8; 3];
         self.read_exact(&mut start).await?;
         self.is_http2 = &start == b"PRI";
+
+        // The counter must see these bytes of the preface now, because `unread` bypasses it.
         self.connection.spend_credit(self.frames.cost(&start));
         self.unread = Bytes::copy_from_slice(&start);
         Ok(self.is_http2)
@@ -430,6 +450,8 @@ impl GuardedStream {
     }
 
     /// Returns and counts the reason if the connection must close now.
+    /// Deadlines are checked only if the read or write `is_pending`. Then the timer also wakes the
+    /// task.
     fn poll_close(&mut self, cx: &mut Context<'_>, is_pending: bool) -> Option<CloseReason> {
         if self.connection.is_evicted() {
             let total = self.port.metrics.connection_evicted();
@@ -525,6 +547,7 @@ impl GuardedStream {
         Poll::Ready(Ok(()))
     }
 
+    /// Updates the deadlines after a read of this many bytes.
     fn on_read(&mut self, bytes: usize) {
         let Some(deadlines) = self.deadlines.as_mut().filter(|_| bytes > 0) else {
             return;
@@ -542,6 +565,8 @@ impl GuardedStream {
             Protocol::Http2 { .. } => {}
             // A ping begins no request. The idle timeout ends headers that never finish.
             Protocol::Http1 { .. } if self.is_http2 => {}
+            // The first bytes on an idle connection begin the next request. Later bytes of its
+            // headers must not extend their deadline.
             Protocol::Http1 { headers_within, .. } => {
                 let calls = self.connection.calls_begun();
                 let have_begun = deadlines.headers.is_some_and(|(_, before)| before == calls);
@@ -611,6 +636,9 @@ impl AsyncRead for GuardedStream {
         };
         self.on_read(buffer.filled().len() - before);
         let read = self.guarded(cx, read);
+
+        // `guarded` may turn a successful read into an error, and a failed read must return no
+        // bytes.
         if let Poll::Ready(Err(_)) = read {
             buffer.set_filled(before);
         }

@@ -167,6 +167,8 @@ impl OverloadMonitor {
     /// Waits until the node has time for a batch of this work. Cancel-safe.
     pub async fn turn(&self, priority: Priority) {
         let deadline = Instant::now() + TURN_WAIT_MAX;
+
+        // The measurement comes first, so that the caller yields once even without load shedding.
         while task_delay().await >= priority.delay_max()
             && self.is_enabled()
             && Instant::now() < deadline
@@ -301,6 +303,9 @@ impl Gauge {
         let least_delay = std::mem::replace(&mut self.least, Duration::MAX);
         self.samples = 0;
         self.decided_at = now;
+
+        // The level rises at once. It falls only after several decisions in which even twice the
+        // delay calls for a lower one, so that it does not flap.
         let reached = self.level_of(least_delay);
         if reached > self.level {
             self.level = reached;

@@ -51,6 +51,9 @@ impl TrustedProxies {
         // Each proxy appends its peer. The client may have written all that precedes its own entry.
         let lines = headers.get_all("x-forwarded-for").iter().rev();
         let entries = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
+
+        // So walk back from the end, and take the first address that is no trusted proxy. At an
+        // invalid entry or the limit, the last trusted proxy counts as the client.
         let mut client = peer;
         for hop in entries.take(HOPS_MAX).map_while(parse_hop) {
             client = hop;
@@ -90,6 +93,9 @@ impl HeaderReader {
         cx: &mut Context<'_>,
         socket: &TcpStream,
     ) -> Poll<io::Result<Option<IpAddr>>> {
+        // The header's length is known only after parsing, so each round peeks first. An incomplete
+        // header is taken, too: otherwise the next peek would return the same bytes without
+        // waiting.
         let mut buffer = [0; HEADER_BYTES_MAX];
         while self.taken.len() < HEADER_BYTES_MAX {
             let start = self.taken.len();
@@ -104,6 +110,8 @@ impl HeaderReader {
                 return Poll::Ready(Ok(None));
             }
 
+            // `complete` is `Some` once the header is whole. It holds the client, if the header
+            // names one.
             let (end, complete) = match ProxyHeader::parse(bytes, ParseConfig::default()) {
                 Ok((header, end)) => {
                     let client = header.proxied_address().map(|named| named.source.ip());

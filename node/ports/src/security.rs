@@ -1,6 +1,10 @@
 //! Credentials of this node and its callers: certificates, tokens and API keys. Changed files are
 //! reloaded.
 //!
+//! All ports share one [`Security`], and ask it who makes a call. *Development mode* is a
+//! configuration without TLS: it checks no credentials, and a call without one is of
+//! `Caller::Anyone`.
+//!
 //! Owner of the state: [`Security`]. Invariants: outside development mode, all ports are encrypted
 //! except the one for metrics and probes; if files cannot be used, the previous credentials stay
 //! valid.
@@ -139,6 +143,8 @@ impl Security {
         connection: Option<&ConnectionInfo>,
     ) -> Result<Caller, Failure> {
         let Some(state) = &self.state else {
+            // Development mode rejects no caller. Its fixed secret only lets a caller act as a
+            // backend.
             let given = headers.get(AUTHORIZATION).and_then(|all| all.to_str().ok());
             return Ok(
                 match given.and_then(|given| given.strip_prefix("Bearer ")) {
@@ -149,7 +155,7 @@ impl Security {
         };
         let mut given = headers.get_all(AUTHORIZATION).iter();
         if let Some(authorization) = given.next() {
-            // A proxy may have added a second header.
+            // A proxy may have added a second header, and then it is unclear which one counts.
             if given.next().is_some() {
                 return Err(unauthenticated(AuthenticationError::Malformed));
             }
@@ -260,6 +266,8 @@ impl Security {
             let security = self.clone();
             // Reading may block for long on a slow volume.
             let read = tokio::task::spawn_blocking(move || security.reload()).await;
+
+            // The reload has panicked, or the runtime stops.
             let Ok(read) = read else { return };
             self.reloads.record(&read);
             match read {
@@ -307,6 +315,9 @@ impl Security {
     }
 }
 
+/// Some records act after their call, such as push targets and scheduled messages. Each stores the
+/// [`credential_of`] its caller, and acts only while that key is trusted. So the removal of a
+/// leaked key also ends what it has set up.
 impl TrustedKeys for Security {
     fn trusts(
         &self,

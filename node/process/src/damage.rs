@@ -35,6 +35,9 @@ impl Damage {
     /// When the operating system reports an error.
     pub fn write(&self, data_dir: &Path) -> io::Result<()> {
         let mut file = File::create(data_dir.join(FILE_NAME))?;
+
+        // The file marks the damage even if it is empty. So its name becomes durable first, in case
+        // the disk cannot take the text.
         File::open(data_dir)?.sync_all()?;
         file.write_all(self.0.as_bytes())?;
         file.sync_all()

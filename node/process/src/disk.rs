@@ -13,6 +13,9 @@
 //!
 //! Owner of the state: [`DiskMonitor`], written by its own task. Invariant: a level ends only when
 //! a quarter more than its threshold is free, so that it does not flap.
+//!
+//! A *command* is a write to a shard. The *meta group* stores the cluster's own state. The *warm
+//! disk* is an optional second disk for rarely read state.
 
 use std::ffi::CString;
 use std::io;
@@ -93,6 +96,8 @@ impl DiskPressure {
         };
         let is_at = |level: Self| {
             let begins = begins(level);
+
+            // The margin applies only to leaving a level, not to entering it.
             let margin = if self >= level {
                 begins / MARGIN_PARTS
             } else {
@@ -222,6 +227,7 @@ impl DiskMonitor {
                     let directory = observed.directory.display();
                     tracing::warn!(%directory, %error, "cannot read disk usage");
                 }
+                // The check has panicked, or the runtime stops.
                 Err(_) => return,
             }
         }

@@ -1,4 +1,8 @@
 //! Ends the process after a fatal error.
+//!
+//! The process exits at once and without destructors, so that no state from memory reaches the
+//! disk. Any module may call this, so the disks' paths are in a static that the node sets at its
+//! start.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;

@@ -26,6 +26,7 @@ static QUEUE: Mutex<Queue> = Mutex::new(Queue {
 static CHANGED: Condvar = Condvar::new();
 static DROPPED: LazyLock<Counter> = LazyLock::new(Counter::default);
 /// Whether the thread runs. It starts with the first line.
+/// False for a regular file, and if the thread cannot start: then each caller writes its own lines.
 static HAS_THREAD: LazyLock<bool> = LazyLock::new(|| {
     let file = io::stderr().as_fd().try_clone_to_owned().map(File::from);
     let is_file = file.and_then(|file| file.metadata());
@@ -35,10 +36,12 @@ static HAS_THREAD: LazyLock<bool> = LazyLock::new(|| {
 
 struct Queue {
     lines: Vec<u8>,
+    /// The thread has taken lines and not yet written them, so [`flush`] must still wait.
     is_writing: bool,
 }
 
-/// A writer that never fails, and never waits for a reader. Each write must be whole lines.
+/// A writer that never fails, and never waits for a reader. Each write must be whole lines,
+/// because it is queued or dropped as a whole.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Stderr;
 

@@ -1,5 +1,9 @@
 //! The client side of a call, over bytes. Unlike tonic's generated clients, it compiles one
 //! transport for all methods.
+//!
+//! build.rs implements these traits for each request type. The marker traits let a client accept
+//! only the requests of its own service. A caller encodes with [`Rpc::encoded`], sends the bytes
+//! with [`unary`], and reads the response with [`decode`].
 
 use bytes::Bytes;
 use prost::Message;

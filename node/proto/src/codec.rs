@@ -75,6 +75,12 @@ impl<U: Message + Default> Decoder for ProtoDecoder<U> {
 
 /// Whether a message that prost has decoded has an unknown field within a `Content`. `None` if
 /// it is malformed.
+///
+/// A `Content` is what a user sends in a message. prost drops unknown fields silently, so the node
+/// would lose a part that a newer client has sent. It rejects such a request instead.
+///
+/// `rest` is the encoded message, and callers pass `false` for `is_in_content`. prost must have
+/// accepted the bytes: its limit on nesting also bounds this recursion.
 pub fn has_unknown_content(
     kind: &MessageDescriptor,
     mut rest: &[u8],

@@ -1,5 +1,9 @@
 //! Messages of the contract as parts of values with a binary form, such as the answers to queries.
 //! The form of a message is a byte string with its protobuf encoding.
+//!
+//! The *contract* is the `.proto` files, and the *binary form* is the encoding of `carillon-codec`.
+//! With these implementations, a type that derives that form can have a protobuf message as a
+//! field. build.rs generates one `embed!` for each top-level message of `carillon.v1`.
 
 use carillon_codec::{BytesMut, Decode, DecodeError, Encode, Reader};
 use prost::Message;

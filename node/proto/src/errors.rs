@@ -3,6 +3,9 @@
 //!
 //! Nodes and the tables in `docs/reference/errors.md` use this list. SDKs need it only to name
 //! errors: an error itself says whether and when to retry.
+//!
+//! Names in parentheses at the end of a description, such as (`limit`, `max`), are the keys of the
+//! error's metadata.
 
 use tonic::Code;
 
@@ -387,6 +390,7 @@ impl Reason {
     }
 
     /// The reason of a received error. `None` if this version does not know it.
+    /// It needs the code, too, because two reasons share the name `NODE_UNREACHABLE`.
     pub fn parse(code: Code, name: &str) -> Option<Self> {
         let mut all = Self::CLIENT.iter().chain(Self::ADMIN).copied();
         all.find(|reason| reason.code() == code && reason.name() == name)

@@ -18,11 +18,14 @@ impl Content {
         let mut words = String::new();
         for event in Parser::new_ext(start, options) {
             match event {
-                // The parser's strikethrough would also take single tildes, which mean "about".
+                // Removes the marks of strikethrough here. The parser's option for it would also
+                // take single tildes, which mean "about".
                 Event::Text(text) => words.extend(text.split("~~")),
                 Event::Code(text) | Event::Html(text) | Event::InlineHtml(text) => {
                     words.push_str(&text);
                 }
+                // Inline tags may lie within a word, so they add nothing. All other events separate
+                // words.
                 Event::Start(tag) if is_inline(tag.to_end()) => {}
                 Event::End(tag) if is_inline(tag) => {}
                 _ => words.push(' '),

@@ -100,6 +100,7 @@ impl Method {
 
     /// Whether a standby or a demoted cluster answers calls of the method. It changes nothing, and
     /// does not push new entries.
+    /// A *standby* is a read-only copy of a cluster. A *demoted* cluster has stopped its writes.
     pub fn works_on_standby(&self) -> bool {
         self.is_read() && !self.descriptor.is_server_streaming()
     }

@@ -14,6 +14,9 @@
 //!
 //! [`MethodPolicy`](crate::v1::MethodPolicy) describes the fields. A method without `audit` does
 //! not build.
+//!
+//! The build script turns these options into the table `POLICIES`, and the node reads it for each
+//! call. A *bound* API key works only for the users or conversations that its entry lists.
 
 pub use crate::v1::method_policy::{AuditClass, Content, Exempt, Quota, Rights};
 

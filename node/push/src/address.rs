@@ -1,5 +1,10 @@
 //! The URLs and addresses that a user may name. Without these rules a user could make a node send
 //! requests into its own network.
+//!
+//! A device registers the URL to which the node posts its Web Push notifications. So the URL's host
+//! must be public, unless the operator lists it in `push.allowed_private_hosts` ([`AllowedHosts`]).
+//! [`parse_url`] checks literal addresses. The HTTP client checks those of a name with
+//! [`is_allowed`].
 
 use std::net::IpAddr;
 use std::sync::LazyLock;
@@ -68,6 +73,8 @@ pub fn parse_url(url: &str, allowed: &AllowedHosts) -> Result<Uri, &'static str>
     let uri: Uri = url.parse().map_err(|_| MALFORMED)?;
     let authority = uri.authority().ok_or(MALFORMED)?;
     let host = authority.host();
+
+    // This rejects `user@host`, and a port that is no valid number.
     let has_only_host_and_port = match authority.port_u16() {
         Some(port) => authority.as_str() == format!("{host}:{port}"),
         None => authority.as_str() == host,
@@ -119,8 +126,9 @@ fn is_dns_name(host: &str) -> bool {
     !is_number && DnsName::try_from(host).is_ok()
 }
 
-/// Whether the answers of a URL's host say something about the cluster's key. Any other host may
-/// belong to a user, who could raise or clear a problem with it.
+/// Whether the answers of a URL's host say something about the cluster's Web Push key. Rejections
+/// of that key become a problem that operators see. Any other host may belong to a user, who could
+/// raise or clear that problem at will.
 pub fn is_trusted(uri: &Uri, allowed: &AllowedHosts) -> bool {
     let host = uri.host().unwrap_or_default().to_ascii_lowercase();
     let is_within = |domain: &str| {

@@ -1,4 +1,9 @@
 //! Apple Push Notification service.
+//!
+//! Builds the request for one notification to one device, and classifies the answer. The caller
+//! limits and retries the attempts. A *target* is the stored address and keys of a device. The
+//! payload is *readable* if the target has no keys, and encrypted otherwise. A *clear* shows
+//! nothing: it tells the app to remove an earlier notification.
 
 use std::sync::Arc;
 
@@ -105,6 +110,7 @@ fn classify(response: &Response, sandbox: bool, registered_at_ms: i64) -> SendRe
     let invalid_since_ms = response.body["timestamp"].as_i64();
     let meaning = match (response.status, reason) {
         // The device token.
+        // `Unregistered` deletes the target, so it must not apply to one that was set later.
         (410, _) if invalid_since_ms.is_some_and(|since_ms| since_ms < registered_at_ms) => (
             Rejected,
             Cause::Target,
@@ -157,6 +163,8 @@ fn classify(response: &Response, sandbox: bool, registered_at_ms: i64) -> SendRe
         ),
 
         // Rate limits, and all other answers.
+        // This one is about the cluster's JWT, so it counts against the whole upstream. Any other
+        // 429 is about one device.
         (429, "TooManyProviderTokenUpdates") => usual_meaning(429),
         (429, _) => (
             Unavailable,

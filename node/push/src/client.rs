@@ -1,4 +1,8 @@
 //! The HTTP client for one upstream. It follows no redirect and uses no proxy.
+//!
+//! An *upstream* is a server of a provider of notifications, such as APNs for one app. Those of Web
+//! Push are named by users, so their clients are *guarded*: they connect only to public or listed
+//! addresses. A redirect or a proxy would bypass that check.
 
 use std::error::Error;
 use std::io;
@@ -47,6 +51,7 @@ const IDLE_CONNECTIONS_MAX: usize = 4;
 const PING_AFTER: Duration = Duration::from_secs(5);
 /// Maximum number of concurrent lookups of users' hosts. Each blocks a thread, and cannot be
 /// cancelled.
+/// Without a limit, slow name servers could occupy all blocking threads.
 const LOOKUPS_MAX: usize = 64;
 /// Maximum of `Retry-After`.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60 * 60);
@@ -134,6 +139,8 @@ impl HttpClient {
         let retry_after = retry_after.and_then(parse_retry_after);
         // Read the whole body, so that the connection can be reused.
         let body = to_bytes(Body::new(response.into_body()), RESPONSE_BYTES_MAX.into());
+
+        // The status decides the outcome, so a late, large or invalid body only counts as empty.
         let body = timeout(BODY_TIMEOUT, body).await.ok().and_then(Result::ok);
         let body = body.and_then(|body| serde_json::from_slice(&body).ok());
         Ok(Response {
@@ -173,6 +180,8 @@ struct Connector(HttpsConnector<HttpConnector<Resolver>>);
 impl Connector {
     fn new(tls: ClientConfig, resolver: Resolver) -> Self {
         let mut tcp = HttpConnector::new_with_resolver(resolver);
+
+        // Lets `https` URLs pass, for which the outer connector adds TLS.
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         // It is divided among the addresses, so that a dead one leaves time for the next.
@@ -273,13 +282,16 @@ impl Service<Name> for Resolver {
     }
 }
 
+/// Looks up a name. With a guard, returns only the addresses that a user may name.
 async fn resolve(name: Name, guard: Option<Arc<Guard>>) -> Result<Addresses, BoxError> {
+    // A host that the operator has listed may have any address.
     let guard = guard.filter(|guard| !guard.allowed.has_host(name.as_str()));
     let permit = match &guard {
         Some(guard) => guard.lookups.clone().acquire_owned().await.ok(),
         None => None,
     };
     let lookup = tokio::task::spawn_blocking(move || {
+        // The thread holds the permit, because it runs on after a request has timed out.
         let _permit = permit;
         (name.as_str(), 0_u16).to_socket_addrs()
     });

@@ -1,4 +1,9 @@
 //! Firebase Cloud Messaging, with the access tokens of a service account.
+//!
+//! The node signs an *assertion* with the account's key, exchanges it for an OAuth access token,
+//! and caches that. [`Fcm::send`] makes one attempt for one device; the caller limits and retries.
+//! A *clear* shows nothing: it tells the app to remove an earlier notification. A `fid` is a
+//! Firebase installation id.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +35,8 @@ const GRANT_TYPE: &str = "urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer"
 const LIFETIME_S: u16 = 3_600;
 /// Time for which a failure to get an access token answers all attempts.
 const FAILURE_TTL: Duration = Duration::from_secs(5);
-/// Age from which an access token that FCM rejects is replaced. A new one would not help earlier.
+/// Age from which an access token that FCM rejects is replaced. A younger one has not expired, so
+/// its rejection is about the account, and a new one would not help.
 const REPLACE_AFTER: Duration = Duration::from_secs(60);
 
 /// The content of a service account's key file.
@@ -89,6 +95,8 @@ impl ServiceAccount {
         {
             let lifetime_s = response.body["expires_in"].as_u64().unwrap_or(u64::MAX);
             let lifetime = Duration::from_secs(lifetime_s.min(LIFETIME_S.into()));
+
+            // The token is replaced early, so that it does not expire during a request.
             return Ok((token.to_owned(), lifetime * 3 / 4));
         }
         let meaning = match response.status {
@@ -98,6 +106,7 @@ impl ServiceAccount {
                 "the service account's key is wrong or revoked, or the cluster's time is wrong; \
                  check service_account_file in [push.apps.fcm], and the clocks of the nodes",
             ),
+            // Any other answer counts as an outage, so the notification is retried.
             _ => usual_meaning(503),
         };
         let code = response.body["error"].as_str().unwrap_or_default();
@@ -213,6 +222,8 @@ impl Fcm {
         if is_token_rejected && age >= REPLACE_AFTER {
             let mut grant = self.grant.lock().await;
             grant.take_if(|grant| grant.token.as_ref().is_ok_and(|known| *known == token));
+
+            // `Cause::Target` makes this a retry that blames neither the key nor FCM as a whole.
             let advice = "the access token has expired; the node retries with a new one";
             return Err(response.error(PROVIDER, "", (Unavailable, Cause::Target, advice)));
         }

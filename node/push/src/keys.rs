@@ -1,5 +1,8 @@
 //! Key files, their problems, and the JWTs that the keys sign.
 //!
+//! The keys authenticate the cluster at the providers of notifications. A *problem* is a finding
+//! that `carillon admin status` shows: a file is unusable, or a provider rejects its key.
+//!
 //! Owner of the state: one [`KeyFile`] for each file of the configuration. Invariant: if a changed
 //! file cannot be used, the previous key stays in use.
 
@@ -143,6 +146,8 @@ impl<K> KeyFile<K> {
         let recent = state.rejections.take().filter(Rejections::is_recent);
         let (mut users, mut problem) =
             recent.map_or_else(Default::default, |recent| (recent.users, recent.problem));
+
+        // `KeyOrTarget` may be the fault of one user's device, so it counts only for several users.
         let are_several = users.add(user_id);
         if error.cause == Cause::Key || are_several {
             if problem.is_none() {
@@ -222,6 +227,8 @@ impl JwtCache {
         parts: impl FnOnce() -> (Value, Value),
     ) -> Result<String, SendError> {
         let mut cached = self.0.lock();
+
+        // `abs` also replaces the JWT after the clock has jumped back.
         if let Some(cached) = &*cached
             && Arc::ptr_eq(&cached.key, key)
             && (now_s - cached.issued_at_s).abs() < JWT_USE_S

@@ -3,6 +3,9 @@
 //!
 //! A provider makes single attempts. The [`worker`] finds the pending notifications, and retries them.
 //!
+//! A *target* is the address and the keys of one device at a provider. An *upstream* is a server
+//! that may fail as a whole, such as APNs for one app.
+//!
 //! Code map:
 //! - `providers`: [`Providers`], the entry point. `target`: the validation of push targets.
 //! - `payload`: the JSON of a notification, and its encryption.

@@ -4,6 +4,10 @@
 //! application backend's webhook. Its *window* is the number of requests that it may have in flight. The
 //! window grows with each response. When requests of several users fail, it shrinks, and a back-off begins.
 //!
+//! A *target* is the address of one device. The caller passes a [`Ticket`] to `check` and `begin`
+//! under one lock, and to `end` after the request. Users choose their hosts of Web Push and their
+//! webhook tokens, so most rules keep a few users from taking the places of all others.
+//!
 //! No I/O; the caller passes the time. Owner of the state: [`crate::Providers`], under a mutex that
 //! is held for one call. Invariant: the state grows only with the requests in flight, and with the
 //! configuration.
@@ -129,8 +133,9 @@ impl<L: Clone> Limiter<L> {
     /// Checks whether the limits allow a request.
     pub fn check(&self, ticket: &Ticket) -> Result<(), Wait> {
         let state = self.upstreams.get(&ticket.upstream);
-        // Users can make a shared host fail for their own URLs, and it has no probe. So its back-off
-        // spares the targets that have not failed, and the first response to one of them ends it.
+        // Users can make a shared host of Web Push fail for their own URLs, and no neutral request
+        // can test it. So its back-off spares the targets that have not failed, and the first
+        // response to one of them ends it.
         if let Some((until, _)) = state.and_then(|state| state.back_off)
             && ticket.started_at < until
             && (ticket.has_failed || !is_web(&ticket.upstream))
@@ -142,7 +147,8 @@ impl<L: Clone> Limiter<L> {
         let (in_flight, window, has_responded) = state.map_or(unused, |state| {
             (state.in_flight, state.window, state.has_responded)
         });
-        // A post to many users leaves room for the notifications that go first.
+        // Lower priorities may not fill the window, so a post to many users leaves places for
+        // direct messages.
         let window = match ticket.priority {
             Priority::Direct => window,
             Priority::Group => window - window / 8,
@@ -163,6 +169,7 @@ impl<L: Clone> Limiter<L> {
         }
 
         // Requests beyond each user's first share a quarter, so a few users cannot fill the window.
+        // The difference below counts those further requests.
         if ticket.upstream == Upstream::Webhook
             && self.webhook_users.contains_key(&ticket.user_id)
             && in_flight.saturating_sub(self.webhook_users.len()) >= window / 4
@@ -286,6 +293,7 @@ impl<L: Clone> Limiter<L> {
 }
 
 impl<L> UpstreamState<L> {
+    /// Adjusts the window and the back-off after a request.
     fn record(&mut self, ticket: &Ticket, health: Health, now: Instant) {
         match health {
             Health::Unknown => {}
@@ -300,6 +308,8 @@ impl<L> UpstreamState<L> {
                 let is_new = self
                     .back_off
                     .is_none_or(|(until, _)| ticket.started_at >= until);
+
+                // `add` returns true once several users have failed since the last response.
                 if self.failed.add(&ticket.user_id) && is_new {
                     let doubled = BACKOFF.after(self.back_off.map(|(_, last)| last));
                     let length = doubled.max(retry_after.unwrap_or_default());

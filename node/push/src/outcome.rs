@@ -1,4 +1,9 @@
 //! What the answer of a provider means.
+//!
+//! Each transport, such as APNs, maps its answers to two things. The *outcome* decides about the
+//! notification: `Unavailable` is retried, `Rejected` is dropped, and `Unregistered` deletes the
+//! *target*, the device's stored address. The [`Cause`] decides what else is blamed: the cluster's
+//! key, or the *upstream*, the provider's server as a whole, which then gets a back-off.
 
 use std::time::Duration;
 

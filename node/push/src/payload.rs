@@ -80,7 +80,7 @@ pub struct Payload {
     content: Content,
     /// Equal for notifications that replace each other. It hides the conversation.
     pub collapse_id: String,
-    /// Whether the kind is `CLEAR`.
+    /// Whether the kind is `CLEAR`, which shows nothing and removes an earlier notification.
     pub is_clear: bool,
     /// Whether the user has quiet hours.
     pub is_quiet: bool,
@@ -105,6 +105,10 @@ impl Payload {
             }
             None => (Content::readable(cut)?, "unencrypted".as_bytes()),
         };
+
+        // A provider replaces a waiting notification by a later one with the same collapse id. The
+        // id is keyed with the device's secret, so that the provider cannot test guesses of the
+        // conversation. Without keys the provider reads everything anyway, so a constant will do.
         let (conversation, id) = (&notification.conversation_id, &notification.notification_id);
         let subject = format!("collapse\0{conversation}\0{id}");
         let digest = mac(secret, &[subject.as_bytes()]);
@@ -170,6 +174,8 @@ fn to_json(notification: &mut v1::Notification) -> anyhow::Result<Vec<u8>> {
     let sender: Field = |notification| &mut notification.sender_name;
     let conversation: Field = |notification| &mut notification.conversation_name;
     let text: Field = |notification| &mut notification.text;
+
+    // Each step is a field and the size below which that step does not cut it.
     let mut cuts = [
         (sender, NAME_BYTES),
         (conversation, NAME_BYTES),
@@ -233,7 +239,8 @@ fn encrypt(
         Ok(mac(auth_secret, &[shared]))
     })?;
 
-    // Derive the key and the nonce of the content.
+    // Derive the key (16 bytes) and the nonce (12 bytes) of the content. The last byte of each
+    // input, 1, is HKDF's number of the first block.
     let info: [&[u8]; 4] = [b"WebPush: info\0", device_key, own_key, &[1]];
     let material = mac(combined.as_ref(), &info);
     let secret = mac(salt, &[material.as_ref()]);

@@ -47,8 +47,11 @@ pub struct Providers {
     fcm: BTreeMap<String, Fcm>,
     web: Option<WebPush>,
     webhook: Option<WebhookClient>,
+    /// Checks whether the application backend is down, over connections of its own.
     prober: Option<Prober>,
+    /// The private hosts that users may name for Web Push.
     allowed: AllowedHosts,
+    /// Knows whether the API key or token key that has set a target is still valid.
     keys: Arc<dyn TrustedKeys>,
     clients: Clients,
     limiter: Mutex<Limiter<Arc<Link>>>,
@@ -285,6 +288,7 @@ impl Permit {
         )
     }
 
+    /// Makes the attempt, and notes for the limiter what it has shown about the upstream.
     async fn send_payload(
         mut self,
         payload: anyhow::Result<Payload>,
@@ -292,6 +296,9 @@ impl Permit {
         generation: String,
     ) -> PushResult {
         let at = clock::now();
+
+        // A target stores the credential that has set it. So the removal of a leaked key also stops
+        // the notifications to targets that an attacker has set.
         if !self
             .providers
             .keys
@@ -317,6 +324,7 @@ impl Permit {
         // The limiter gets this when the permit is dropped.
         self.health = match &sent {
             Err(error) if error.cause == Cause::Upstream => Health::Failed(error.retry_after),
+            // No response, and no fault of the upstream: the node has not sent the request.
             Err(error) if error.status == 0 => Health::Unknown,
             _ => Health::Responded,
         };
@@ -340,6 +348,8 @@ impl Permit {
         if payload.time_to_live_s() == 0 {
             return Err(SendError::rejected("the urgent notification has expired"));
         }
+
+        // A `CLEAR` shows nothing, and Safari revokes a subscription after such pushes.
         if payload.is_clear && !destination.address.can_clear() {
             return Err(SendError::rejected("Web Push carries no CLEAR"));
         }
@@ -368,6 +378,8 @@ impl Permit {
 
             Address::WebPush(url) => {
                 let web = providers.web.as_ref().ok_or_else(missing)?;
+
+                // Checked again, because the allowed hosts may have changed, too.
                 let uri = address::parse_url(url.as_str(), &providers.allowed)
                     .map_err(|problem| SendError::rejected(format!("web_push_url {problem}")))?;
                 let key = web.key.current()?;

@@ -1,4 +1,8 @@
 //! The validation of push targets, and their upstreams.
+//!
+//! A *push target* is where the notifications of one device go: an address at a provider, and
+//! usually the device's keys for their encryption. `SetPushTarget` stores only what [`parse`]
+//! returns.
 
 use std::fmt;
 
@@ -80,6 +84,7 @@ impl Upstream {
             },
             Address::FcmFid(_) | Address::FcmToken(_) => Self::Fcm(app_id()),
             Address::WebPush(url) => {
+                // `parse` has validated the URL, so the empty origin is only a fallback.
                 let uri = url.as_str().parse::<http::Uri>();
                 Self::WebPush(uri.map(|uri| address::origin(&uri)).unwrap_or_default())
             }
@@ -103,6 +108,8 @@ pub fn parse(
         return Err(invalid("app_id", problem));
     };
     let address = parse_address(transport, allowed)?;
+
+    // The protocol of Web Push has only encrypted payloads. Elsewhere a device may opt out.
     let keys = if !request.unencrypted {
         Some(parse_keys(request)?)
     } else if matches!(address, Address::WebPush(_)) {
@@ -156,7 +163,7 @@ fn parse_address(transport: &Transport, allowed: &AllowedHosts) -> Result<Addres
                 return Err(invalid("apns.token", problem));
             }
             Ok(Address::Apns {
-                // One spelling, since a token has one owner.
+                // One spelling, because the cluster compares tokens to give each only one owner.
                 token: checked("apns.token", &token.to_ascii_lowercase())?,
                 is_sandbox: *sandbox,
             })

@@ -1,4 +1,8 @@
 //! Web Push (RFC 8030) with VAPID (RFC 8292). UnifiedPush is the same protocol.
+//!
+//! Posts one encrypted notification to the URL that a device has registered, and classifies the
+//! answer. The caller has checked that URL, and limits and retries the attempts. VAPID proves the
+//! sender with a JWT that the cluster's key signs. A subscription is bound to that key.
 
 use std::sync::Arc;
 
@@ -43,6 +47,7 @@ impl WebPush {
     }
 
     /// Makes one attempt.
+    /// `jwt` must be the cache of this URL's origin, because the JWT names that origin.
     pub async fn send(
         &self,
         (client, jwt): (&HttpClient, &JwtCache),
@@ -85,7 +90,8 @@ fn classify(response: &Response) -> SendResult {
             "the subscription is for another key, or the subject is invalid; restore the key in \
              [push.web] or let the app subscribe again, and check push.web.subject",
         ),
-        // ntfy answers this for one topic.
+        // ntfy, a server of UnifiedPush, answers this about one device. So unlike other 5xx, it
+        // must not count as an outage of the host.
         507 => (
             Unavailable,
             Cause::Target,

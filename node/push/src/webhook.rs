@@ -1,4 +1,8 @@
 //! The transport for all other providers: the webhook event `notification_created`.
+//!
+//! The node posts the notification to the application backend, which passes it on. A user's token
+//! or text can make that request fail. So after a failure the caller asks the [`Prober`], and
+//! pauses the webhook for all users only if a fixed request fails, too.
 
 use std::time::Duration;
 
@@ -87,7 +91,8 @@ pub async fn send(client: &WebhookClient, event: v1::WebhookEvent) -> SendResult
     Err(response.error(PROVIDER, "", meaning))
 }
 
-/// Only errors of the network keep their causes. Those of the secret have the path of its file.
+/// The text of an error for the result that users read. Only errors of the network keep their
+/// causes, because those of the signing secret have the path of its file.
 fn cause_for_users(error: &anyhow::Error) -> String {
     if error.is::<hyper_util::client::legacy::Error>() {
         format!("{error:#}")

@@ -1,5 +1,8 @@
 //! The stream of append requests from a leader to one follower, pipelined over a link.
 //!
+//! A *link* is the connection between two nodes. A follower's *lease* is the time after a request
+//! of its leader in which it votes for no other replica.
+//!
 //! A stream owns the requests in flight. It has no task: openraft polls it, and each poll first
 //! yields the responses that have arrived and then encodes the next requests. Responses are yielded
 //! in the order of the requests, in whatever order they arrive.
@@ -92,9 +95,11 @@ pub(crate) fn response_body(link: &Link, mut body: Bytes) -> Result<Bytes, Error
     }
 }
 
+/// A request whose response the stream has not yielded yet.
 struct InFlight {
     sequence: u64,
     previous: Option<LogId>,
+    /// The entry at which the request ends: its last one, or `previous` if it has none.
     last: Option<LogId>,
     response: Option<AppendResponse>,
     /// The request has no entries and may never have been sent. The success of a later request
@@ -139,6 +144,8 @@ impl AppendTiming {
             outdated_after: options.heartbeat,
             is_awaited: options.is_awaited,
             commit_hold: if options.has_lazy_followers {
+                // Lazy followers may apply late. The hold still ends before the next heartbeat is
+                // due.
                 (options.heartbeat * 2 / 3).max(COMMIT_HOLD)
             } else {
                 COMMIT_HOLD
@@ -155,12 +162,15 @@ pub(crate) struct AppendStream<S> {
     timing: AppendTiming,
     /// The last [awaited](is_awaited) entry, until a request has told the follower of its commit.
     awaited: Option<LogId>,
+    /// The requests that openraft wants to send.
     input: S,
     input_done: bool,
     done: bool,
     sequence: u64,
     in_flight: VecDeque<InFlight>,
+    /// The newest request that is held back, with its sequence number.
     held: Option<(u64, AppendRequest)>,
+    /// Ends the hold, if `hold_armed`.
     hold: Pin<Box<Sleep>>,
     hold_armed: bool,
 }
@@ -194,6 +204,7 @@ where
     }
 
     fn send(&mut self, sequence: u64, request: &AppendRequest) -> Result<(), Error> {
+        // Remember the newest awaited entry until a request carries a commit index that covers it.
         let awaited = request
             .entries
             .iter()
@@ -226,6 +237,8 @@ where
                     .in_flight
                     .iter()
                     .find_map(|request| request.response.as_ref())?;
+
+                // An ordinary request gets its own response, so the later ones must wait for it.
                 if !front.held && !front.is_outdated {
                     return None;
                 }
@@ -256,6 +269,8 @@ where
                 )));
             }
 
+            // The follower has taken only some entries, so the later requests do not continue its
+            // log.
             let partial =
                 matches!(&response, AppendResponse::PartialSuccess(matching) if *matching != last);
             let result = response.into_stream_result(previous, last);
@@ -322,6 +337,8 @@ where
 
         if held {
             self.held = Some((sequence, request));
+
+            // A newer commit index replaces the held one, but does not extend the hold.
             if !self.hold_armed {
                 let hold = match self.awaited {
                     Some(_) => COMMIT_HOLD,
@@ -338,6 +355,7 @@ where
         self.send(sequence, &request)
     }
 
+    /// Sends the held request once its hold has ended, or no later request can follow.
     fn send_held(&mut self, cx: &mut Context<'_>) -> Result<(), Error> {
         let elapsed = self.hold_armed && self.hold.as_mut().poll(cx).is_ready();
         if elapsed {

@@ -1,6 +1,9 @@
 //! The record of the last applied entry and the membership, which a state machine stores together
 //! with its state.
 //!
+//! After a restart, Raft learns from this record where applying continues. The log may be purged
+//! beyond the last membership entry, so the record must have the membership, too.
+//!
 //! Invariant: the log id of the membership ≤ the last applied log id.
 
 use std::collections::BTreeMap;
@@ -37,11 +40,13 @@ impl AppliedRecord {
         })
     }
 
-    /// Returns the record of a new group whose voters all start with the same existing state.
+    /// Returns the record of a new group whose voters all start with the same existing state, as
+    /// after the split of a shard.
     /// Replicas that start from it need no [`Group::initialize`](crate::Group::initialize). The
     /// group behaves as if it had one entry, its membership, which is applied and purged.
     #[must_use]
     pub fn beginning(voters: &[RaftReplica]) -> AppliedRecord {
+        // Term 0 precedes every election, so all real entries sort after this one.
         let no_leader = LeaderId {
             term: 0,
             node_id: 0,

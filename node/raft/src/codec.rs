@@ -3,6 +3,10 @@
 //! All fields are little-endian and have a fixed width. The bytes come from the network or the
 //! disk, so decoders never panic: they check every read against the remaining bytes and every count
 //! against a limit. A decoder of a complete message rejects trailing bytes.
+//!
+//! The log and the applied record store these bytes, and nodes of different releases exchange them.
+//! So an existing layout must not change. In openraft's types, `node_id` is the id of a replica,
+//! and [`ReplicaNode`] names its node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -221,6 +225,8 @@ pub(crate) fn put_membership(buffer: &mut BytesMut, membership: &Membership) {
 }
 
 pub(crate) fn get_membership(buffer: &mut Bytes) -> Result<Membership> {
+    // The smallest elements, in bytes: a configuration is a count (4), a voter is an id (8), and a
+    // member is an id and a node (16). There are several configurations while the voters change.
     let configurations = count_of(buffer, "membership", CONFIGURATIONS_MAX, 4)?;
     let mut voters = Vec::with_capacity(configurations);
     for _ in 0..configurations {

@@ -3,6 +3,10 @@
 //!
 //! A replica that never campaigned could block its group: it may be the only survivor with all
 //! committed entries. So it only drops its pre-votes until the group has had no leader for a while.
+//!
+//! The network adapter asks [`ElectionDeferral::drops_pre_vote`] before it sends one. It does not
+//! know the leader. But a replica without a leader sends pre-votes again and again, so a long pause
+//! between two shows that there was one.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -38,6 +42,8 @@ impl ElectionDeferral {
 
     /// Records a pre-vote, and returns whether to drop it.
     pub(crate) fn drops_pre_vote(&self, now: Instant) -> bool {
+        // Pre-votes are recorded while the deferral is off, too, so that the time without a leader
+        // counts from its real start.
         let mut attempts = self.attempts.lock();
         let pause_min = self.election_timeout * PAUSE_TIMEOUTS_MIN;
         let running = attempts.filter(|(_, last)| now.duration_since(*last) < pause_min);

@@ -1,6 +1,9 @@
 //! The frame format of a link: `u32 length, u8 kind, u32 shard, u64 correlation, body`,
 //! little-endian.
 //!
+//! A *link* is one stream between two nodes, which the Raft groups of all their shards share. So
+//! each frame names its shard.
+//!
 //! The length does not include the length field. A *packet* is one message of the transport stream.
 //! It consists of one or more whole frames. The bytes come from the network, so the parser checks
 //! every length and never panics.
@@ -84,6 +87,8 @@ pub fn put_frame(
     write: impl FnOnce(&mut BytesMut),
 ) -> Option<usize> {
     let start = buffer.len();
+
+    // A placeholder: the length is known only after `write`.
     buffer.put_u32_le(0);
     buffer.put_u8(kind.0);
     buffer.put_u32_le(shard.0);

@@ -24,6 +24,8 @@ fn read_clocks() -> (Instant, Duration) {
 
 /// Returns the last point at or before `limit` of the grid with this step.
 pub(crate) fn round_down(limit: Instant, step: Duration) -> Instant {
+    // Converts `limit` to wall-clock time, and subtracts what exceeds a multiple of the step. With
+    // a step of zero it stays as it is.
     let (origin, wall) = *ORIGIN;
     let wall = match limit.checked_duration_since(origin) {
         Some(later) => wall + later,

@@ -7,6 +7,10 @@
 //! leadership whose followers answer too late. `divergence` stops a replica whose leader has lost
 //! committed entries. `pacing` triggers heartbeats and parks ticks.
 //!
+//! The *machine* is the shard's state, to which committed entries are applied. A *flush* makes it
+//! durable, and a *purge* then deletes the start of the log. A leader's *lease* is the time after a
+//! majority's answer in which those replicas vote for no other one.
+//!
 //! Invariants:
 //! - purged ≤ flushed ≤ applied ≤ committed ≤ stored.
 //! - A replica id is never reused.
@@ -147,7 +151,9 @@ struct Inner {
     options: GroupOptions,
     raft: Raft,
     links: Arc<Links>,
+    /// The election in which voters ignore the lease of a dead leader.
     forced: Arc<ForcedElection>,
+    /// Whether this replica leaves elections to the others.
     deferral: Arc<ElectionDeferral>,
     progress: Progress,
     log: GroupLog<LogRecord>,
@@ -161,6 +167,7 @@ struct Inner {
     flushing: Mutex<()>,
     /// Held during a leadership transfer, so that only one runs at a time.
     transferring: Mutex<()>,
+    /// Apart from `tasks`, because a shutdown stops it before the Raft core.
     pacing: AbortHandle,
     tasks: Vec<AbortHandle>,
 }
@@ -309,6 +316,7 @@ impl Group {
         self.inner.requires_snapshot.store(true, Ordering::Release);
     }
 
+    /// Whether [`Group::require_snapshot`] still applies, because the replica has no state yet.
     pub(crate) fn needs_snapshot(&self) -> bool {
         let inner = &self.inner;
         inner.requires_snapshot.load(Ordering::Acquire) && inner.progress.applied.borrow().is_none()
@@ -344,6 +352,7 @@ impl Group {
             });
         }
         match self.inner.raft.initialize(nodes).await {
+            // `NotAllowed`: the replica already has a log or a vote.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
             Err(RaftError::APIError(error)) => Err(GroupError::Members {
                 shard,
@@ -498,7 +507,8 @@ fn outcome(me: RaftReplica, result: Option<ClientWriteResult<TypeConfig>>) -> Pr
             Some(leader) => ProposalOutcome::NotLeader { leader },
             None => ProposalOutcome::NotReady,
         },
-        // These results do not belong to a proposal of commands.
+        // Another replica may still have a discarded entry, and commit it. The next two errors do
+        // not occur for a proposal of commands. `None`: openraft has dropped the callback.
         Some(Err(
             ClientWriteError::LogEntryDiscarded(_)
             | ClientWriteError::ChangeMembershipError(_)

@@ -13,8 +13,8 @@
 //! `append` implement openraft's three interfaces, and `receive` is the remote end of `network`.
 //! `link` and `frame` transport bytes, `codec` and `applied` define their format. `recovery`
 //! recreates a group from one replica after a loss of quorum. `types` and `options` have the
-//! configuration. `deferral` lets a replica leave elections to the others. [`grid`] lets the
-//! periodic work of a node share its wake-ups.
+//! configuration. `election_deferral` lets a replica leave elections to the others. [`grid`] lets
+//! the periodic work of a node share its wake-ups.
 //!
 //! This crate adds safeguards that openraft does not have. Each is explained in its module:
 //! - Requests name the replica that they are for (`network`).

@@ -88,6 +88,7 @@ pub struct LinkLostError {
 
 struct SendBuffer {
     buffer: BytesMut,
+    /// Wakes the task that polls the [`OutStream`].
     waker: Option<Waker>,
     epoch: u64,
     up: bool,
@@ -98,11 +99,13 @@ pub struct Link {
     peer: NodeId,
     buffer_bytes_max: usize,
     outgoing: Mutex<SendBuffer>,
+    /// The requests that wait for responses, by correlation.
     waiting: Mutex<HashMap<u64, Arc<Responses>>>,
     correlation: AtomicU64,
     state: watch::Sender<LinkState>,
     /// The epoch in which the peer last sent data.
     active_epoch: AtomicU64,
+    /// 0 until the first measurement, like the next field. So a measured value is at least 1.
     round_trip_us: AtomicU64,
     network_round_trip_us: AtomicU64,
     frames: AtomicU64,
@@ -337,6 +340,9 @@ impl Link {
         for (_, responses) in lost {
             responses.push(Err(LinkLostError { peer: self.peer }));
         }
+
+        // This runs outside the lock, so concurrent opens and closes may arrive in any order. The
+        // state only moves forward: to a later epoch, or from up to down within one.
         self.state.send_if_modified(|current| {
             let newer = state.epoch > current.epoch || (state.epoch == current.epoch && !state.up);
             let changed = newer && *current != state;
@@ -364,6 +370,7 @@ impl Link {
         shard: ShardId,
         write: impl FnOnce(&mut BytesMut),
     ) -> Result<Bytes, LinkLostError> {
+        // Registers before it sends, so that the response cannot arrive first.
         let exchange = self.exchange();
         if !self.send(kind, shard, exchange.correlation(), write) {
             return Err(LinkLostError { peer: self.peer });

@@ -1,5 +1,7 @@
 //! openraft's log storage, implemented with a group of the node's log engine.
 //!
+//! All shards of a node share one log on disk, the *engine*. A *group* is one replica's part of it.
+//!
 //! Votes and entries enter the engine's single queue in openraft's order, so they become durable in
 //! that order. After a failure the log rejects all requests and the node ends its process. This
 //! module only returns the error to openraft, which stops the group.
@@ -88,6 +90,7 @@ impl ShardLog {
             .transpose()
     }
 
+    /// Reads the entries from `start` to before `end`, but only about [`READ_BYTES_MAX`] of them.
     fn limited(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let records = self
             .group
@@ -221,6 +224,8 @@ impl RaftLogStorage<TypeConfig> for ShardLog {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
+        // This does not wait for the disk. An older commit index is safe: the leader sends it
+        // again.
         match committed {
             Some(committed) => {
                 let committed = codec::encoded(|buffer| codec::put_log_id(buffer, &committed));
@@ -272,6 +277,8 @@ impl RaftLogStorage<TypeConfig> for ShardLog {
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
+        // This does not wait for the disk either. If a crash undoes the purge, the log only keeps
+        // more entries.
         let encoded = codec::encoded(|buffer| codec::put_log_id(buffer, &log_id));
         self.group.purge(log_id.index, encoded).map_err(failed)
     }

@@ -1,5 +1,9 @@
 //! The state machine of a group: the trait that its owner implements, and the adapter for openraft.
 //!
+//! The *applied record* has the last applied entry and the membership. The machine stores it with
+//! its state. That state becomes durable only with a *flush*, which openraft sees as building a
+//! snapshot.
+//!
 //! openraft's worker task owns the machine and makes one call at a time. Entries arrive in batches
 //! that are limited in number and bytes. Invariants: the record passed to [`Machine::apply`]
 //! describes the last entry of its batch. applied ≤ committed. The position that [`Machine::flush`]
@@ -215,6 +219,8 @@ impl StateMachine {
         }
     }
 
+    /// Applies a batch, answers its proposers, and empties it. After a failed entry it drops the
+    /// batch, so its proposers learn that the outcome is unknown.
     async fn apply_batch(&mut self, batch: &mut Batch) -> io::Result<()> {
         let Some(last) = batch.last else {
             return Ok(());
@@ -234,6 +240,7 @@ impl StateMachine {
         let outputs = match self.machine.apply(&batch.entries, self.record.encode()) {
             Ok(outputs) => outputs,
             Err(failed) => {
+                // The state has not changed, so the record, which was advanced above, must go back.
                 self.record = record_of(&*self.machine).map_err(corrupt)?;
                 self.progress.failed.send_replace(Some(failed));
                 batch.clear();
@@ -260,10 +267,13 @@ impl StateMachine {
     }
 }
 
+/// The entries for one call of [`Machine::apply`].
 #[derive(Default)]
 struct Batch {
     entries: Vec<CommittedEntry>,
+    /// One for each entry; `None` unless a caller on this replica waits for it.
     responders: Vec<Option<ApplyResponder<TypeConfig>>>,
+    /// The last membership among the entries.
     membership: Option<StoredMembership>,
     last: Option<LogId>,
     bytes: usize,
@@ -350,6 +360,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut batch = Batch::default();
         while let Some((mut entry, responder)) = entries.try_next().await? {
+            // An operator has skipped such proposals, because no replica could apply them. They
+            // become blank, so that the indexes stay consecutive.
             let is_proposal = matches!(entry.payload, EntryPayload::Normal(_));
             if is_proposal && self.skipped.contains(&entry.log_id) {
                 entry.payload = EntryPayload::Blank;
@@ -394,7 +406,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             .flushed
             .send_modify(|flushed| flushed.last = flushed.last.max(record.last));
         self.record = record;
-        // openraft installs only a snapshot that is beyond all committed entries.
+        // openraft installs only a snapshot that is beyond all committed entries. So it is beyond a
+        // failed entry, too, and applying can continue.
         let failed = &self.progress.failed;
         failed.send_if_modified(|failed| failed.take().is_some());
         Ok(())

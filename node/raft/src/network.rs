@@ -1,5 +1,8 @@
 //! openraft's network, implemented with the links of a node.
 //!
+//! A *link* is the connection to another node, which the groups of all shards share. A *lease* is
+//! the time after a leader's request in which a follower votes for no other replica.
+//!
 //! Each request names the replica that it is for. The node may have another replica of the same
 //! shard in the meantime, whose answers must not count.
 
@@ -170,6 +173,7 @@ impl NetVote<TypeConfig> for Client {
         mut rpc: VoteRequest,
         _option: RPCOption,
     ) -> Result<VoteResponse, Error> {
+        // Voters ignore the lease for a request with this flag, so a forced election borrows it.
         rpc.leadership_transfer |= self.forced.is(rpc.vote.leader_id.term);
         self.request_vote(FrameKind::VOTE, rpc).await
     }
@@ -179,6 +183,7 @@ impl NetVote<TypeConfig> for Client {
         rpc: VoteRequest,
         _option: RPCOption,
     ) -> Result<VoteResponse, Error> {
+        // An election begins only after a majority has granted its pre-vote, so this prevents it.
         if self.deferral.drops_pre_vote(Instant::now()) {
             return Err(unreachable(&self.link, "this replica defers elections"));
         }
@@ -199,6 +204,8 @@ impl NetTransferLeader<TypeConfig> for Client {
                 codec::put_transfer_request(buffer, &request)
             })
             .await?;
+
+        // The byte is 0 if the replica has accepted the transfer.
         match codec::get_u8(&mut body) {
             Ok(0) => {}
             _ => {

@@ -1,4 +1,7 @@
 //! Options of a group, and their constraints.
+//!
+//! `GroupOptions::config` translates them for openraft. A leader's *lease* is the time after its
+//! request in which a follower votes for no other replica.
 
 use std::time::Duration;
 
@@ -26,9 +29,12 @@ const AUTOMATIC_PURGE_KEEPS_ENTRIES: u64 = u64::MAX / 4;
 /// Maximum election timeout.
 const ELECTION_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
-/// The failed entries that operators have skipped, each as its term and its index. The proposals from
-/// there to the end of that term count as empty. So their senders can repeat them in their order.
-/// Later terms have proposals only if a replica has applied the entry: a leader applies its log first.
+/// The committed entries that no replica could apply and that operators have skipped, each as its
+/// term and its index.
+///
+/// All proposals from there to the end of that term count as empty. So none overtakes the skipped
+/// one, and their senders can repeat them in their order. Later terms need no skipping: a new
+/// leader applies its whole log before it proposes, so it has passed the entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SkippedEntries(pub Vec<(u64, u64)>);
 
@@ -178,6 +184,7 @@ impl GroupOptions {
             install_snapshot_timeout: millis(self.snapshot_timeout),
             max_payload_entries: APPEND_ENTRIES_MAX,
             max_append_entries: Some(LOG_WRITE_ENTRIES_MAX),
+            // The node decides when to flush and purge, and a purge of any size takes effect.
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: AUTOMATIC_PURGE_KEEPS_ENTRIES,
             purge_batch_size: 1,
@@ -188,6 +195,7 @@ impl GroupOptions {
             enable_pre_vote: Some(true),
             // Disabled, because a restarted leader would trust its old vote and lease.
             enable_leader_restore: Some(false),
+            // A replica that has lost entries must not go on. It rejoins under a new id.
             allow_log_reversion: Some(false),
             backoff: UNREACHABLE_BACKOFF.to_owned(),
             ..Config::default()

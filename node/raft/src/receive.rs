@@ -1,5 +1,9 @@
 //! The receiving side of a link: reads packets from a connection and answers Raft requests.
 //!
+//! A *link* is the connection to another node, and its *epoch* is the number of one such
+//! connection. A request names the replica that it is for, because this node may have a newer
+//! replica of the same shard.
+//!
 //! A receiver owns the requests that its groups have not answered yet. It polls each request once
 //! immediately, in the order of the frames, which puts the request into its group's queue in that
 //! order. After that, responses leave in any order. Every request gets a response, even if only an
@@ -105,6 +109,7 @@ where
     end
 }
 
+/// Closes the connection also if the future of [`run_link`] is dropped.
 struct CloseOnDrop {
     link: Arc<Link>,
     epoch: LinkEpoch,
@@ -122,6 +127,7 @@ struct RaftReceiver {
     link: Arc<Link>,
     epoch: LinkEpoch,
     groups: Arc<dyn GroupRegistry>,
+    /// The requests that wait for their groups.
     open: FuturesUnordered<PendingRequest>,
 }
 
@@ -229,11 +235,15 @@ async fn append(group: Group, answer: Answer, mut body: Bytes, accepts_commands:
     };
     drop(body);
 
+    // A replica that joins a group with existing data must start from a snapshot, not from the
+    // first entry.
     let is_beginning = request.prev_log_id.is_none() && !request.entries.is_empty();
     if is_beginning && group.needs_snapshot() {
         return answer.code(SNAPSHOT_REQUIRED);
     }
     let entries = request.entries.iter().map(|entry| entry.log_id);
+
+    // The leader lacks entries that this replica has committed. The replica stops and keeps them.
     if group.diverges(
         &request.vote,
         request.prev_log_id.into_iter().chain(entries),
@@ -241,9 +251,9 @@ async fn append(group: Group, answer: Answer, mut body: Bytes, accepts_commands:
         return answer.code(GROUP_STOPPED);
     }
     if !accepts_commands {
-        // Accepts entries that this log already has. A new leader does not know what the log has,
-        // and resends some entries before the first entry of its term. That entry may need this
-        // replica's acknowledgement.
+        // The disk is almost full, but entries that this log already has are accepted. A new leader
+        // does not know what the log has, and resends some entries before the first entry of its
+        // term. That entry may need this replica's acknowledgement.
         let held = group.last_log();
         let is_new_command = |entry: &Entry| {
             matches!(entry.payload, EntryPayload::Normal(_)) && Some(entry.log_id.index) > held

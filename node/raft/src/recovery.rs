@@ -2,6 +2,9 @@
 //! entry to the replica's log that makes this replica, under a new id, the only member of the
 //! group.
 //!
+//! An operator starts it when most replicas of a shard are lost. [`log_end`] shows how far each
+//! survivor has come. The *applied record* is the position that a replica's state has stored.
+//!
 //! Recovery works on the log of a stopped replica. After it, every entry in this log counts as
 //! committed, whether it was committed before or not. The replicas that could have committed it
 //! without this one, or another entry in its place, are lost. An entry that a majority had is in
@@ -101,6 +104,8 @@ pub async fn log_end(log: GroupLog<LogRecord>, applied: Option<Bytes>) -> io::Re
     // Reads single entries, because entries may be large.
     for index in (next.saturating_sub(PAYLOAD_SEARCH_ENTRIES_MAX)..next).rev() {
         let entry = log.try_get_log_entries(index..index + 1).await?.pop();
+
+        // This entry and all earlier ones are purged.
         let Some(entry) = entry else { break };
         if let EntryPayload::Normal(found) = entry.payload {
             payload = Some(found.0);
@@ -171,7 +176,7 @@ async fn recover_log(
     };
 
     // A second call finds its own entry at the end. The entry's leader alone does not prove that,
-    // because the meta group's replica keeps its id.
+    // because the replica of the meta group, which has the cluster's own state, keeps its id.
     let end = log.try_get_log_entries(last.index..last.index + 1).await?;
     if let Some(EntryPayload::Membership(membership)) = end.first().map(|entry| &entry.payload)
         && membership.voter_ids().eq([replica])
@@ -194,7 +199,8 @@ async fn recover_log(
     log.save_vote(&vote).await?;
     carillon_log::failpoint::hit("raft.recovery.voted");
     if stored < Some(last) {
-        // The state is ahead of the log because of a snapshot.
+        // The state is ahead of the log because of a snapshot. The purge moves the log's end there,
+        // so that the new entry leaves no gap.
         log.purge(last).await?;
     }
 

@@ -1,6 +1,9 @@
 //! The types with which openraft is instantiated, and their public counterparts.
 //!
 //! openraft's types never leave this crate. Other crates use [`RaftReplica`] and [`LogPosition`].
+//!
+//! What openraft calls a node id is the id of a replica here. So a node can get a new replica of a
+//! shard, and Raft sees a new member without the old one's vote and log.
 
 use std::fmt;
 

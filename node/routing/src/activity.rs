@@ -1,5 +1,9 @@
 //! Asks a node which devices are active there. Only the sessions know that: it is not stored.
 //!
+//! A device is *active* while its app is in front and in use. The worker for notifications asks,
+//! because such a device needs none. Every failure counts as not active, so that it causes a
+//! needless notification and not a lost one.
+//!
 //! Has no state.
 
 use carillon_core::{DeviceId, NodeId, TimestampMs, UserId};

@@ -1,6 +1,9 @@
 //! Clients for calls to other nodes. A client is created when it is first needed, and again when
 //! the node's address changes.
 //!
+//! The *map* is the replicated list of the cluster's nodes and shards. Each call carries this
+//! node's identity, by which the peer checks that the caller belongs to its cluster.
+//!
 //! Owner of the state: the map of clients, behind its mutex.
 
 use std::collections::{BTreeMap, HashMap};
@@ -52,8 +55,11 @@ pub enum CallError {
 pub struct PeerCalls {
     pub(crate) cluster: Arc<Cluster>,
     identity: Arc<Identity>,
+    /// Each client with the address for which it was created.
     clients: Mutex<HashMap<NodeId, (String, Client)>>,
+    /// Remembers the nodes whose last call in [`Self::ask`] has timed out.
     rounds: Rounds,
+    /// The requests that concurrent callers of [`Self::shared_statuses`] share.
     status_round: SharedRound<StatusResponse>,
 }
 

@@ -4,6 +4,10 @@
 //! The *routing* is the table from slots to shards. It may be ahead of the map, because a node can learn
 //! from a shard that its split or merge is done. A *relay* is the link for operations and pushes.
 //!
+//! A *slot* is a hash value of ids, and a shard owns one contiguous range of slots. The *meta
+//! group* is the Raft group that stores the *map* of nodes and shards. A *leader epoch* numbers a
+//! period of one leader, and a later one is greater. A *route* is a leader's node with that epoch.
+//!
 //! Owner of the state: the meta group for the map (through [`Cluster::set_meta`]), the router for
 //! the routing derived from it, each replica for its leadership (through [`LocalShards`]), the
 //! crate `carillon-peer` for the links.
@@ -126,6 +130,9 @@ impl Cluster {
     pub fn set_meta(&self, state: Arc<MetaState>) {
         self.meta.send_replace(state);
         let mut routing = self.routing.write();
+
+        // The first routing takes effect at once. Each later one is left to the router, which must
+        // move the waiting operations.
         if routing.is_empty() {
             *routing = self.next_routing();
         } else {
@@ -151,9 +158,11 @@ impl Cluster {
         }
     }
 
-    /// Records that the shard has committed its merges through `last`. Rejected commands are no
-    /// evidence of a merge: they may be older, and operations sent there too early would wait for
-    /// another change.
+    /// Records that the shard has committed its merges through `last`.
+    ///
+    /// A merge needs this id as evidence, because a rejected command may stem from an earlier
+    /// change. Operations that went to the absorbing shard too early would wait for another change
+    /// of the routing.
     pub fn merge_is_done(&self, shard: ShardId, last: MergeId) {
         let meta = self.meta();
         if let Some(merge) = meta.merges.get(&shard)
@@ -194,6 +203,8 @@ impl Cluster {
         let mut table = slot_table(&meta);
 
         let mut split_off = self.split_off.lock();
+
+        // Splits that the map has caught up with need no override. The same holds for merges below.
         split_off.retain(|new_shard| meta.split_into(*new_shard).is_some());
         for split in meta.splits.values() {
             if split_off.contains(&split.new_shard_id)
@@ -224,6 +235,8 @@ impl Cluster {
     /// outdated routing.
     pub fn was_merged(&self, shard: ShardId) -> bool {
         let meta = self.meta();
+
+        // Shard ids are given out in ascending order, so a lower id that the map lacks is gone.
         let existed = META_SHARD < shard && shard < meta.next_shard_id;
         let exists = meta.map.shard(shard).is_some() || meta.split_into(shard).is_some();
         (existed && !exists) || self.absorbed.lock().contains(&shard)
@@ -239,6 +252,8 @@ impl Cluster {
     /// The shards that have slots in the current routing.
     pub fn routed_shards(&self) -> Vec<ShardId> {
         let mut shards = self.routing().to_vec();
+
+        // The slots of a shard are adjacent, so no sort is needed.
         shards.dedup();
         shards
     }
@@ -379,6 +394,7 @@ impl Cluster {
             announced.insert(shard, route);
         }
 
+        // The new shard of a split can have a leader only after the split is done.
         if self.meta().split_into(shard).is_some() {
             self.note_split_off(shard);
         }
@@ -437,6 +453,8 @@ impl Cluster {
         source: RequestSource,
     ) -> Result<(), AttemptError> {
         match self.accept_here(shard, epoch, payload, source) {
+            // The sender's routing still has a merged shard. A retry would look for its leader in
+            // vain, so `Moved` tells the sender to reroute.
             Err(AttemptError::Retry(None))
                 if !self.has_replica(shard) && self.was_merged(shard) =>
             {
@@ -448,6 +466,7 @@ impl Cluster {
 
     /// Hands an operation to the leader, on this node or over the relay. On an error, the leader
     /// has not accepted it.
+    /// The answer carries `sequence`, by which the router finds the operation.
     pub fn offer(
         &self,
         shard: ShardId,
@@ -480,6 +499,8 @@ impl Cluster {
     }
 }
 
+/// The shard of each slot according to the map alone. The map covers all slots, so the initial
+/// value never remains.
 fn slot_table(meta: &MetaState) -> Vec<ShardId> {
     let map = &meta.map;
     let Some(last) = map.shards.last() else {

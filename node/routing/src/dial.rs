@@ -69,6 +69,7 @@ impl Dialer {
 
 /// The settings of all connections between nodes.
 fn endpoint(address: &str) -> Result<Endpoint, Error> {
+    // The scheme is `http` with TLS, too, because `Connector` encrypts below tonic.
     Ok(Endpoint::from_shared(format!("http://{address}"))?
         .tcp_nodelay(true)
         .connect_timeout(CONNECT_TIMEOUT)

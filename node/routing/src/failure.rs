@@ -1,5 +1,9 @@
 //! The errors that clients get for operations without a result.
 //!
+//! An *operation* is a command or a query that the router sends to a shard's leader. The reason
+//! tells a client whether it may have taken effect: `Timeout` may have, and `NoLeader` has not. A
+//! retry with the same ids is safe, because the shard recognises them.
+//!
 //! Has no state.
 
 use carillon_api::error::{Failure, Reason};

@@ -4,6 +4,13 @@
 //! Only the conversation's shard knows that a message is the first, and it rejects such a message
 //! with [`CommandError::NeedsLookup`]. So all later messages cost one command. The first reply to
 //! an offloaded root takes the same way, because only the cold tier knows the root's sender.
+//!
+//! *Consent* is the recipient's setting `can_message`, and the *budget* is the number of strangers
+//! whom the sender may contact in a day. A *root* is the message to which a thread replies. It is
+//! *offloaded* once it has moved to the *cold tier*, an object store that commands cannot read.
+//!
+//! The outer error of each result is a failure to reach a shard. The inner one is the shard's
+//! rejection.
 
 use carillon_core::command::{BeginThread, SendMessage, SendMessageRef, SpendBudget};
 use carillon_core::contacts::consent::Who;
@@ -29,13 +36,14 @@ pub struct FirstMessageRules {
 
 impl Router {
     /// Rejects a user's write to a direct conversation or to posts that do not exist yet.
+    /// It is for apps that *reserve* the beginning of such conversations for their backend.
     pub async fn check_begun(
         &self,
         conversation: &ConversationId,
         user: &UserId,
         deadline: Instant,
     ) -> Result<Result<(), CommandError>, OperationError> {
-        // A user who asks to follow cannot read the posts yet.
+        // A user who asks to follow cannot read the posts yet, so the check reads as their author.
         let reader = conversation.author().unwrap_or_else(|| user.clone());
         let query = query::ReadCheck::without_quorum(reader, conversation.clone());
         Ok(match self.query(query, deadline).await? {
@@ -87,7 +95,8 @@ impl Router {
             Ok(settings) => settings.can_message.unwrap_or(rules.default_can_message),
             Err(error) => return Ok(Err(error)),
         };
-        // With any other setting, the conversation rejects the message of a stranger.
+        // With any other setting, the conversation rejects the message of a stranger, so only this
+        // one costs budget. The budget marks each recipient, so a retry spends nothing.
         if let (Who::Everyone, Some(new_contacts_per_day)) =
             (can_message, rules.new_contacts_per_day)
         {
@@ -100,6 +109,8 @@ impl Router {
                 return Ok(Err(error));
             }
         }
+
+        // With the setting in the command, the conversation's shard can decide.
         let checked = SendMessageRef {
             can_message: Some(can_message),
             ..message
@@ -107,6 +118,8 @@ impl Router {
         self.command(&checked, deadline).await
     }
 
+    /// Reads the root as the reply's sender, begins the thread with the root's sender, and sends
+    /// again.
     async fn send_first_reply(
         &self,
         reply: SendMessageRef<'_>,

@@ -1,6 +1,9 @@
 //! The frames of a relay link: operations for leaders on the other node and their answers, pushes
 //! to subscribed nodes, and announcements of leaders.
 //!
+//! A *relay link* is the stream between two nodes for everything except Raft traffic. Nodes of
+//! different releases share it, so the numbers of kinds and statuses must not change.
+//!
 //! Frame bodies, little-endian:
 //!
 //! - operation: the [`LeaderEpoch`] that it is meant for, and the payload
@@ -52,14 +55,15 @@ pub const THROTTLES: FrameKind = FrameKind(FrameKind::USER_FIRST + 10);
 pub const CLOCK_REQUEST: FrameKind = FrameKind(FrameKind::USER_FIRST + 16);
 /// The clocks of the sending node.
 pub const CLOCK_ANSWER: FrameKind = FrameKind(FrameKind::USER_FIRST + 17);
-/// On a Raft link, in a packet of its own: the correlation is the sending node's watermark.
+/// On a Raft link, in a packet of its own: the correlation is the sending node's watermark, the
+/// number of the last durable batch of its log.
 pub const WATERMARK: FrameKind = FrameKind(FrameKind::USER_FIRST + 18);
 /// A request that measures the round trip.
 pub const ECHO_REQUEST: FrameKind = FrameKind(FrameKind::USER_FIRST + 19);
 /// The answer to it.
 pub const ECHO_ANSWER: FrameKind = FrameKind(FrameKind::USER_FIRST + 20);
 
-/// Followed by an encoded core reply.
+// The first byte of an answer. `write_attempt_result` shows what follows each.
 const STATUS_REPLY: u8 = 0;
 const STATUS_ANSWER: u8 = 1;
 const STATUS_DELIVERED: u8 = 2;
@@ -70,6 +74,7 @@ const STATUS_MOVED: u8 = 6;
 const STATUS_UNKNOWN: u8 = 7;
 
 /// The limits that a leader can name in an answer.
+/// An answer has the index, so add new names only at the end.
 const LIMITS: [&str; 5] = [
     "proposals_waiting_max",
     RESERVE_LIMIT,
@@ -133,12 +138,16 @@ fn write_attempt_result(buffer: &mut BytesMut, result: &AttemptResult) {
         }
         Err(AttemptError::Retry(hint)) => {
             buffer.put_u8(STATUS_RETRY);
+
+            // The hint names the probable leader. Node 0 means that there is none.
             buffer.put_u64_le(hint.map_or(0, |route| route.node.0));
             hint.map_or(LeaderEpoch::ANY, |route| route.epoch)
                 .write(buffer);
         }
         Err(AttemptError::Overloaded { limit, max }) => {
             buffer.put_u8(STATUS_OVERLOADED);
+
+            // A limit that is missing from the list arrives under the first name.
             let index = LIMITS.iter().position(|name| name == limit).unwrap_or(0);
             buffer.put_u8(index as u8);
             buffer.put_u64_le(*max);
@@ -171,6 +180,7 @@ pub fn read_attempt_result(mut body: Bytes) -> Option<AttemptResult> {
                 epoch,
             })))
         }
+        // The index of the limit (1 byte), and its value (8 bytes).
         STATUS_OVERLOADED if body.len() == 9 => {
             let limit = LIMITS.get(usize::from(body.get_u8())).copied()?;
             Err(AttemptError::Overloaded {
@@ -190,6 +200,7 @@ pub fn read_attempt_result(mut body: Bytes) -> Option<AttemptResult> {
 /// Announces that this node leads a shard. If the buffer is full, closes the link: after the
 /// reconnect this node announces all leaderships again.
 pub fn send_leadership(link: &Link, shard: ShardId, epoch: LeaderEpoch) {
+    // The correlation is 0, because no answer follows.
     if !link.send(LEADERSHIP, shard, 0, |buffer| epoch.write(buffer)) {
         close_full(link, "a leadership announcement");
     }

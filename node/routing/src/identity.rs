@@ -8,6 +8,11 @@
 //! that returns with an empty disk cannot use its old id: it has lost its vote and its log, so its
 //! answers are unsafe. Nor does it create a second cluster: the request was on that disk.
 //!
+//! The *map* is the cluster's replicated list of nodes and shards, and its nodes are the
+//! *registry*. A node has none until the meta group has started, so it then relies on its
+//! configuration. Nodes learn about each other with the call `Identify`. A *watermark* is the last
+//! durable batch of a node's log that a peer has seen; it exposes an old copy of a data directory.
+//!
 //! Owner of the state: the node's meta records in the state store.
 
 mod error;
@@ -80,10 +85,12 @@ pub struct Identity {
     own: NodeInfo,
     supported: SupportedVersions,
     cluster_name: String,
+    /// The addresses that are known without a map: stored ones, and those of the initial peers.
     peers: BTreeMap<NodeId, String>,
     /// The addresses in `[join]`.
     join_peers: Vec<String>,
     has_joined: bool,
+    /// The addresses of nodes that have restarted elsewhere and not yet registered that.
     moved: MovedNodes,
     /// While this node belongs to no cluster: the address of the last caller from a cluster of its
     /// name.
@@ -205,6 +212,9 @@ impl Identity {
             ]
         });
         let mut addresses: BTreeSet<String> = known.flatten().flatten().collect();
+
+        // With half of the nodes missing, all known addresses may be outdated. The addresses in
+        // `[join]` may still lead to the cluster.
         if 2 * missing.len() >= meta.map.nodes.len() {
             addresses.extend(self.join_peers.iter().cloned());
         }
@@ -235,10 +245,14 @@ impl Identity {
                 .learn(NodeId(caller.node_id), &caller.identity, metadata, meta);
         }
 
+        // A cluster of this name exists and calls this empty node. `check_with_caller` then asks
+        // whether it knows this node's id with another disk.
         let is_member = !caller.cluster_id.is_empty() && caller.cluster_name == self.cluster_name;
         if is_member && self.cluster_id().is_none() {
             *self.caller_address.write() = moved_nodes::announced(metadata).map(str::to_owned);
         }
+
+        // The map here has not given out the caller's id yet, so the caller has a newer map.
         let node = NodeId(caller.node_id);
         if meta.exists() && caller.cluster_id == meta.cluster_id && node >= meta.next_node_id {
             *self.newer_caller.write() = Some((node, Instant::now()));
@@ -249,17 +263,21 @@ impl Identity {
         response
     }
 
-    /// A running node of this cluster that has joined after this map. It has newer data than this node.
+    /// A running node of this cluster that has joined after this map. It has newer data than this
+    /// node, so a recovery of the meta group must not start from here.
     pub fn newer_node(&self, meta: &MetaState) -> Option<NodeId> {
         let (node, called_at) = (*self.newer_caller.read())?;
         (node >= meta.next_node_id && called_at.elapsed() < CALLER_RUNS_FOR).then_some(node)
     }
 
+    /// Describes this node, and what it knows about the caller.
     fn identify(&self, request: &IdentifyRequest, meta: &MetaState) -> IdentifyResponse {
         let bootstrap_nodes = self.bootstrap_nodes.read();
         let caller = NodeId(request.node_id);
         let known = known(caller, meta, &bootstrap_nodes);
         // The cluster has given away all ids below the next one, and never reuses them.
+        // So a lower id that the map lacks was removed. A caller without a cluster may have lost
+        // its disk.
         let may_belong = request.cluster_id.is_empty() || request.cluster_id == meta.cluster_id;
         let was_registered = meta.exists() && may_belong && caller < meta.next_node_id;
         IdentifyResponse {
@@ -373,6 +391,9 @@ impl Identity {
                     continue;
                 };
                 self.check_initial_peer(peer.node_id, &peer.peer_address, &answer)?;
+
+                // A peer with a cluster knows this node with this disk, with another disk, or not
+                // yet. In the last case, the next round asks again.
                 if answer.cluster_id.is_empty() {
                     let (min, max) = (answer.cluster_version_min, answer.cluster_version_max);
                     version = version.min(SupportedVersions::new(min, max).max);
@@ -432,6 +453,9 @@ impl Identity {
             return Ok(());
         };
         let checked = self.check_id_is_unused(&answer);
+
+        // Stores the caller's address, so that the next start can find this cluster, and
+        // `carillon-node init` cannot create a second one.
         if checked.is_err() {
             files::write_peers(&config.data_dir, &[address]).map_err(IdentityError::Peers)?;
         }
@@ -470,6 +494,7 @@ impl Identity {
         }
     }
 
+    /// One round of [`Self::check_with_peers`].
     async fn ask_peers(&self, config: &Config, marks: &Watermarks) -> Result<(), IdentityError> {
         let others = self.peers.iter();
         let others = others.filter(|(peer, _)| **peer != self.own.node_id);
@@ -489,7 +514,8 @@ impl Identity {
         while let Ok(Some(answer)) = timeout_at(deadline, calls.next()).await {
             let Some(answer) = answer else { continue };
             match self.check_answer(config, marks, &answer) {
-                // The copy of a running node is old, too, but must not replace it.
+                // Damage makes the node replace itself. A copy of a running node looks damaged,
+                // too, but must not do that. So another peer's error, such as `Duplicate`, wins.
                 Err(error) if error.is_damage() => checked = Err(error),
                 other => other?,
             }
@@ -516,6 +542,8 @@ impl Identity {
             return Err(IdentityError::Removed { node, directory });
         }
         let known = &answer.known_identity;
+
+        // The same cluster has another identity for this id: it was recovered without this node.
         if answer.cluster_id == cluster && !known.is_empty() && *known != self.own.identity {
             if let Err(error) = may_block(|| files::set_revoked(&config.data_dir, true)) {
                 tracing::error!(%error, "cannot record the revocation in the data directory");
@@ -527,6 +555,8 @@ impl Identity {
         match handshake.map_or(Ok(()), |handshake| {
             watermarks.check_own(self.own.node_id, &handshake)
         }) {
+            // The peer expects another node at this address, which says nothing about this node's
+            // data.
             Ok(()) | Err(Conflict::OtherNode(_)) => Ok(()),
             Err(Conflict::Duplicate) => Err(IdentityError::Duplicate { node, peer }),
             Err(conflict) => Err(IdentityError::Rollback { peer, conflict }),

@@ -69,6 +69,7 @@ pub fn raise() -> anyhow::Result<()> {
         // A sandbox may forbid this. Then the old limit is checked.
         let _ = setrlimit(limit.resource, raised);
 
+        // `None` means unlimited. A limit passes if it is unlimited, or reaches its minimum.
         let current = getrlimit(limit.resource).current;
         let Some(current) = current.filter(|now| limit.min.is_none_or(|min| *now < min)) else {
             continue;

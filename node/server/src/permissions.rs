@@ -1,6 +1,9 @@
 //! Keeps the node's data from the other accounts of the machine: directories have mode 0700, and
 //! files 0600.
 //!
+//! The umask covers new files. At each start, `create_private` also corrects existing ones, which a
+//! copy or an earlier release may have left readable.
+//!
 //! Has no state. Invariant: the node changes the modes of its own files only, so a data directory
 //! such as `/tmp` does no harm.
 
@@ -71,6 +74,8 @@ pub(crate) fn create_private(directory: &Path) -> io::Result<()> {
         );
     }
 
+    // Walk through the node's own entries. A link is not followed, because its target may belong to
+    // another program.
     let mut files = 0_u64;
     while let Some(path) = pending.pop() {
         let metadata = fs::symlink_metadata(&path)?;

@@ -50,6 +50,7 @@ pub fn ask(config: &Config, kind: ProbeKind) -> anyhow::Result<String> {
         let directory = config.data_dir.display();
         format!("the node at {address}, with the data directory {directory}, does not answer")
     })?;
+    // The response begins like "HTTP/1.1 200 OK". Anything else fails the comparison below.
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
     let status = head.split(' ').nth(1).unwrap_or_default();
     if status != "200" {

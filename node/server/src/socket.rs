@@ -69,9 +69,11 @@ impl Socket {
         open: impl FnOnce(&Path) -> io::Result<T>,
     ) -> io::Result<T> {
         let path = self.path(data_dir);
+        // Only Linux has `/proc/self/fd`. Elsewhere `open` reports a path that is too long.
         if SocketAddr::from_pathname(&path).is_ok() || cfg!(not(target_os = "linux")) {
             return open(&path);
         }
+        // The descriptor must stay open until `open` returns.
         let directory = File::open(data_dir)?;
         let short = format!("/proc/self/fd/{}", directory.as_raw_fd());
         open(&self.path(Path::new(&short)))

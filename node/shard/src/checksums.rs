@@ -1,5 +1,9 @@
 //! Checksums of a replica's state. They are computed in the background when a `Checksum` command is
 //! applied, and kept for the callers that asked for them.
+//!
+//! They show whether the replicas of a shard have the same state. The caller proposes the command
+//! with a random number, its *nonce*, and asks each replica for the result under that nonce. The
+//! command is in the Raft log, so all replicas hash their state at the same index.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -36,7 +40,9 @@ pub struct Checksums {
     results: Mutex<VecDeque<ChecksumResult>>,
     /// The nonces of the most recent requests.
     requested: Mutex<VecDeque<u64>>,
+    /// Counts the calls of `skip_waiting`. A waiting call ends when this number changes.
     skipped: AtomicU64,
+    /// Wakes the waiting calls. The value has no meaning.
     changed: watch::Sender<u64>,
 }
 
@@ -97,6 +103,7 @@ impl Checksums {
     /// # Errors
     /// [`ChecksumSkipped`].
     pub async fn wait(&self, nonce: u64) -> Result<ChecksumResult, ChecksumSkipped> {
+        // Subscribe before the checks, so that no result is missed in between.
         let mut changed = self.changed.subscribe();
         let skipped = self.skipped.load(Ordering::Acquire);
         loop {

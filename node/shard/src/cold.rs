@@ -1,6 +1,14 @@
 //! Access to offloaded messages of a shard. Queries read them from the cold tier transparently.
 //! Before one is changed, its range is loaded back into the shard's state.
 //!
+//! The cold tier is an object store. To *offload* a *range* of consecutive old messages is to move
+//! it into a *segment* there, and to *rehydrate* it is to bring it back. A range is *lost* if its
+//! segment is missing or damaged. A *bad block* is damage in this node's own state.
+//!
+//! Queries do no I/O, so a query first runs only to find the ranges that it misses. It runs again
+//! once they are fetched. All queries of the shard's state take this path, also those without
+//! offloaded data.
+//!
 //! Has no state.
 
 use std::sync::Arc;
@@ -76,6 +84,7 @@ async fn tiered_answer(replica: &Replica, query: &Arc<Query>) -> Result<Answer, 
 
     let (mut rehydrated, mut ranges_lost) = (RehydratedRanges::default(), 0);
     let is_small = is_small(query);
+    // The two kinds have separate limits, so that long queries cannot block the small ones.
     let readers = if is_small {
         &SMALL_QUERIES
     } else {
@@ -108,6 +117,7 @@ async fn tiered_answer(replica: &Replica, query: &Arc<Query>) -> Result<Answer, 
 
         // The answer is valid only if the query has missed no range.
         let Some(first) = missing.first() else {
+            // These answers serve the deletion of a user's messages, which must know of gaps.
             match &mut answer.result {
                 Ok(AnswerKind::MessagesBySender(page)) => page.ranges_lost = ranges_lost,
                 Ok(AnswerKind::SentSince(page)) => page.ranges_lost = ranges_lost,
@@ -130,6 +140,7 @@ async fn tiered_answer(replica: &Replica, query: &Arc<Query>) -> Result<Answer, 
             match values {
                 Ok(values) => rehydrated.add(range, values),
                 Err(error) if accepts_placeholders || (error.is_loss() && !needs_message) => {
+                    // A range without values makes the next round show placeholders.
                     ranges_lost += 1;
                     rehydrated.add(range, Vec::new());
                 }
@@ -192,6 +203,7 @@ impl Replica {
             let is_expired = now.is_some_and(|now| read::is_past_retention(&reader, &range, now));
             Some((range, is_expired))
         });
+        // Without a range, another call has rehydrated it already. No message is lost then.
         let Some((range, is_expired)) = range.await? else {
             return Ok(answer_of(0));
         };
@@ -256,6 +268,7 @@ impl Replica {
         }
         let damaged = match &self.services.cold {
             Some(cold) => cold.request_compaction(self.shard, request).await,
+            // Without a cold tier the work is done at once, with no damaged segments.
             None => Some(0),
         };
         Ok(Answer::of(AnswerKind::RewriteSegments(damaged)))
@@ -282,6 +295,7 @@ impl Replica {
             Ok(messages) => Ok(Answer::of(AnswerKind::Offload(messages))),
             Err(error) => {
                 tracing::warn!(%conversation, error = %format!("{error:#}"), "cannot offload conversation to the cold tier");
+                // The failure is about no particular range.
                 let last = Seq(0);
                 Ok(Answer::rejected(CommandError::Offloaded {
                     conversation,

@@ -1,6 +1,11 @@
 //! A cache of recently read conversation lists. A later read only applies what has changed. All
 //! replicas of a node use the same memory, so that a long list fits however many replicas there are.
 //!
+//! A list has one *row* for each conversation of a user, with its unread count. The user's *inbox*
+//! is an ordered log that names each changed row, so a refresh reads only those rows. The *badge*
+//! is the unread count that notifications show on the app's icon. An *epoch* is only a tag: a new
+//! one invalidates all lists of a replica without touching them.
+//!
 //! Owner of the state: the cache. A list is removed from it while in use; a concurrent reader reads
 //! the list from the state instead. Invariant: a cached list is reused only if the user's inbox
 //! contains all changes since. Other changes invalidate all lists: see
@@ -35,6 +40,7 @@ struct CachedList {
     rows: UserRows,
 }
 
+/// Weighs a list by the number of its rows.
 #[derive(Clone)]
 struct Rows;
 
@@ -144,6 +150,7 @@ impl ConversationListCache {
         view: &impl ReadView,
         user: &UserId,
     ) -> UnreadRows {
+        // `UnreadRows::read` returns `None` for a list with more rows than its limit.
         if !self.lists.cached.contains_key(user)
             && let Some(rows) = UnreadRows::read(prefetched, user, BADGE_ROWS_UNCACHED_MAX)
         {

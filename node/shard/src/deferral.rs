@@ -1,6 +1,9 @@
 //! Decides when work runs that no open conversation waits for: deliveries to inboxes, cursors, read
 //! marks.
 //!
+//! A *round* is one run of such work, with all that has waited. A *live message* is a copy that an
+//! open conversation gets directly, before the delivery to the inbox.
+//!
 //! On a quiet node such work runs at once. Under steady load it runs once an interval, at multiples
 //! of the interval in cluster time. So the batches of all nodes reach a shard together, and become
 //! one log entry (`docs/internals/decisions/0076-show-after-one-commit.md`).
@@ -77,13 +80,16 @@ impl Deferral {
         let (interval_ms, burst_ms) = (self.interval_ms, self.interval_ms * BURST_ROUNDS);
         // The upper bound is for a clock that was set back.
         let spent_ms = (self.spent_until.0 - now.0).clamp(0, burst_ms + interval_ms);
+        // Each round without a delay moves `spent_until` ahead by its cost, and passing time takes
+        // that back. With an interval of 50 ms, 20 rounds run at once, and then one each 50 ms.
         let cost_ms = interval_ms * nodes.div_ceil(NODES_WITH_ALLOWANCE) as i64;
         if interval_ms == 0 || spent_ms + cost_ms <= burst_ms {
             self.spent_until = TimestampMs(now.0 + spent_ms + cost_ms);
             return None;
         }
 
-        // The allowance is used up, so the work waits for the common round.
+        // The allowance is used up, so the work waits for the common round. The allowance still
+        // counts as used up then, so steady work stays in the common rounds.
         let delay = self.until_next_round(now);
         self.spent_until = TimestampMs(now.0 + delay.as_millis() as i64 + burst_ms);
         Some(delay)
@@ -91,6 +97,7 @@ impl Deferral {
 
     /// The time until the next round of all nodes under steady load.
     pub(crate) fn until_next_round(&self, now: TimestampMs) -> Duration {
+        // The remainder is `None` for an interval of 0, which gives no delay.
         let passed_ms = now.0.checked_rem_euclid(self.interval_ms).unwrap_or(0);
         Duration::from_millis((self.interval_ms - passed_ms) as u64)
     }

@@ -1,5 +1,9 @@
 //! Receives the delivery batches of the fan-out, at the shard that has the recipients' inboxes.
 //!
+//! A *delivery* adds one message to the inboxes of some users. The *fan-out* on the node of the
+//! conversation sends them, and repeats each batch until it is applied. A batch names the *leader
+//! epoch* for which it is meant: a period in which the leader has rejected no log entry.
+//!
 //! A delivery enters the shard's queue. If no device waits for it, it may enter the delivery buffer
 //! instead. There the messages of a conversation form a *run*, which later becomes one command. A
 //! command, query or subscription of a user *releases* the user's runs into the queue, because it
@@ -56,6 +60,8 @@ impl Replica {
             return Ok(());
         }
 
+        // The sender must be able to repeat the batch, and the epoch must be the current one. An
+        // inactive replica does no background work, and an interval of 0 turns delays off.
         let may_buffer = header.may_buffer
             && buffer.is_some()
             && self.is_active()
@@ -67,11 +73,13 @@ impl Replica {
         let (mut last_run, mut buffered) = (None, 0);
         for (mut item, command) in items.into_iter().zip(decoded) {
             if let Ok(Command::Deliver(mut deliver)) = command {
+                // `item.live` names the streams that have shown the message already.
                 let waits = |user: &UserId| {
                     !may_buffer || inboxes.waits_for_delivery(user, &item.live, now)
                 };
                 let users = deliver.users.len();
                 match queue.buffer.offer(&mut deliver, &item.message, waits, now) {
+                    // The conversation's open run, if any, must precede this delivery.
                     Offered::Passed(run) => queue.push_runs(run, Urgency::Delivery),
                     Offered::Buffered(run) => {
                         last_run = last_run.max(Some(run));
@@ -79,6 +87,7 @@ impl Replica {
                         if deliver.users.is_empty() {
                             continue;
                         }
+                        // The command now has only the users who wait.
                         item.command = deliver.encoded();
                     }
                 }
@@ -108,6 +117,7 @@ impl Replica {
         drop((queue, inboxes));
 
         self.on_queued(queued);
+        // `release_due_runs` sleeps without a timer while no run is open.
         if buffered > 0 && !had_runs {
             self.runs_changed.notify_waiters();
         }
@@ -132,6 +142,8 @@ impl Replica {
 
     /// Puts the runs of a command's user into the queue, so that the command follows them.
     pub(crate) fn release_for_command(&self, command: &Bytes) {
+        // The first byte is the command's tag. Sends and cursors are the most frequent commands,
+        // and need no buffered entry: a cursor acknowledges only what a device has got.
         if !matches!(command.first(), Some(&(SendMessage::TAG | AckCursor::TAG)))
             && self.queue.lock().buffer.has_open_runs()
             && let Ok(command) = Command::decode(command)
@@ -159,6 +171,7 @@ impl Replica {
                 if let Some(user) = with_query!(query, query => query.subject().user()) {
                     let runs =
                         self.release_with(|queue| queue.release_runs_of([user], Urgency::Urgent));
+                    // After a timeout the query reads without the runs, like an earlier one.
                     let _ = tokio::time::timeout(QUERY_WAIT_MAX, self.until_ended(runs)).await;
                 }
             }
@@ -168,6 +181,7 @@ impl Replica {
     /// Waits until these released runs are applied or lost.
     async fn until_ended(&self, mut runs: Vec<RunNumber>) {
         while let Some(run) = runs.last() {
+            // Register before the check, so that no notification is missed.
             let changed = self.runs_changed.notified();
             if self.queue.lock().buffer.is_released(*run) {
                 changed.await;
@@ -190,6 +204,7 @@ impl Replica {
         }
     }
 
+    /// Handles the outcome of a released run, and wakes the queries that wait for it.
     pub(crate) fn on_run_ended(&self, run: RunNumber, is_applied: bool) {
         self.queue.lock().buffer.on_run_outcome(run, is_applied);
         self.runs_changed.notify_waiters();
@@ -206,6 +221,7 @@ impl Replica {
         result
     }
 
+    /// Registers the replica with the batcher, which decides when commands become a log entry.
     fn on_queued(&self, commands: usize) {
         self.arm();
         self.services.batcher.queued(commands);

@@ -1,6 +1,9 @@
 //! The delivery buffer: keeps deliveries for which no device waits for up to a second, and joins those
 //! of a conversation into a run (`docs/internals/decisions/0118-delivery-buffer.md`). No I/O.
 //!
+//! A *delivery* adds one message to the inboxes of some users. Other nodes send deliveries in
+//! batches, and keep each batch until its runs are applied, because this buffer is only in memory.
+//!
 //! For example, ten messages to a group whose members are offline become one command, which writes each
 //! member's inbox once.
 //!
@@ -53,6 +56,7 @@ struct OpenRun {
 }
 
 impl OpenRun {
+    /// Whether a delivery continues this run: it has the next seq and the same users, and fits.
     fn takes(&self, deliver: &Deliver, users: &[UserId]) -> bool {
         let length = self.messages.len() + 1;
         self.command.end() == deliver.seq
@@ -116,7 +120,8 @@ impl DeliveryBuffer {
         self.id
     }
 
-    /// The answer to a batch with deliveries in runs through `last_run`.
+    /// The answer to a batch with deliveries in runs through `last_run`. All runs before
+    /// `first_pending` are applied, so the sender can drop the batches that it has kept for them.
     pub fn answer(&self, last_run: Option<RunNumber>) -> BatchAnswer {
         let firsts = [self.open.keys().next(), self.released.keys().next()];
         let first = firsts.into_iter().flatten().min();
@@ -142,6 +147,8 @@ impl DeliveryBuffer {
         }
     }
 
+    /// Moves the users who do not wait into the conversation's `open` run, or into a new one.
+    /// `None` means that the delivery is unchanged; the caller then releases the open run.
     fn try_buffer(
         &mut self,
         deliver: &mut Deliver,
@@ -150,6 +157,8 @@ impl DeliveryBuffer {
         open: Option<RunNumber>,
         now: Instant,
     ) -> Option<RunNumber> {
+        // A run can only count messages, so one with a mention, for example, is not ordinary. A
+        // quiet shard has too few messages to join.
         if !deliver.is_ordinary() || !self.count_message(now) || deliver.users.iter().all(&waits) {
             return None;
         }
@@ -179,10 +188,12 @@ impl DeliveryBuffer {
     fn count_message(&mut self, now: Instant) -> bool {
         let burst = QUIET_INTERVAL * QUIET_BURST;
         let before = self.busy_until.unwrap_or(now);
+        // The upper bound makes the shard quiet again about a second after its load has ended.
         let until = before.clamp(now, now + burst + LATE_AGE) + QUIET_INTERVAL;
         *self.busy_until.insert(until) > now + burst
     }
 
+    /// Opens an empty run; `None` if the shard is behind, or the buffer is full.
     fn open_run(&mut self, first: &Deliver, users: Vec<UserId>, now: Instant) -> Option<RunNumber> {
         let oldest = self.open.values().next();
         if oldest.is_some_and(|run| now > run.opened_at + LATE_AGE)
@@ -266,6 +277,7 @@ impl DeliveryBuffer {
         self.next_by_age().map(|(_, opened_at)| opened_at + DUE_AGE)
     }
 
+    /// The oldest open run and its start, unless too many users are in released runs.
     fn next_by_age(&self) -> Option<(RunNumber, Instant)> {
         let (number, run) = self.open.first_key_value()?;
         (self.released_users < RELEASED_USERS_MAX).then_some((*number, run.opened_at))
@@ -280,7 +292,9 @@ impl DeliveryBuffer {
                     self.by_user.remove(&(user, number));
                 }
             }
+            // Later runs must not pass the failed one, so the senders must repeat all of them.
             Some(_) => self.clear(),
+            // The run is from before a `clear`.
             None => {}
         }
     }
@@ -288,7 +302,7 @@ impl DeliveryBuffer {
     /// Loses all runs.
     pub fn clear(&mut self) {
         *self = Self {
-            // Released runs still end.
+            // Released runs still report their outcome, so no new run may get their numbers.
             next_number: self.next_number,
             ..Self::default()
         };
@@ -299,7 +313,8 @@ fn hash(user: &UserId) -> u64 {
     xxh3_64(user.as_bytes())
 }
 
-/// A copy of a message whose envelope says that it was buffered.
+/// A copy of a message whose envelope says that it was buffered. Its age then does not count as
+/// delivery latency. `None` if it has no valid envelope.
 fn marked_as_buffered(message: &[u8]) -> Option<Bytes> {
     let (mut envelope, message) = Envelope::open(message)?;
     envelope.was_buffered = true;

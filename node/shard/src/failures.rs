@@ -1,5 +1,10 @@
 //! Applies log entries so that a bad block or a bug stops one replica, and not the node.
 //!
+//! A *bad block* is damage in the state on this disk. Both state machines use this module. It
+//! catches the panic, and names the failed entry and its command. An operator can then skip the
+//! entry. Leaders reject commands with the same hash afterwards, because the sender would retry and
+//! stop the shard again.
+//!
 //! Has no state.
 
 use std::sync::LazyLock;
@@ -63,6 +68,7 @@ pub(crate) fn apply_contained<T>(
     payload: &Bytes,
     apply: impl FnOnce(&mut usize) -> T,
 ) -> Result<T, FailedEntry> {
+    // An entry that does not decode has no commands here, and so gets the hash 0.
     let commands = || {
         let commands = BatchReader::new(payload.clone()).and_then(BatchReader::into_bytes);
         commands.unwrap_or_default()
@@ -89,12 +95,14 @@ pub(crate) fn apply_contained<T>(
             index,
             term,
             proposed_here: entry.proposed_here,
+            // The number of finished commands is the index of the one that has failed.
             command_hash: commands().get(finished).map_or(0, command_hash),
             reason,
         }
     })
 }
 
+/// Whether a command has the text with which tests cause a failed entry.
 fn has_planted_bug(command: &Bytes) -> bool {
     let mut windows = command.windows(PLANTED_BUG.len());
     // An audit record repeats the text of its call, and would stop a second shard.

@@ -1,5 +1,10 @@
 //! Makes the state durable and shortens the Raft log: flush, record the snapshot position, purge.
 //!
+//! Applied commands are at first only in the store's memory, and the Raft log makes them durable. A
+//! *flush* writes that memory to disk. A *purge* then deletes old log entries. A shard's *applied
+//! record* has the log position of its state. A *round* flushes and purges for one shard after the
+//! other.
+//!
 //! One flush of the store advances every shard of the node. Invariant: the log of a shard is purged
 //! only through what a completed flush contains.
 
@@ -96,7 +101,8 @@ impl Flusher {
         Box::new(move || me.flush(shard))
     }
 
-    /// A future to wait for before more is committed; `None` if the store is not stalled.
+    /// A future to wait for before more is committed; `None` if the store is not stalled. The store
+    /// stalls writes while its flushes or compactions are behind.
     pub fn write_stall(self: &Arc<Self>) -> Option<BoxFuture<'static, ()>> {
         if !self.store.is_write_stalled() {
             return None;
@@ -115,6 +121,7 @@ impl Flusher {
         while self.store.is_write_stalled() {
             let store = self.store.clone();
             match tokio::task::spawn_blocking(move || store.flush_to_relieve_stall()).await {
+                // The store is still stalled, and only compactions can end that.
                 Ok(Ok(true)) => tokio::time::sleep(COMPACTION_CHECK_INTERVAL).await,
                 Ok(Ok(false)) => {}
                 // Either the store is unusable, which the next commit will find out, or the node
@@ -159,7 +166,8 @@ impl Flusher {
         })
     }
 
-    /// Makes the next job flush, regardless of recent and running flushes. Never blocks.
+    /// Makes the next job flush, regardless of recent and running flushes. Never blocks. It is for
+    /// callers who need a newer applied record than the reused one.
     pub fn expire(&self) {
         self.expired.fetch_add(1, Ordering::AcqRel);
     }
@@ -203,6 +211,7 @@ pub async fn run(
 
         let bytes = log.stats().bytes;
         let written = bytes.saturating_sub(bytes_before);
+        // The disk monitor accepts no commands while the disk is nearly full.
         let due = written >= config.flush_after_bytes
             || (written > 0 && flushed_at.elapsed() >= FLUSH_AFTER)
             // While the disk is nearly full: a flush frees more of the log than it writes.
@@ -224,7 +233,8 @@ pub async fn run(
         for replica in all {
             let state_bytes = state_bytes(flusher.store(), &replica);
             let retention = Retention {
-                // On a nearly full disk, no entry is kept for the log archive.
+                // The purge keeps all entries after this index. On a nearly full disk, no entry is
+                // kept for the log archive.
                 after: if spare_bytes == 0 {
                     u64::MAX
                 } else {
@@ -255,6 +265,7 @@ pub async fn run(
 /// commands. Then the log is not retained for the log archive, which needs a new base backup.
 fn spare_bytes(disk_monitor: &DiskMonitor) -> u64 {
     let free_bytes = disk_monitor.disk().free_bytes;
+    // Commands are rejected at one reserve. The second one leaves time to purge before that.
     free_bytes.saturating_sub(2 * disk_monitor.reserve_bytes())
 }
 
@@ -283,6 +294,8 @@ pub async fn purge_log_starts(flusher: &Flusher, replicas: &[Arc<Replica>]) -> b
 
     let mut has_purged_all = true;
     for (replica, applied) in whole {
+        // The log has one entry more than this index, because it begins at 0. So this purges only
+        // its start.
         let retention = Retention::entries(applied.index);
         if let Err(error) = replica.group().flush_and_purge(retention).await {
             tracing::warn!(shard = replica.shard().0, %error, "cannot flush state and purge the Raft log");

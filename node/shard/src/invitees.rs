@@ -1,5 +1,9 @@
 //! Hides invited users from each other. One system message names all users of a call, but they are
 //! no members and may be strangers to each other.
+//!
+//! Members see all names. For a read of an inbox, `hide_others` changes the decoded message. For a
+//! push, `InvitationDelivery` decodes the *delivery*, an envelope and the encoded message, once for
+//! all invited users.
 
 use bytes::Bytes;
 use carillon_api::convert::Envelope;
@@ -19,7 +23,8 @@ fn named(message: &mut v1::Message) -> Option<&mut Vec<String>> {
     }
 }
 
-/// Leaves only `reader` in a system message about their own invitation.
+/// Leaves only `reader` in a system message about their own invitation. A reader whom it does not
+/// name is a member, and sees all of it.
 pub(crate) fn hide_others(message: &mut v1::Message, reader: &UserId) {
     if let Some(ids) = named(message)
         && ids.iter().any(|id| id == reader.as_str())

@@ -1,6 +1,11 @@
 //! The replicas of shards on a node. While a [`Replica`] leads, it accepts commands, proposes them
 //! in batches, answers the callers, notifies the nodes of online users, and serves reads.
 //!
+//! A shard is a range of *slots*, the hash values of ids, with one Raft group. A leader is *ready*
+//! once it has applied all earlier commits, and *active* while it also does the background work. A
+//! *leader epoch* is a period in which it has rejected no log entry. Commands are valid in only one
+//! epoch, so none overtakes a rejected one.
+//!
 //! - [`replicas`]: all replicas of the node
 //! - [`machine`], [`meta`]: the state machines of shards and of the meta group
 //! - `failures`: log entries that they cannot apply
@@ -377,6 +382,8 @@ impl Replica {
     async fn follow_leadership(self: &Arc<Self>) {
         let mut leadership = self.group.leadership();
         let mut merges = self.shared.merges.subscribe();
+        // The last leader that the router was told about, and the last term that was counted as
+        // led.
         let mut routed = None;
         let mut led_term = None;
         let mut is_prepared = false;
@@ -430,10 +437,13 @@ impl Replica {
         let stale = stale.into_iter().map(|proposal| proposal.origin);
         self.reject(stale, self.leader());
 
+        // Raft may report only the last of several changes. So a new epoch counts as the end of one
+        // leadership and the start of another, and gateways subscribe again.
         if before.ready && (!leadership.ready || before.epoch != leadership.epoch) {
             self.set_active(false);
             self.subscribers.clear();
         }
+        // Until these nodes have subscribed here, their users count as online.
         if leadership.is_leader && (!before.is_leader || before.epoch != leadership.epoch) {
             let nodes = self.services.cluster.reachable_nodes();
             self.subscribers.expect_nodes(nodes);
@@ -444,6 +454,7 @@ impl Replica {
             tracing::info!(shard = self.shard.0, term = now.term, "became leader");
             self.services.cluster.announce(self.shard, leadership.epoch);
         }
+        // Commands that have waited for this leadership can be proposed now.
         self.arm();
     }
 
@@ -458,6 +469,7 @@ impl Replica {
         self.services
             .fanout
             .on_leadership_change(self.shard, is_active);
+        // Dropping the old tasks ends them. The meta group has no timers.
         *self.timers.lock() = (is_active && self.shard != META_SHARD).then(|| {
             self.shared.jobs.restart();
             self.services.timers.start(&self.shared.jobs, &self.reader)
@@ -537,6 +549,7 @@ impl Replica {
             // The sender is only dropped, and never sends a value.
             let _ = watched(self.shard, "its state machine", ended).await;
         }
+        // No further entry is applied, so a call that waits for a checksum would never end.
         self.shared.checksums.skip_waiting();
     }
 
@@ -563,6 +576,7 @@ fn route(leadership: &Leadership) -> Option<Route> {
     })
 }
 
+/// The epoch with which the leader of this term begins. Only that leader knows of later ones.
 fn first_epoch(leadership: &Leadership) -> LeaderEpoch {
     let leader = leadership.leader.map(|member| member.replica);
     LeaderEpoch::first(leadership.term, leader)

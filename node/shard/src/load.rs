@@ -1,6 +1,8 @@
 //! The load of a replica: applied commands per second, averaged over about a minute. Followers
 //! apply the same commands as the leader, so the value stays valid after a change of leader.
 //!
+//! The cluster's controller uses it to split, merge and place shards.
+//!
 //! The leader also counts each command by slot, conversation and sender: see [`LoadCounter`].
 //!
 //! Owner of the state: this module.
@@ -30,6 +32,7 @@ pub struct Load {
     pub(crate) counter: Mutex<LoadCounter>,
 }
 
+/// The average when it was last read, with the time and the value of `Load::applied` then.
 #[derive(Debug)]
 struct Mean {
     at: Instant,
@@ -76,6 +79,8 @@ impl Load {
         let seconds = now.saturating_duration_since(mean.at).as_secs_f64();
         if seconds > 0.0 {
             let applied = self.applied.load(Ordering::Relaxed);
+            // An exponential average, updated only when it is read. The weight grows with the time
+            // since the last read, so the result does not depend on how often that is.
             let newest = (applied - mean.applied) as f64 / seconds;
             let weight = 1.0 - (-seconds / MEAN_OVER.as_secs_f64()).exp();
             let per_second = mean.per_second + (newest - mean.per_second) * weight;

@@ -1,5 +1,10 @@
 //! The state machine of a shard: applies committed log entries with `carillon_core::apply`.
 //!
+//! A shard has a range of *slots*, the hash values of ids. A *split* gives the upper part to a new
+//! shard, and a *merge* absorbs the right neighbour. Only an *active* replica, the leader of a
+//! cluster that accepts writes, passes new messages to the fan-out. That delivers them to the
+//! members' inboxes, and finds missed ones in the state's *outbox*.
+//!
 //! Raft passes several entries at once, and each entry has many commands. Such a batch takes three
 //! steps. The commands change an open store batch. One write commits that batch. Then the machine
 //! tells the other modules of the node what has changed.
@@ -163,7 +168,8 @@ impl ShardMachine {
         }
     }
 
-    /// Makes all nodes read their topics again at their next resumption.
+    /// Makes all nodes read their subscribed topics again when they resume at a new leader. The
+    /// state has changed without a write of its keys, so the list of recent changes is incomplete.
     fn reset_recent_changes(&self) {
         self.shared.recent_changes.lock().start_over();
         self.shared.subscribers.end_positions();
@@ -176,6 +182,7 @@ impl ShardMachine {
         self.new_messages.live.clear();
         self.new_messages.live_recipients.clear();
         self.new_messages.searched.clear();
+        // The kept replies and a requested checksum may be of commands that were undone.
         self.shared.outcomes.clear();
         self.shared.checksums.skip_waiting();
     }
@@ -283,6 +290,8 @@ impl ShardMachine {
             let slots = self.state.slots();
             new.stored
                 .retain(|(conversation, ..)| slots.contains(conversation.slot()));
+            // The positions no longer match. An empty list is safe: these deliveries are then not
+            // delayed for online users.
             new.live_recipients = vec![LiveRecipients::default(); new.stored.len()];
         }
 
@@ -363,6 +372,7 @@ impl Applier<'_> {
             .with_merge_state(self.events.merges)
             .with_batch_context(batch_context);
         if !entry.proposed_here {
+            // Only the proposer pushes to online users, so the others need no list of them.
             context = context.without_deliveries();
         }
 
@@ -375,6 +385,7 @@ impl Applier<'_> {
             let id = command.id();
             let mut effect = apply(&mut *batch, &mut context, command);
             if let Some(id) = id {
+                // A resent command has no second effect, and gets the reply of its first attempt.
                 shared.outcomes.keep_or_restore(id, &mut effect.reply);
             }
 
@@ -421,6 +432,7 @@ impl Applier<'_> {
                 system_message,
                 message,
             } if is_active => {
+                // The command has stored two entries, and the system message is the earlier one.
                 let before = (conversation.clone(), seq.previous(), *system_message);
                 new.stored.extend([before, (conversation, seq, message)]);
             }
@@ -462,6 +474,7 @@ impl Applier<'_> {
             {
                 return Some(event);
             }
+            // The guards above have failed: this replica is not active, or not the proposer.
             _ => {}
         }
         None
@@ -592,6 +605,8 @@ impl Machine for ShardMachine {
     }
 
     fn prepare<'a>(&'a mut self, entries: &'a [CommittedEntry]) -> Option<BoxFuture<'a, ()>> {
+        // Raft awaits this before `apply`, which must not wait for the disk for long. So it reads
+        // ahead while the disk is slow, and waits while the store stalls writes.
         if !self.prefetcher.is_needed() {
             return self.flusher.write_stall();
         }
@@ -644,6 +659,7 @@ impl Machine for ShardMachine {
             .map_err(io::Error::other)?;
         self.clock = clock;
 
+        // The snapshot replaces entries that may have requested a checksum.
         self.shared.checksums.skip_waiting();
         self.on_state_replaced();
         if let Some(absorbed) = absorbed {

@@ -1,5 +1,10 @@
 //! The steps of a merge on a replica: prepare, commit and roll back.
 //!
+//! A merge joins two shards with adjacent slots, whose replicas are on the same nodes. The
+//! cluster's controller requests each step, and repeats it after a failure. Merge ids grow, so `>=`
+//! means that the shard has passed this merge. `seen` is the last merge that was prepared or rolled
+//! back, and `absorbed` the last one that was committed.
+//!
 //! The right shard is *prepared* first: it stops changing. Its state is *persisted* once that is durable
 //! on this node. Then the left shard commits the merge, and so *absorbs* the right one.
 //!
@@ -180,7 +185,8 @@ impl Replica {
 
     /// Rejects the commands of an entry that a prepared shard did not execute, and all waiting
     /// ones. They come back in order for a new leader epoch. Returns the remaining commands with
-    /// their effects.
+    /// their effects. A leader epoch is a period without a rejected entry. Ending it also rejects
+    /// the commands that are still in flight to this leader.
     pub(super) fn reject_prepared(
         &self,
         epoch: LeaderEpoch,
@@ -203,6 +209,7 @@ impl Replica {
     }
 }
 
+/// Succeeds only if the shard is prepared for exactly this merge.
 fn prepared_by(state: MergeState, merge_id: MergeId) -> Result<(), MergeStepError> {
     match state.prepared_by {
         Some(prepared_by) if prepared_by == merge_id => Ok(()),

@@ -1,5 +1,9 @@
 //! The meta group's state machine: the node registry and the shard map, on every node.
 //!
+//! The meta group is the Raft group with id 0. An *applied record* is the value that the store
+//! writes with each batch; for other shards it has only Raft's log position. The *tenancy* is the
+//! rule that divides ids among tenants, and must be the same on all nodes.
+//!
 //! Owner of the state: [`MetaMachine`]; other modules read it through [`Cluster::meta`]. The
 //! applied record of shard 0 contains the whole state, so it is flushed, sent and installed like
 //! any shard.
@@ -32,7 +36,8 @@ struct MetaRecord {
     /// The applied record of the Raft layer.
     applied: Bytes,
     state: Arc<MetaState>,
-    /// Not in `state`, whose watchers would otherwise wake for each command.
+    /// The numbers of each router's recent commands, by which a resent one is recognized. Not in
+    /// `state`, whose watchers would otherwise wake for each command.
     last_commands: LastCommands,
 }
 
@@ -120,6 +125,7 @@ impl MetaMachine {
         }
     }
 
+    /// Writes the whole state with Raft's record `applied`. The next flush makes it durable.
     fn store_state(&mut self, applied: Bytes) -> Result<(), carillon_store::StoreError> {
         let record = self.record(applied);
         let encoded = record.encoded();
@@ -144,6 +150,7 @@ impl Machine for MetaMachine {
         let mut state = MetaState::clone(&self.state);
         let mut last_commands = self.last_commands.clone();
         for entry in entries {
+            // Raft's own entries have no commands.
             let Some(payload) = &entry.payload else {
                 all.push(Output::default());
                 continue;
@@ -177,6 +184,7 @@ impl Machine for MetaMachine {
                 }
                 effects
             });
+            // A failure undoes the whole batch, so the replies that were kept for it are wrong.
             all.push(Output::new(effects.inspect_err(|_| self.outcomes.clear())?));
         }
 
@@ -184,6 +192,7 @@ impl Machine for MetaMachine {
         let changed = state != *self.state;
         if changed {
             self.state = Arc::new(state);
+            // Exit before the write, so that this node never acts on a state that it does not fit.
             self.check_fit();
         }
 
@@ -198,6 +207,7 @@ impl Machine for MetaMachine {
     }
 
     fn flush(&self) -> FlushJob {
+        // The flush returns the whole stored record, of which Raft needs only its own part.
         let flush = self.flusher.job(META_SHARD);
         Box::new(move || {
             let record = MetaRecord::decode(&flush()?).map_err(io::Error::other)?;
@@ -231,7 +241,8 @@ impl Machine for MetaMachine {
 }
 
 fn apply_and_log(state: &mut MetaState, command: MetaCommand) -> Reply {
-    // Each checkpoint needs one of these commands, so they are not logged.
+    // The log archive needs one of these for each of its frequent checkpoints, so they are not
+    // logged.
     let is_logged = !matches!(
         command,
         MetaCommand::UpdateStandby(_) | MetaCommand::UpdateOwnership(_)

@@ -1,6 +1,11 @@
 //! The replies to recent numbered commands. The caller of a resent command gets the first one, and so
 //! does a client that repeats its call with an idempotency key.
 //!
+//! A router numbers its commands, and resends one whose answer is lost. The shard recognizes the
+//! number, applies nothing, and replies `Skipped`. A client's repeated call has new numbers
+//! instead. The shard rejects each of its commands, or *steps*, with `AlreadyApplied`, which names
+//! the first one.
+//!
 //! Every replica keeps them, because any can be the next leader. The replicas of a node share them,
 //! so they survive splits and merges. They are only in memory, because they contain users' data. A
 //! command whose reply is missing is still skipped, and its caller learns that the outcome is
@@ -49,7 +54,7 @@ impl Outcomes {
     /// step with the first one, if that is known.
     pub(crate) fn keep_or_restore(&self, id: CommandId, reply: &mut Reply) {
         match reply {
-            // The shard has not looked at the number.
+            // The shard has not looked at the number, so a later attempt can still be applied.
             Reply::Moved | Reply::MergePending | Reply::ReadOnly => {}
             Reply::Skipped => {
                 self.metrics.command_skipped();
@@ -61,6 +66,7 @@ impl Outcomes {
                 if let Some(first) = self.first_reply(*first) {
                     *reply = first;
                 }
+                // The router may resend this repetition, too.
                 self.keep(id, &reply.encoded());
             }
             _ => self.keep(id, &reply.encoded()),

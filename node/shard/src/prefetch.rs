@@ -1,5 +1,8 @@
 //! Fetches the records of committed commands in parallel, before they are applied in order.
 //!
+//! A replica applies commands on one thread, so it would wait for each disk read in turn. A *slow
+//! read* is a lookup that has waited for the disk.
+//!
 //! Blocking threads apply each command to the present state, and drop its writes. The real batch then
 //! finds their reads in memory. A record that they miss costs it one more read, and changes nothing.
 //!
@@ -24,7 +27,8 @@ use crate::subscribers::Subscribers;
 const THREADS_MAX: usize = 32;
 /// Limits the threads that fetch for all shards.
 static THREADS: Semaphore = Semaphore::const_new(2 * THREADS_MAX);
-/// Number of dry runs that take about as long as the quickest slow read.
+/// Number of dry runs that take about as long as the quickest slow read. So prefetching pays while
+/// at least one in this many commands has a slow read.
 const RUNS_PER_SLOW_READ: i64 = 16;
 /// Maximum number of dry runs after the last slow read.
 const CREDIT_MAX: i64 = 4_096;
@@ -61,6 +65,7 @@ impl Prefetcher {
     ) {
         let mut runs = Vec::new();
         let payloads = entries.iter().filter_map(|entry| entry.payload.clone());
+        // An exclusive entry, such as a split or a checksum, is about the whole shard.
         let payloads = payloads.filter(|payload| !is_exclusive_batch(payload));
         // The real batch reports what does not decode.
         for commands in payloads.filter_map(|payload| BatchReader::new(payload).ok()) {
@@ -68,6 +73,7 @@ impl Prefetcher {
             let parts = commands.map_while(Result::ok).flat_map(parts);
             runs.extend(parts.map(|part| (header, part)));
         }
+        // The lower bound limits the slow reads that it takes to start prefetching again.
         self.credit = (-CREDIT_MAX).max(self.credit - runs.len() as i64);
 
         let threads = runs.len().min(THREADS_MAX);
@@ -78,6 +84,8 @@ impl Prefetcher {
         // Each thread takes dry runs from the shared list until it is empty.
         let mut running = JoinSet::new();
         for _ in 0..threads {
+            // The semaphore is never closed. The threads so far may finish all runs during the
+            // wait.
             let permit = THREADS.acquire().await;
             if runs.lock().is_empty() {
                 break;
@@ -95,6 +103,8 @@ impl Prefetcher {
                         .without_deliveries();
                     let run = |batch: &mut ShardBatch<'_>| {
                         let effect = apply(batch, &mut context, command).side_effect;
+                        // The real batch also reads which watchers may see a new message. The
+                        // pushes are dropped here.
                         if let Some(SideEffect::Stored {
                             conversation,
                             seq,

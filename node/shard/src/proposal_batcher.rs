@@ -1,5 +1,10 @@
 //! Decides when waiting commands of a node become log entries.
 //!
+//! A replica *arms* itself here when its queue needs a log entry. In a *round*, all armed replicas
+//! propose. A *delivery* adds a message to inboxes; under load all nodes send theirs at the same
+//! multiples of the deferral interval. *Bulk* commands are the steps of notifications for many
+//! users.
+//!
 //! The first command after a pause is proposed at once. Under load, all shards of the node propose
 //! together: their entries share one log write, one fsync and one frame to each peer, and each
 //! entry has many commands. An entry costs a hundred times as much as a command, so the batcher
@@ -63,6 +68,9 @@ impl DeferredRound {
         if !self.replicas.iter().any(|other| other.ptr_eq(&replica)) {
             self.replicas.push(replica);
         }
+        // A schedule without a delay means that the node is quiet, so the round starts at once.
+        // Under load a delivery waits only briefly for those of other nodes. Other commands join a
+        // planned round, or wait until the next deliveries have arrived.
         let delay = if urgency == Urgency::Delivery {
             let delay = self.deliveries.schedule(clock::now());
             delay.map(|_| DELIVERY_LINGER)
@@ -83,7 +91,9 @@ impl DeferredRound {
 
 /// The replicas that have something to propose, and the time of the next round.
 pub struct ProposalBatcher {
+    /// The replicas for the next urgent round.
     armed: Mutex<Vec<Weak<Replica>>>,
+    /// `armed` has got its first replica.
     wake: Notify,
     deferred: Mutex<DeferredRound>,
     /// The deferred round has a new start.
@@ -92,6 +102,7 @@ pub struct ProposalBatcher {
     bulk: Mutex<VecDeque<Weak<Replica>>>,
     bulk_added: Notify,
     deferral_interval: Duration,
+    /// The longest pause between two urgent rounds.
     interval_max: Duration,
     /// Moving average of the time from proposing an entry to applying it, in microseconds.
     round_trip_us: AtomicU64,
@@ -178,6 +189,7 @@ impl ProposalBatcher {
     /// Ends the pause once no entry is in flight, and the waiting commands are worth an entry for each
     /// registered replica.
     fn end_pause_if_full(&self) {
+        // The outer test is the inner one for a single replica. It spares most calls the lock.
         if self.in_flight.load(Ordering::Relaxed) == 0
             && self.waiting.load(Ordering::Relaxed) >= COMMANDS_WORTH_AN_ENTRY
         {
@@ -240,8 +252,10 @@ impl ProposalBatcher {
                 replica.queue.lock().release_bulk();
             }
             let turn = self.bulk_turn(longest);
+            // A replica without a new entry does not use up a turn.
             if propose(vec![replica], turn).await > 0 {
-                // Timers are coarser than the turns of many replicas, so their excess counts.
+                // Timers are coarser than the turns of many replicas. So the next turn counts from
+                // the planned time, unless that is more than a timer's error ago.
                 next = next.max(Instant::now() - TIMER_PRECISION) + turn;
                 if next > Instant::now() {
                     tokio::time::sleep_until(next).await;
@@ -300,6 +314,7 @@ async fn propose(round: Vec<Weak<Replica>>, timeout: Duration) -> u32 {
     match tokio::time::timeout(timeout, &mut proposed).await {
         Ok(entries) => entries.into_iter().sum(),
         Err(_) => {
+            // Dropping the futures would lose commands that have left their queues.
             tokio::spawn(proposed);
             0
         }

@@ -60,7 +60,8 @@ pub struct ReplicaCheckpoint {
 }
 
 impl ProposalPause {
-    /// Whether this replica has led without a gap since the pause began.
+    /// Whether this replica has led without a gap since the pause began. A majority confirms that
+    /// it leads now, and any gap would have changed its leader epoch.
     async fn has_led_since(&self) -> bool {
         let replica = &self.replica;
         replica.group.read_index().await.is_ok() && replica.leader_epoch() == Some(self.epoch)
@@ -95,6 +96,7 @@ impl ProposalPause {
 impl Drop for ProposalPause {
     fn drop(&mut self) {
         self.replica.queue.lock().resume();
+        // Ask the node's batcher for a log entry, because commands may have waited.
         self.replica.arm();
     }
 }

@@ -1,6 +1,10 @@
 //! The path of a command through a shard: accepts it, proposes it in a batch, and answers its
 //! sender.
 //!
+//! An operation is a command, a query, or a batch of *deliveries*, which add stored messages to
+//! inboxes. Deliveries may wait in a buffer, joined into *runs*. Its sender is the *router* of some
+//! node.
+//!
 //! A replica is *armed* while it is registered with the node's batcher, which decides when the waiting
 //! commands become a log entry. A *leader epoch* is a period in which the leader has rejected no
 //! entry. A command is valid only in the epoch that its sender names, so it cannot overtake a rejected one.
@@ -75,6 +79,7 @@ impl Replica {
     ) -> Result<(), AttemptError> {
         let to_attempt_error = |problem| match problem {
             EnqueueError::NotLeader => {
+                // An older leader than the one that the sender knows is no useful hint.
                 AttemptError::Retry(self.leader().filter(|route| route.epoch >= epoch))
             }
             EnqueueError::Full => AttemptError::Overloaded {
@@ -102,6 +107,7 @@ impl Replica {
                 return Err(AttemptError::Failed(text.to_owned()));
             }
             Payload::Command(command) => {
+                // The command may depend on its user's inbox, so buffered deliveries go first.
                 self.release_for_command(command);
                 let proposal = Proposal {
                     command: command.clone(),
@@ -121,6 +127,7 @@ impl Replica {
                     .map_err(to_attempt_error)?;
             }
             Payload::Query(query) => {
+                // A query for an ended epoch could overtake a command that was rejected in it.
                 let leadership = self.queue.lock().leadership();
                 if !leadership.is_leader || (epoch != LeaderEpoch::ANY && epoch < leadership.epoch)
                 {
@@ -152,6 +159,8 @@ impl Replica {
     /// Accepts a proposal, or returns it with the reason.
     pub fn offer(&self, proposal: Proposal) -> Result<(), (Proposal, EnqueueError)> {
         let waiting_max = match proposal.origin {
+            // A shard that is prepared for a merge lets only these out of its queue. They must fit
+            // even into a full one, or the merge could never end.
             _ if allowed_during_merge(&proposal.command) => {
                 self.config.proposals_waiting_max + DELIVERIES_WAITING_EXTRA + STEPS_WAITING_EXTRA
             }
@@ -219,6 +228,7 @@ impl Replica {
                 }
                 queue.entries_in_flight += 1;
                 epoch = queue.leadership().epoch;
+                // Old runs join this entry, which saves them one of their own.
                 let before = queue.len();
                 queue.release_ready_runs();
                 runs = queue.len() - before;
@@ -261,6 +271,7 @@ impl Replica {
     /// Keeps the waiting commands in the queue until the clocks are compared. The replica counts as
     /// armed meanwhile, so few tasks wait.
     fn arm_when_time_is_trusted(&self) {
+        // `propose` has just disarmed the replica. If it is urgent again, another call follows.
         if self.armed.lock().replace(Urgency::Urgent) == Some(Urgency::Urgent) {
             return;
         }
@@ -276,6 +287,7 @@ impl Replica {
 
     /// The settings that apply to all commands proposed now.
     pub(super) fn batch_context(&self) -> BatchContext {
+        // The meta group has no users or messages, so only the version matters there.
         if self.shard == META_SHARD {
             return BatchContext {
                 cluster_version: self.services.cluster.meta().cluster_version,
@@ -313,6 +325,7 @@ impl Replica {
                 self.services.batcher.applied_after(took);
                 self.services.metrics.entry_applied(took);
 
+                // The shard was prepared for a merge before this entry, and so has not executed it.
                 let merge_pending = effects
                     .iter()
                     .any(|effect| effect.reply == Reply::MergePending);
@@ -341,6 +354,7 @@ impl Replica {
                     _ => None,
                 };
                 if matches!(outcome, ProposalOutcome::Unknown) {
+                    // Deliveries and runs stay in `origins`: repeating them is harmless.
                     self.answer_unknown(&mut origins);
                 }
                 self.reject(origins.into_iter().chain(stale), hint);

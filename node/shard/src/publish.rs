@@ -1,6 +1,12 @@
 //! Pushes changes from the shard's leader to the nodes that subscribe to them: new entries of
 //! inboxes and of timelines, revisions, and changes of presence. Devices that are not reached read
 //! the entries later.
+//!
+//! An *inbox* is a user's ordered list of everything new, and a *delivery* is one entry in it. A
+//! *timeline* has the entries of a conversation; nodes subscribe to those of large groups, whose
+//! messages are in no inbox. A *revision* numbers the edits, deletions, reactions and pins of a
+//! conversation. Its *watchers* have it on their screen. System messages are the entries that are
+//! not `countable`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,6 +65,8 @@ impl Replica {
                     self.notify_feeds(deliveries.iter().map(|delivery| &delivery.user));
                 }
 
+                // The entry adds its users to a large group, or makes their group large. Their
+                // nodes must then subscribe to its timeline.
                 let kind = match size {
                     Some(GroupSize::Large) => EntryKind::Enlarging,
                     Some(GroupSize::Small) | None => EntryKind::Message,
@@ -187,6 +195,7 @@ impl Replica {
         }
     }
 
+    /// Tells the worker for webhooks whose inboxes have new entries.
     fn report_deliveries(&self, deliveries: &[Delivery]) {
         if let Some(observer) = &self.services.observer {
             let mut users = deliveries.iter().map(|delivery| &delivery.user);
@@ -200,6 +209,7 @@ impl Replica {
         let (id, now_ms) = (user.user_id.as_bytes(), now().0);
         let mut changes_ms = Vec::new();
         for (device, node) in &mut user.devices {
+            // Node 0 means that the device is not connected. It stays offline until a push.
             if *node == NodeId(0) || !self.subscribers.may_be_connected(id, *node) {
                 continue;
             }
@@ -304,12 +314,14 @@ impl Replica {
                 let timelines = self.subscribers.timelines.lock();
                 timelines.nodes(group.as_bytes()).collect()
             };
+            // Only its sender may see a withheld message: the recipient has blocked them in secret.
             if nodes.is_empty() || record.is_withheld {
                 continue;
             }
 
             let mut message = Vec::new();
             encode_message(group, *seq, record, &mut message);
+            // If the disk is damaged there, the entry goes out without the changed message.
             let entry = unless_bad_block(|| self.with_changed_message(group, *seq, record));
             let with_changed = record.changed.zip(entry.flatten());
             let update = TimelineUpdate {
@@ -336,6 +348,7 @@ impl Replica {
         seq: Seq,
         record: &MessageRecord,
     ) -> Bytes {
+        // The recipient's node then reports the delivery, for the sender's receipt.
         let is_watched = record.countable
             && conversation.is_direct()
             && self.subscribers.watcher_count(conversation.as_bytes()) > 0;
@@ -461,8 +474,10 @@ impl Replica {
                     || system_message::is_trimming(&record.content)
                     || (id.is_posts() && read::changes_posts(record))
                 {
+                    // The entry adds, changes or removes something that a feed shows.
                     pushes.extend(sources.nodes(id.as_bytes()).map(|node| (node, id.clone())));
                 } else {
+                    // The other system messages of an author's posts are about followers.
                     authors.extend(id.author());
                 }
             }
@@ -488,6 +503,7 @@ impl Replica {
 
     /// Sends a push to a node, which may be this one.
     pub(crate) fn push(&self, node: NodeId, push: Push<'_>) {
+        // Without a link the push is dropped. That node subscribes again when it is back.
         if node == self.services.cluster.me() {
             self.services.sessions.on_push(push);
         } else if let Some(link) = self.services.cluster.relay(node) {
@@ -520,6 +536,7 @@ fn remaining_members(record: &MessageRecord) -> RemainingMembers {
     if record.countable {
         return RemainingMembers::All;
     }
+    // The group is small again, so its members get all later entries from their inboxes.
     if system_message::size(&record.content) == Some(GroupSize::Small) {
         return RemainingMembers::Nobody;
     }

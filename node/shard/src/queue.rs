@@ -1,5 +1,10 @@
 //! The queue of commands that wait to be proposed in a shard, with the recipients of their replies.
 //!
+//! A *leader epoch* is a period in which one replica leads and no log entry of it is rejected.
+//! `LeaderEpoch::ANY` is for the node's own commands, which need no order. It is below all other
+//! epochs, and `NEVER` is above them. A *delivery* adds a stored message to inboxes. A *deferrable*
+//! command, such as a read mark, may wait for another entry.
+//!
 //! Owner of the state: the replica, behind a mutex. A command is accepted only for the
 //! [`LeaderEpoch`] in which its sender believes this replica to lead, and is proposed only in that
 //! epoch. So a later command never overtakes a rejected one, unless that is a bulk command. Bulk
@@ -294,6 +299,8 @@ impl Queue {
     /// Removes and returns the proposals whose epoch has ended, or has another leader.
     fn remove_stale(&mut self) -> Vec<Proposal> {
         let leadership = self.leadership;
+        // A leader keeps the proposals for `ANY`. Another replica keeps only those for a later
+        // epoch, in which it may still lead.
         let stale = |proposal: &Proposal| {
             if leadership.is_leader {
                 proposal.epoch != LeaderEpoch::ANY && proposal.epoch < leadership.epoch
@@ -304,6 +311,7 @@ impl Queue {
         if !self.waiting.iter().chain(&self.bulk).any(stale) {
             return Vec::new();
         }
+        // Bulk commands may be stale, too. The others among them only lose their wait.
         self.release_bulk();
         let (stale_proposals, remaining) = self.waiting.drain(..).partition::<Vec<_>, _>(stale);
         self.waiting = remaining.into();
@@ -356,12 +364,14 @@ impl Queue {
 
     /// How soon the next entry is needed; `None` if none is needed or can be proposed now.
     pub fn urgency(&self, entries_in_flight_max: usize) -> Option<Urgency> {
+        // Commands with the lowest urgency wait for the entry of an open run, while there is one.
         let is_needed = self.urgency > Urgency::WithRun || !self.buffer.has_open_runs();
         (is_needed && self.proposable(entries_in_flight_max)).then_some(self.urgency)
     }
 
     /// The index of the first command that can be proposed now.
     fn next(&self) -> Option<usize> {
+        // A proposal for a later epoch waits, and so do all behind it, which keeps their order.
         let due = |proposal: &Proposal| proposal.epoch <= self.leadership.epoch;
         if !self.merge_prepared {
             return self.waiting.front().is_some_and(due).then_some(0);
@@ -385,6 +395,7 @@ impl Queue {
         let (mut bytes, mut count) = (0, 0);
         for proposal in &self.waiting {
             bytes += pushed_bytes(proposal.command.len());
+            // The node reads the state directly after an exclusive command, such as a checksum.
             let alone = is_exclusive(&proposal.command);
             // A command larger than the maximum size gets an entry of its own.
             if proposal.epoch > self.leadership.epoch || (count > 0 && (alone || bytes > bytes_max))
@@ -418,6 +429,7 @@ impl Queue {
     /// Removes all waiting commands, because the replica stops.
     pub fn drain(&mut self) -> Vec<Proposal> {
         self.leadership = LeadershipState {
+            // No later epoch exists, so the queue admits no further command.
             epoch: LeaderEpoch::NEVER,
             is_leader: false,
             ready: false,

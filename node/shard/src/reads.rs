@@ -1,5 +1,10 @@
 //! Answers queries from a state that contains everything acknowledged before.
 //!
+//! The leader normally gets a *read index* first: a majority confirms that it still leads, and it
+//! applies all commits so far. A read *by lease* relies on a recent answer of the majority instead,
+//! which saves a round trip. A shard has a range of *slots*, the hash values of ids. `Moved` tells
+//! the router that another shard has them now.
+//!
 //! Has no state, except the size of the running queries.
 
 use std::sync::Arc;
@@ -47,6 +52,7 @@ impl Replica {
 
     /// The error for a query that this node has no time for.
     pub(super) fn too_many_queries(&self) -> AttemptError {
+        // Nodes of cluster version 1 do not know the name of this limit.
         if self.services.router.require(ClusterVersion::V2).is_err() {
             return AttemptError::Failed("too many queries wait at the shard's leader".to_owned());
         }
@@ -81,6 +87,7 @@ impl Replica {
         if self.shard == META_SHARD || !self.services.cluster.meta().is_standby() {
             return false;
         }
+        // The first slot stands for the whole shard.
         let stored = SlotKeys(self.reader.slots().first).role().get(&self.reader);
         stored.is_some_and(|stored| stored.role == ShardRole::Loading)
     }
@@ -131,9 +138,12 @@ impl Replica {
             self.notify_presence(user);
         }
 
+        // A piece is a part of a message that a bot is still writing. It goes to the users who
+        // watch the conversation, whom only the leader's memory has.
         if let Query::Piece(piece) = &mut query {
             piece.watchers = self.subscribers.uncrowded_watchers(&piece.conversation);
         }
+        // The user's inbox must have the deliveries that still wait in this leader's buffer.
         self.release_for_query(&query).await;
 
         // These queries need more than the shard's state.
@@ -178,6 +188,7 @@ impl Replica {
                     self.linearizable_answer(&query).await?
                 }
             }
+            // Such a query is only for names and pictures, which may be slightly old.
             Query::Users(users) if users.is_brief => {
                 let confirmed = self.group.read_by_lease().await;
                 self.read_answer(&query, confirmed).await?
@@ -207,6 +218,8 @@ impl Replica {
             }
             (_, AnswerKind::Presences(users)) => {
                 for user in users {
+                    // The answer holds until the status or the online state may change without a
+                    // push.
                     let ends = [
                         user.valid_until,
                         self.add_online_state(&mut user.unfiltered),

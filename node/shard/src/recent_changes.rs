@@ -25,6 +25,8 @@ impl Bucket {
 
     /// The bucket of a key's owner; `None` for the keys of a slot.
     pub fn of_key(key: &[u8]) -> Option<Self> {
+        // A key has two bytes of its slot, a hash of the id, and one byte for its kind. Some kinds
+        // belong to the whole slot. This runs for each written key, so it uses a table.
         const IS_OF_SLOT: [bool; 256] = {
             let (mut table, mut at) = ([false; 256], 0);
             while at < SlotKeys::KINDS.len() {
@@ -60,6 +62,7 @@ impl RecentChanges {
         if !changed.is_empty() && self.changed_at.is_empty() {
             self.changed_at = vec![0; BUCKETS];
         }
+        // The batch's last index stands for all of its entries, which errs towards changed.
         for bucket in changed {
             self.changed_at[usize::from(bucket.0)] = last.index;
         }
@@ -67,6 +70,7 @@ impl RecentChanges {
 
     /// Starts over, because a snapshot or a merge has changed the state without writing its keys.
     pub(crate) fn start_over(&mut self) {
+        // The buckets can stay: their indexes are not later than the next `complete_after`.
         self.complete_after = None;
     }
 
@@ -79,7 +83,8 @@ impl RecentChanges {
     pub(crate) fn may_have_changed(&self, id: &[u8], since: u64) -> bool {
         let is_covered = self.complete_after.is_some_and(|after| after <= since);
         let changed_at = self.changed_at.get(usize::from(Bucket::of(id).0));
-        // An index beyond the log is from a history that was rewound.
+        // An index beyond the log is from a history that was rewound. Only a recovery with data
+        // loss does that.
         !is_covered || since > self.applied.index || changed_at.is_some_and(|at| *at > since)
     }
 }

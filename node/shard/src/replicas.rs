@@ -1,5 +1,10 @@
 //! All replicas on a node.
 //!
+//! The router and the background workers are in crates that cannot depend on this one. They reach
+//! the replicas through the traits that this file implements. An ephemeral event, such as typing,
+//! and a request to stop a bot's message may be lost. So both are dropped if the replica is gone,
+//! or its read meets a damaged block.
+//!
 //! Owner of the state: [`Replicas`], behind its lock. The node adds replicas when they start, and
 //! removes them before it deletes them.
 
@@ -22,6 +27,7 @@ use crate::Replica;
 #[derive(Default)]
 pub struct Replicas {
     replicas: RwLock<BTreeMap<ShardId, Arc<Replica>>>,
+    /// Wakes the workers when the due background jobs of any replica have changed.
     jobs_changed: Arc<Notify>,
 }
 
@@ -68,6 +74,7 @@ impl LocalShards for Replicas {
         payload: &Payload,
         source: RequestSource,
     ) -> Result<(), AttemptError> {
+        // The replica has not started yet, or has moved. The router looks for the leader again.
         let replica = self.get(shard).ok_or(AttemptError::Retry(None))?;
         replica.accept(epoch, payload, source)
     }

@@ -1,8 +1,12 @@
 //! Lets nodes resume their subscriptions at a new leader, at a cost that follows what has changed.
 //!
+//! A *topic* is something that a node's streams follow, such as a user's inbox or presence. A new
+//! leader is *settled* once all nodes have resumed or timed out. Until then it takes the users of
+//! the missing nodes for online.
+//!
 //! A leader tells its subscribers the log index through which it has pushed all changes. A node
-//! passes that position to the next
-//! leader, which names the topics that have changed since ([`crate::recent_changes`]).
+//! passes that position to the next leader, which names the topics that have changed since
+//! ([`crate::recent_changes`]). The node reads only those again.
 //!
 //! Has no state: [`crate::subscribers`] has the nodes.
 
@@ -22,10 +26,13 @@ impl Replica {
     /// Completes the answer to a `Resume`. The node is subscribed, and this replica has applied all
     /// earlier commits.
     pub(crate) fn add_changed_topics(&self, resume: &Resume, answer: &mut ResumeAnswer) {
-        // This comes first, because the leader may settle during the checks below.
+        // This comes first, because the leader may settle during the checks below. The answer must
+        // not call results final that were found before that.
         let subscribers = &self.subscribers;
         answer.is_settled = subscribers.is_settled();
-        // A device goes online or offline with its node's subscription, without a write.
+        // A device goes online or offline with its node's subscription, without a write. So the log
+        // does not show it, and the node names the devices as it knows them. A device whose node is
+        // still awaited keeps its state.
         let is_outdated = |user: &[u8], device: &DeviceLocation| {
             if device.is_online {
                 !subscribers.may_be_connected(user, device.node)
@@ -38,6 +45,7 @@ impl Replica {
         answer.position = changes.applied();
         for (index, (request, devices)) in (0..).zip(&resume.topics) {
             let id = request.topic.id();
+            // Without a position, the node must read all of its topics.
             let has_changed = |since| changes.may_have_changed(id, since);
             if resume.since.is_none_or(has_changed)
                 || devices.iter().any(|device| is_outdated(id, device))

@@ -1,6 +1,11 @@
 //! Searches the messages of a shard for a user. The node's index finds the messages; the shard's
 //! state decides what the user may see.
 //!
+//! A *scope* is the part of the index that a search covers: conversations, or *slots*, the hash
+//! values of their ids. *Hidden* messages are those that the user has deleted for themselves.
+//! *Posts* are an author's messages to followers, and a *tenant* is one customer of the app. Hits
+//! are read from the state at the end, so a stale index shows no deleted or hidden text.
+//!
 //! Has no state.
 
 use std::collections::{BTreeSet, HashMap};
@@ -96,6 +101,7 @@ impl Replica {
             };
             return Ok(answer_of(off));
         };
+        // Opening the index may take a while after a crash, so the router retries.
         if !search.is_open() {
             return Err(AttemptError::Retry(None));
         }
@@ -107,6 +113,7 @@ impl Replica {
             SearchScope::Conversations(ids) => ids.iter().map(ConversationId::slot).collect(),
         };
         let is_searched = |slot: Slot| searched.contains(&slot);
+        // The index may have missed messages, may not have reached a slot, or may be reindexing.
         let has_gap = search.slots_with_gaps().into_iter().any(is_searched)
             || !search.has_indexed(&searched)
             || search.lacks_general_part(is_searched);
@@ -115,6 +122,7 @@ impl Replica {
             Arc::new(Searcher {
                 view: self.reader.clone(),
                 user,
+                // Only posts need this check. Other searches name the user's own conversations.
                 tenancy: posts.unwrap_or_default(),
                 hidden_count: AtomicUsize::new(0),
                 has_failed: AtomicBool::new(false),
@@ -127,6 +135,8 @@ impl Replica {
 
         let parsed = parse_query(&query.terms).map_err(failed)?;
         let parsed = parsed.with_word_forms(search.languages());
+        // The query uses an attribute that old messages are not indexed by yet. The answer names
+        // it, instead of an incomplete result.
         if let Some(unindexed_attribute) = search.unindexed_attribute(&parsed, is_searched) {
             return Ok(answer_of(SearchAnswer {
                 unindexed_attribute,
@@ -134,6 +144,8 @@ impl Replica {
             }));
         }
 
+        // A place in the node's queue of searches, which limits each user. The application backend
+        // has no user, and counts as the empty id.
         let place = search
             .place(query.user.as_ref().map_or("", UserId::as_str))
             .await;
@@ -146,6 +158,7 @@ impl Replica {
             .await
         {
             Ok(result) => result,
+            // The page token is invalid, or belongs to another search.
             Err(SearchError::Cursor) => return Ok(Answer::rejected(CommandError::MessageNotFound)),
             Err(error) => return Err(failed(error)),
         };
@@ -199,6 +212,7 @@ impl Replica {
                 return Err(failed("a user must name conversations"));
             }
             (SearchScope::Conversations(ids), None) => {
+                // Each conversation is searched after seq 0, so completely.
                 Ok(Scope::conversations(ids.iter().map(|id| (id.as_str(), 0))))
             }
             (SearchScope::Conversations(ids), Some(searcher)) => {
@@ -210,6 +224,7 @@ impl Replica {
     }
 
     /// The part of each conversation that the user may see. The user is or was a member of them.
+    /// With `is_one` the user has named the conversation, so a lack of access is an error.
     async fn visible_scope(
         &self,
         searcher: Arc<Searcher>,
@@ -291,8 +306,10 @@ fn found_answer(
     result: &SearchResults,
     messages: &HashMap<(&str, u64), v1::Message>,
 ) -> SearchAnswer {
+    // The next page follows the index's last hit, even if that is left out below.
     let last = result.hits.last().filter(|_| result.next.is_some());
     let last = last.map(search_rank);
+    // A message that the cold tier has lost comes as an unavailable one, without its text.
     let mut deletions = messages.values().filter_map(v1::Message::deletion);
     let has_lost = deletions.any(|one| one.reason() == v1::deletion::Reason::Unavailable);
 

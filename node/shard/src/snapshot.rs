@@ -1,6 +1,11 @@
 //! Sends snapshots of shards to other nodes: the SST files of a consistent view, in chunks with
 //! checksums, at the rate in the cluster settings. The receiver is in carillon-peer.
 //!
+//! Raft asks for one when a replica is new, or lacks entries that the leader's log no longer has.
+//! The *clock* is a shard's record for its next message ids. The meta group, which has the shard
+//! map, has no files: its whole state takes the place of the clock. A *merge* lets a shard absorb
+//! the data of its neighbour on the same disk.
+//!
 //! Owner of the state: the directory `snapshots/` in the data directory, which is emptied at start.
 
 use std::path::{Path, PathBuf};
@@ -111,6 +116,7 @@ pub fn prepare_directory(data_dir: &Path) -> std::io::Result<PathBuf> {
     Ok(directory)
 }
 
+/// Numbers the directories, because several snapshots of a shard may exist at once.
 static DIRECTORIES: AtomicU64 = AtomicU64::new(0);
 
 /// Creates a directory for one snapshot of a shard.
@@ -144,6 +150,7 @@ impl SnapshotSender for Sender {
         let address = self
             .identity
             .peer_address(snapshot.to.node, &self.cluster.meta());
+        // The future outlives `self`, so it gets a copy.
         let sender = Sender {
             cluster: self.cluster.clone(),
             replicas: self.replicas.clone(),
@@ -158,6 +165,7 @@ impl SnapshotSender for Sender {
             let sent = send(&sender, address, snapshot).await;
             if let Err(error) = &sent {
                 tracing::warn!(shard = shard.0, peer = to.0, %error, "snapshot transfer failed; will retry");
+                // Raft retries as soon as it gets the error, so the delay is here.
                 tokio::time::sleep(AFTER_FAILURE).await;
             }
             sent.map_err(|error| format!("{error:#}"))
@@ -188,6 +196,7 @@ async fn send(
         ),
         Content::Meta(_) => (None, None),
     };
+    // Only the meta group has no slots, and it never merges.
     if slots.is_some() {
         check_includes_merges(&sender.replicas, shard, snapshot.to, &snapshot.applied)?;
     }
@@ -276,6 +285,8 @@ pub fn merge_state_from_proto(state: Option<ShardMergeState>) -> MergeState {
     })
 }
 
+/// Writes the files of a snapshot into `directory`. Also returns its record: the shard's clock, or
+/// the state of the meta group.
 fn write_files(content: &Content, directory: &Path) -> anyhow::Result<(Vec<SnapshotFile>, Bytes)> {
     match content {
         Content::Shard(snapshot) => {

@@ -1,5 +1,10 @@
 //! The snapshots that this node sends: their common rate limit, and their progress.
 //!
+//! A snapshot copies a whole shard to another node, and could take all bandwidth from clients. So
+//! each chunk reserves its time on one schedule for the node. At 2,000 bytes a second, chunks of
+//! 1,000 bytes start half a second apart, in whichever transfer. Idle time is not saved for a later
+//! burst.
+//!
 //! Owner of the state: one mutex, held briefly for each chunk. Invariant: over any period, at most
 //! the rate times its length and one chunk are sent.
 

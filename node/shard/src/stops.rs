@@ -1,6 +1,8 @@
 //! The users who have asked to stop a partial message, such as a bot's answer that arrives in pieces.
 //! The sender learns of these *stops* when it sends the next piece.
 //!
+//! The leader calls `on_piece` when it checks a piece, and `add` for a user's request.
+//!
 //! Only a piece adds a message, and pieces need an API key. So users cannot fill the table.
 //!
 //! Owner of the state: the leader, in memory. Devices repeat their stops, so a new leader gets them.
@@ -44,6 +46,7 @@ impl Stops {
         now: Instant,
     ) -> Vec<UserId> {
         let is_recent = |at: Instant| now < at + LIFETIME;
+        // Pruning reads the whole table, so it runs at most once in a lifetime.
         if !self.pruned_at.is_some_and(is_recent) {
             self.messages
                 .retain(|_, message| is_recent(message.last_piece_at));
@@ -69,6 +72,7 @@ impl Stops {
         let Some(message) = self.messages.get_mut(&key(conversation, id)) else {
             return;
         };
+        // A repeated stop replaces the user's earlier one, which renews its lifetime.
         message.stops.retain(|(other, _)| other != user);
         if message.stops.len() == STOPS_MAX {
             message.stops.remove(0);

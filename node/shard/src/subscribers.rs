@@ -1,6 +1,11 @@
 //! The nodes that subscribe to topics of a shard. The shard's leader pushes each change of a topic
 //! to these nodes, once for all streams that a node has for it.
 //!
+//! *Watchers* have a conversation on their screen, and it is *crowded* if they are too many to
+//! serve singly. A *live message* is a copy of a new message that a watcher gets before its
+//! *delivery* to the inbox. *Presence* is whether a user is online, which follows from the
+//! subscriptions to the user's inbox.
+//!
 //! A *topic* is one thing that a stream follows, such as Ann's inbox or the timeline of a room. A node
 //! *resumes* at a new leader by naming all of its topics again. Until all nodes have done that, or the
 //! wait for them has ended, the leader is not *settled*: it does not know which users are offline.
@@ -137,6 +142,8 @@ pub struct NodeListeners {
 
 impl TopicSubscribers<NodeListeners> {
     /// Whether a stream or call of the user may learn of a message only from its delivery.
+    /// Otherwise the delivery may be delayed. `live` names users and nodes, not streams, so it
+    /// proves nothing for a node with several streams of the user.
     pub fn waits_for_delivery(&self, user: &UserId, live: &LiveRecipients, now: Instant) -> bool {
         let mut nodes = self.subscriptions(user.as_bytes()).iter();
         nodes.any(|(node, there)| {
@@ -161,6 +168,7 @@ pub struct NodeWatchers {
 /// How many of its inboxes a node has resumed.
 #[derive(PartialEq, Eq)]
 enum Inboxes {
+    /// Further parts follow.
     Some,
     All,
 }
@@ -226,6 +234,8 @@ impl Subscribers {
         users
     }
 
+    /// Applies a node's changes. Returns the users whose inbox subscription began or ended, unless
+    /// the leader still waits for that node.
     fn change_all<'a>(
         &self,
         node: NodeId,
@@ -422,6 +432,8 @@ impl Subscribers {
         self.feeds.lock().remove_node(node);
         self.feed_sources.lock().remove_node(node);
 
+        // Only the users whom other nodes watch need a push. They must be found before the node's
+        // inboxes are removed.
         let mut watched: Vec<Bytes> = {
             let mut presence = self.presence.lock();
             presence.remove_node(node);

@@ -1,4 +1,11 @@
 //! Reads the certificate files and builds the TLS configurations.
+//!
+//! The node does this at its start and at each reload. It gets either all configurations or an
+//! error that names the file, so a partly replaced set of files changes nothing.
+//!
+//! There is one configuration for each kind of port: `closed` for nodes and operators, `open` for
+//! gRPC clients, `pages` for the console, and `web` for browser apps. `dial` is for connections to
+//! other nodes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -63,6 +70,7 @@ impl TlsError {
 
 /// A certificate chain and its key, with the bytes of both files.
 struct LoadedCertificate {
+    /// The owner's certificate comes first. Never empty.
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
     bytes: [Vec<u8>; 2],
@@ -119,6 +127,8 @@ impl TlsFiles {
             .map(CertificateFiles::read)
             .transpose()?;
         let mut expires_at_s = own.expires_at_s(path)?;
+
+        // A reload compares these bytes to tell whether any file has changed.
         let mut bytes = vec![ca_bytes];
         bytes.extend(own.bytes.clone());
 
@@ -138,7 +148,8 @@ impl TlsFiles {
         let no_client_auth = WebPkiClientVerifier::no_client_auth();
         let mut pages = server(public.clone(), path, no_client_auth, clock)?;
         pages.alpn_protocols = vec![ALPN_HTTP1.to_vec()];
-        // The server's order decides. Browsers and proxies keep HTTP/1.1, which WebSockets need.
+        // ALPN takes the first protocol of the server that the client offers. So browsers and
+        // proxies keep HTTP/1.1, which WebSockets need, and only a client without it gets HTTP/2.
         let mut web = pages.clone();
         web.alpn_protocols.push(ALPN_HTTP2.to_vec());
 
@@ -196,6 +207,7 @@ impl LoadedCertificate {
     }
 }
 
+/// Builds the configuration of a port with HTTP/2. `path` only names a file in errors.
 fn server(
     certificates: Certificates,
     path: &Path,

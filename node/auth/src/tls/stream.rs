@@ -1,5 +1,9 @@
 //! A TCP connection, encrypted or not.
 //!
+//! Servers and clients of a node use [`Transport`] like a socket. With TLS it passes no data before
+//! the peer's certificate is checked, including its *owner*: the cluster and the role that it
+//! names.
+//!
 //! The first read or write completes the handshake, not the code that accepts connections. So a
 //! slow handshake does not delay other connections. The idle timeout closes connections with an
 //! incomplete handshake.
@@ -83,7 +87,8 @@ impl Transport {
         Self { state }
     }
 
-    /// The socket, for bytes that precede the handshake. `None` after the handshake.
+    /// The socket, for bytes that precede the handshake, such as a header of the PROXY protocol.
+    /// `None` after the handshake.
     #[must_use]
     pub fn socket(&self) -> Option<&TcpStream> {
         match &self.state {
@@ -117,6 +122,9 @@ impl Handshake {
         stream: tokio_rustls::server::TlsStream<TcpStream>,
     ) -> io::Result<TlsStream<TcpStream>> {
         let certificates = stream.get_ref().1.peer_certificates();
+
+        // No certificate is no error here: at a port that requires one, rustls has already failed
+        // the handshake.
         if let Some(certificate) = certificates.and_then(<[_]>::first) {
             let owner = owner_of(certificate, self.tls.clock)?;
             self.tls.admit(self.policy, &owner).map_err(rejected)?;
@@ -141,6 +149,8 @@ fn rejected(why: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, why.to_string())
 }
 
+/// Connects to `host:port` and completes the handshake. `admit` decides on the owner of the
+/// server's certificate.
 pub(super) async fn dial(
     config: Arc<ClientConfig>,
     clock: Clock,

@@ -3,6 +3,11 @@
 //! A backup has one [`Manifest`], and a [`Part`] for each shard. A part lists the [`Chunk`]s with the shard's
 //! keys and values, and the [`Segment`]s with its old messages. These files may be in the directory of an
 //! earlier backup. The log archive has a [`Checkpoint`] for each time to which a cluster can be restored.
+//!
+//! A *slot* is one of 4,096 hash values of ids, and a shard has a range of slots. A *base* backup
+//! is one after which a restore can replay the log archive. The *cluster version* selects the
+//! formats that all nodes write. A field with `serde(default)` may be missing in the files of an
+//! earlier release.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -78,7 +83,8 @@ pub struct Manifest {
     /// The last numbered checkpoint that the store had when the backup began.
     #[serde(default)]
     pub checkpoint: Option<CheckpointLink>,
-    /// The ledger of the cluster. None before cluster version 2.
+    /// The ledger of the cluster. None before cluster version 2. The ledger lists the erasures and
+    /// bans that a restore must apply again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ledger: Option<LedgerLink>,
     /// The SHA-256 of the file of each of `parts`, in hexadecimal. Empty if release 0.4 wrote it.
@@ -257,7 +263,8 @@ pub struct Checkpoint {
     /// The time of the checkpoint after which its files begin, in milliseconds since 1970.
     #[serde(default)]
     pub previous_ms: i64,
-    /// The cluster's history generation.
+    /// The cluster's history generation. It changes with each event that can rewind the data, such
+    /// as a recovery with loss.
     #[serde(default)]
     pub history_generation: String,
     /// For a final checkpoint: the demotion that has stopped all writes.
@@ -310,7 +317,9 @@ impl Checkpoint {
         })
     }
 
-    /// Whether the archive has no known gap between a backup and this checkpoint.
+    /// Whether the archive has no known gap between a backup and this checkpoint. A backup that
+    /// names a numbered checkpoint needs that one within the gapless end of the chain. For any
+    /// other backup only the times tell, and no gap may lie among the numbered checkpoints.
     pub fn continues(&self, backup: &Manifest) -> bool {
         backup.is_archive_base
             && match &backup.checkpoint {
@@ -384,6 +393,8 @@ impl Manifest {
             .collect();
 
         self.keys = chunks.clone().map(|chunk| chunk.keys).sum();
+
+        // After a split, two chunks may share files. The set counts each file once.
         let files: BTreeSet<_> = chunks.flat_map(Chunk::files).collect();
         self.state_bytes = files.iter().map(|(.., bytes)| bytes).sum();
         self.segments = segments.len() as u64;
@@ -391,6 +402,7 @@ impl Manifest {
         self.lost_segments = lost.cloned().collect();
         self.segment_bytes = segments.values().map(|segment| segment.bytes).sum();
 
+        // A file is new if it is in the directory of this backup.
         let new_chunks = files.iter().filter(|(backup, ..)| *backup == name);
         let new_segments = segments.values().filter(|segment| segment.backup == name);
         self.new_bytes = new_chunks.map(|(.., bytes)| bytes).sum::<u64>()

@@ -134,7 +134,8 @@ pub struct Cutter {
     content: BytesMut,
     slots: Option<SlotRange>,
     keys: u64,
-    /// The caller ends the chunks, except those that grow too long.
+    /// The caller ends the chunks, except those that grow too long. It does so to cut where the
+    /// previous backup did, so that a chunk can be stored as a delta of the earlier one.
     pub(crate) has_given_ends: bool,
 }
 
@@ -173,10 +174,15 @@ impl Cutter {
 /// depends only on the key and the length of the value, so it is the same in every backup.
 fn ends_chunk(key: &[u8], value: &[u8]) -> bool {
     let bytes = (key.len() + value.len()) as u64;
+
+    // The hash is uniform, so this holds with the probability `bytes / CONTENT_BYTES_MORE`. On
+    // average, a chunk thus ends that many bytes after its minimum. No key is empty.
     xxh3_64(key) / bytes < u64::MAX / CONTENT_BYTES_MORE
 }
 
-/// Each key of a content, with the offsets of its pair, of its value, and of the next pair.
+/// Each key of a content, with the offsets of its pair, of its value, and of the next pair. Ends
+/// without an error at bytes that do not decode: the callers pass contents that were just built or
+/// checked against their hash.
 pub(crate) fn pairs(content: &[u8]) -> impl Iterator<Item = (&[u8], [usize; 3])> {
     let mut reader = Reader::borrowed(WHAT, content);
     std::iter::from_fn(move || {
@@ -222,6 +228,8 @@ impl Content {
         }
         stored.advance(MAGIC.len());
         let length = stored.get_u32_le() as usize;
+
+        // The length is not verified yet, so limit it before the allocation.
         if length > CONTENT_BYTES_MAX {
             return Err(ChunkError::Compression);
         }

@@ -1,5 +1,9 @@
 //! Deltas: the bytes in which a chunk differs from a chunk of the previous backup.
 //!
+//! A chunk has a few megabytes of sorted keys and values, and its *name* is the hash of these
+//! bytes. A day changes a few values in almost every chunk. Without deltas, each backup would
+//! upload the whole state.
+//!
 //! A delta is a list of *steps*. Each step skips some bytes of the old chunk, copies the following ones, and
 //! then inserts new bytes. For example, (skip 0, copy 2, insert `X`) and (skip 1, copy 1, insert nothing)
 //! turn `abcd` into `abXd`.
@@ -19,12 +23,14 @@ struct Steps {
     written: BytesMut,
     /// The old bytes before this offset are skipped or copied.
     offset: usize,
+    /// The current step, which is not written yet: its skipped, copied and inserted bytes.
     skipped: usize,
     copied: usize,
     inserted: Vec<u8>,
 }
 
 impl Steps {
+    /// Writes the current step. The caller sets `skipped` and `copied` for the next one.
     fn end_step(&mut self) {
         let mut key = BytesMut::new();
         put_varint(&mut key, self.skipped as u64);
@@ -42,6 +48,8 @@ impl Steps {
             old.iter().zip(new).take_while(|(a, b)| a == b).count()
         };
         if shared > 0 {
+            // A step is one skip, one copy and one insertion, in this order. So the copy can only
+            // grow if it continues without a gap, and nothing was inserted since.
             if offset > self.offset || !self.inserted.is_empty() {
                 self.end_step();
                 (self.skipped, self.copied) = (offset - self.offset, 0);
@@ -61,6 +69,8 @@ impl Chunk {
         put_bytes(&mut steps.written, &self.name.0);
         let mut former = pairs(old).peekable();
         for (key, [start, value, end]) in pairs(new) {
+            // Both chunks are sorted, so smaller old keys were deleted. A new key gets empty old
+            // ranges, so all its bytes are inserted.
             while former.next_if(|(other, _)| *other < key).is_some() {}
             let same = former.next_if(|(other, _)| *other == key);
             let (_, [old_start, old_value, old_end]) = same.unwrap_or_default();
@@ -71,7 +81,8 @@ impl Chunk {
         }
         steps.end_step();
         let content = steps.written.freeze();
-        // A wrong delta would stay unnoticed until a verification or a restore.
+        // Apply the delta once as a test. A wrong one would stay unnoticed until a verification or
+        // a restore.
         let is_exact = apply(old, &content).is_ok_and(|(_, result)| result == *new);
         (is_exact && content.len() < new.len() / 2).then(|| Chunk {
             name: ChunkName::of(&content),
@@ -91,6 +102,8 @@ impl Content {
         for delta in deltas {
             (name, self.0) = apply(&self.0, &delta.0)?;
         }
+
+        // Only the last result is hashed. If it has the expected name, it is the right content.
         let is_intact = deltas.is_empty() || name == ChunkName::of(&self.0).0;
         is_intact.then_some(self).ok_or(ChunkError::Delta)
     }
@@ -104,6 +117,8 @@ fn apply<'a>(mut old: &[u8], delta: &'a [u8]) -> Result<(&'a [u8], Bytes), Chunk
     while steps.remaining() > 0 {
         let mut key = Reader::borrowed(WHAT, steps.slice()?);
         let mut take = |bytes: u64| old.split_off(..bytes as usize).ok_or(ChunkError::Delta);
+
+        // Skip, copy, insert.
         take(key.varint()?)?;
         new.extend_from_slice(take(key.varint()?)?);
         new.extend_from_slice(steps.slice()?);

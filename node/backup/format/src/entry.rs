@@ -1,5 +1,9 @@
 //! Log entries of shards in chunks. They have the same format as the state: the key identifies the
 //! shard and the entry.
+//!
+//! The log archive stores Raft entries so. The key begins with the shard's first slot, because
+//! every key of a chunk must begin with a slot. That slot also tells a standby which of its shards
+//! gets the entry.
 
 use carillon_core::Slot;
 use carillon_core::ids::ShardId;

@@ -45,7 +45,9 @@ pub struct LedgerObject {
     pub previous: Vec<LedgerObjectName>,
     /// The entries.
     pub entries: Vec<LedgerEntry>,
-    /// Random bits. A ledger that begins again must not get the first object that a backup names.
+    /// Random bits. A backup names the last object before it. If the ledger is lost and begins
+    /// again, its new empty first object must get another name. Otherwise a restore would not
+    /// notice the loss.
     pub nonce: u64,
 }
 
@@ -57,6 +59,8 @@ impl LedgerObject {
     /// The name and the bytes of the object.
     pub fn stored(&self) -> (LedgerObjectName, Bytes) {
         let bytes = self.encoded();
+
+        // All of `previous` have the same number.
         let number = self.previous.first().map_or(0, |last| last.number + 1);
         let hash = hash_of(&bytes);
         (LedgerObjectName { number, hash }, bytes)

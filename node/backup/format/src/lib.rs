@@ -1,5 +1,10 @@
 //! The format of backups: files in an object store, each written once.
 //!
+//! The *state* is the keys and values of all shards. Each key begins with its *slot*, one of 4,096
+//! hash values. A *segment* is a file with old messages in the cold tier. A *standby* is a cluster
+//! that replays the log archive of another one. This crate only encodes and decodes;
+//! `carillon-backup` reads and writes the store.
+//!
 //! ```text
 //! CLUSTER/NAME/manifest.json        the content; written last, without it the backup is incomplete
 //! CLUSTER/NAME/making.json          marks a backup in progress, or an interrupted one

@@ -4,6 +4,9 @@
 //!
 //! That limits the number of deltas that a restore reads for a chunk. It also limits how long deleted data
 //! stays in the files below the deltas.
+//!
+//! [`StateCutter`] cuts the state at the same keys as the previous backup did, so that each chunk
+//! has an earlier one to compare with.
 
 use std::collections::VecDeque;
 
@@ -30,7 +33,8 @@ impl Manifest {
         self.turn + (elapsed_ms / TURN_INTERVAL_MS).max(1)
     }
 
-    /// Whether a backup at this time may add a delta to a chunk of this one.
+    /// Whether a backup at this time may add a delta to a chunk of this one. It may not if the
+    /// chunk's stripe is among those that have their turn since this backup.
     pub fn allows_delta(&self, chunk: &ChunkLocation, at_ms: i64) -> bool {
         let mut turns = self.turn + 1..=self.turn_at(at_ms);
         !turns.any(|turn| turn % u64::from(STRIPES) == u64::from(stripe_of(chunk.first_slot)))
@@ -42,7 +46,9 @@ impl Manifest {
 #[derive(Default)]
 pub struct StateCutter {
     cutter: Cutter,
+    /// The stripe of the last key.
     stripe: Option<u16>,
+    /// The chunk of the previous backup that covers the current keys, if there is one.
     previous: Option<ChunkLocation>,
     /// The previous chunks after that one, with their first keys.
     ahead: VecDeque<(Vec<u8>, ChunkLocation)>,
@@ -51,6 +57,8 @@ pub struct StateCutter {
 impl StateCutter {
     /// `previous` must be in key order. In stripes without such chunks, the keys decide the ends.
     pub fn new(previous: &[ChunkLocation]) -> Self {
+        // `first_key` is in hexadecimal. A chunk with an invalid one is left out, and gets no
+        // delta.
         let keyed = |chunk: &ChunkLocation| Some((parse_hex(&chunk.first_key)?, chunk.clone()));
         Self {
             ahead: previous.iter().filter_map(keyed).collect(),
@@ -65,7 +73,9 @@ impl StateCutter {
             done.extend(self.end());
             self.previous = None;
         }
-        // The first chunk of a stripe also gets the keys before it.
+        // End the chunk when the key reaches the first key of the next previous chunk. The first
+        // previous chunk of a stripe also covers the new keys before it, so it is taken at once.
+        // Chunks of earlier stripes, whose keys are all gone, are dropped.
         let is_here = |chunk: &ChunkLocation| stripe_of(chunk.first_slot) == stripe;
         while let Some((first, next)) = self.ahead.front()
             && (first[..] <= *key || (self.previous.is_none() && is_here(next)))

@@ -1,4 +1,12 @@
 //! The derive macros of `carillon-codec`, whose documentation describes the binary form.
+//!
+//! A struct is a varint of *flags*, followed by its fields in order. Each `bool`, `Option` and
+//! `#[codec(default)]` field has one flag, and takes no further bytes if that flag is unset. An
+//! enum is a *tag* of one byte, followed by the fields of its variant in the same form. For
+//! example, `{ a: 5_u64, b: true, c: None }` is the bytes `01 05`.
+//!
+//! These bytes are on disk and pass between releases, so the generated form must never change.
+//! `write_fields` and `read_fields` must mirror each other.
 
 use proc_macro2::{Ident, TokenStream};
 use quote::{format_ident, quote};
@@ -31,7 +39,9 @@ fn expand(
 #[derive(Default)]
 struct Arguments {
     tag: Option<Expr>,
+    /// On a type: a function that validates each decoded value.
     check: Option<Path>,
+    /// On a field: the default value is written only as a flag.
     default: bool,
 }
 
@@ -59,7 +69,8 @@ impl Arguments {
     }
 }
 
-/// The tag of a variant: `#[codec(tag = 1)]`, or its discriminant.
+/// The tag of a variant: `#[codec(tag = 1)]`, or its discriminant. The position is no fallback,
+/// because reordering the variants would then change stored data.
 fn tag_of(variant: &Variant) -> syn::Result<Expr> {
     let discriminant = variant
         .discriminant
@@ -112,6 +123,8 @@ fn fields_of(fields: &Fields) -> syn::Result<Vec<Field>> {
     numbered.map(field).collect()
 }
 
+/// Whether a type is written with this name. A macro cannot resolve types, so an alias of `bool` or
+/// `Option` gets no flag, and has another form.
 fn is_named(ty: &Type, name: &str) -> bool {
     let last = match ty {
         Type::Path(ty) => ty.path.segments.last(),
@@ -128,13 +141,16 @@ fn flags_of(fields: &[Field]) -> Vec<&Ident> {
     flagged.map(|field| &field.flag).collect()
 }
 
-/// The pattern that binds the fields to the names of their values.
+/// The pattern that binds the fields to the names of their values. Braces also match tuple and unit
+/// variants, as in `Variant { 0: value_0 }`.
 fn pattern_of(fields: &[Field]) -> TokenStream {
     let members = fields.iter().map(|field| &field.member);
     let values = fields.iter().map(|field| &field.value);
     quote!({ #(#members: #values),* })
 }
 
+/// The statements that write the flags and then the values. `pattern_of` must have bound the
+/// fields.
 fn write_fields(fields: &[Field]) -> TokenStream {
     let set_flags = fields.iter().map(|field| {
         let (value, flag) = (&field.value, &field.flag);
@@ -194,6 +210,8 @@ fn read_fields(name: &TokenStream, fields: &[Field]) -> TokenStream {
             },
         }
     });
+
+    // Rust evaluates the fields of a literal in the written order, which is the stored order.
     quote!({ #read_flags #name { #(#members: #values),* } })
 }
 

@@ -1,4 +1,12 @@
 //! A block of a segment: runs of entries, where each run belongs to one conversation.
+//!
+//! A *segment* is a file with old messages in an object store, and a block is its unit of
+//! compression and of reading. An *entry* is a message, or its content before an edit. `seq` is the
+//! number of a message in its conversation.
+//!
+//! A run is the conversation's id, the number of entries, and the entries. An entry is its `seq`
+//! minus that of the previous one in the run, its part, and its value. The size and the checksum of
+//! a block are stored outside it.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use carillon_codec::{DecodeError, Reader, put_bytes, put_varint};
@@ -51,6 +59,8 @@ pub(crate) struct BlockBuilder {
 }
 
 impl BlockBuilder {
+    /// Adds an entry. Within a conversation `seq` must not decrease, which the segment's writer
+    /// checks.
     pub fn push(&mut self, conversation: &ConversationId, seq: Seq, part: Part, value: &[u8]) {
         if self.conversation.as_ref() != Some(conversation) {
             self.end_run();
@@ -63,6 +73,7 @@ impl BlockBuilder {
         self.entries += 1;
     }
 
+    /// A run begins with its number of entries, so it is buffered until that number is known.
     fn end_run(&mut self) {
         if let Some(conversation) = self.conversation.take() {
             put_bytes(&mut self.runs, conversation.as_bytes());
@@ -99,6 +110,8 @@ impl Block {
         if !is_complete || checksum(stored) != size.checksum {
             return Err(SegmentError::Checksum("block"));
         }
+
+        // The checksum does not cover the size, so limit it before the allocation.
         if size.content_bytes as usize > BLOCK_BYTES_MAX {
             return Err(SegmentError::Compression);
         }

@@ -1,4 +1,9 @@
 //! The index of a segment: its trailer, the messages of each block, and the conversations.
+//!
+//! A *segment* is a file with old messages: `MAGIC`, compressed blocks, the index, and a trailer of
+//! fixed length. A reader gets the trailer first, and from it the place of the index. The entries
+//! of the blocks are sorted by conversation and `seq`, the number of a message in its conversation.
+//! So the first entry of each block is enough for a binary search.
 
 use std::ops::Range;
 
@@ -22,7 +27,8 @@ pub struct Trailer {
 }
 
 impl Trailer {
-    /// Length of the trailer in bytes.
+    /// Length of the trailer in bytes. It has the offset and the checksum of the index, a checksum
+    /// of these two, and `MAGIC`.
     pub const BYTES: usize = 8 + 4 + 4 + MAGIC.len();
 
     pub(crate) fn encoded(&self) -> Bytes {
@@ -47,6 +53,8 @@ impl Trailer {
         if !last.ends_with(&MAGIC) {
             return Err(SegmentError::NoSegment);
         }
+
+        // The first 12 bytes are the offset and the checksum of the index.
         let sum = checksum(&last[..12]);
         let trailer = Trailer {
             index_at: last.get_u64_le(),
@@ -127,8 +135,9 @@ impl Index {
                 conversation_range.first <= to && from <= conversation_range.last && from <= to
             });
         if is_there {
-            // The earlier contents of a message may be in the next block, whose first entry then
-            // has the same seq.
+            // A message and its contents before edits have the same seq, and may span blocks. So
+            // begin at the last block that starts before `from`, and include all that start at
+            // `to`.
             self.begins_before(conversation, from)..begins_until(to)
         } else {
             0..0
@@ -177,6 +186,8 @@ impl Index {
             return Err(SegmentError::Checksum("index"));
         }
         let index = Self::decode(bytes)?;
+
+        // The blocks must end where the index begins. So no block lies outside the file.
         let end = index.blocks.last();
         let end = end.map_or(MAGIC.len() as u64, |last| {
             last.at + u64::from(last.size.bytes)
@@ -191,6 +202,8 @@ impl Index {
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::borrowed(WHAT, bytes);
         let mut index = Index::default();
+
+        // Offsets are not stored: each block begins where the previous one ends.
         let mut at = MAGIC.len() as u64;
         for _ in 0..reader.count()? {
             let (bytes, content_bytes): (u32, u32) = reader.read()?;

@@ -1,5 +1,9 @@
 //! Segments: files in an object store with messages of the cold tier.
 //!
+//! The *cold tier* has the old messages that nodes have moved off their disks. A *seq* is the
+//! number of a message in its conversation. The layout is [`MAGIC`], the blocks, the index, and a
+//! [`Trailer`] that locates the index.
+//!
 //! A segment is written once, in the order of conversations and seqs, and never changed. Its
 //! messages are in compressed blocks, each with a checksum. An index tells which block has which
 //! messages, so a page of history needs one read of one range. `docs/internals/segment-format.md`
@@ -24,7 +28,8 @@ pub const MAGIC: [u8; 8] = *b"CRLNSEG\x01";
 pub const BLOCK_BYTES: usize = 64 << 10;
 /// Maximum length of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 1 << 20;
-/// Maximum uncompressed size of a block, in bytes. The last value may exceed [`BLOCK_BYTES`].
+/// Maximum uncompressed size of a block, in bytes. The last value may exceed [`BLOCK_BYTES`]. The
+/// last 1,024 bytes allow for the conversation's id and the numbers before that value.
 const BLOCK_BYTES_MAX: usize = BLOCK_BYTES + VALUE_BYTES_MAX + 1_024;
 
 /// Why a segment cannot be read.
@@ -49,6 +54,8 @@ pub enum SegmentError {
 /// # Errors
 /// [`SegmentError`].
 pub fn check(segment: &[u8]) -> Result<Index, SegmentError> {
+    // The slices below cannot panic: `Trailer::read` checks that the index begins before the
+    // trailer, and `Index::read` that the blocks end there.
     let trailer = Trailer::read(segment, segment.len() as u64)?;
     let end = segment.len() - Trailer::BYTES;
     let place = |at: u64| usize::try_from(at).map_err(|_| SegmentError::NoSegment);

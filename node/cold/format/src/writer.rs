@@ -1,4 +1,9 @@
 //! Creates the bytes of a segment.
+//!
+//! A *segment* is a file with old messages: `MAGIC`, compressed blocks, an index of the blocks, and
+//! a trailer that locates the index. The index comes last, so the writer can hand out each block as
+//! soon as it is full. An *entry* is a message, or its content before an edit. Entries must come
+//! sorted, because readers search the index by the first entry of each block.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use carillon_core::tiers::BlockSize;
@@ -26,13 +31,16 @@ pub enum AppendError {
 
 /// Writes one segment. Call [`Writer::take`] regularly to get the completed bytes.
 pub struct Writer {
+    /// The current block, not compressed yet.
     filling: BlockBuilder,
     /// The first entry of the current block.
     first: Option<(ConversationId, Seq)>,
+    /// The last entry of the segment, to check the order.
     last: Option<(ConversationId, Seq, Part)>,
     index: Index,
     /// Offset of the next block.
     at: u64,
+    /// The completed bytes that the caller has not taken yet.
     ready: BytesMut,
 }
 
@@ -79,6 +87,8 @@ impl Writer {
         Ok(())
     }
 
+    /// Adds an entry to its conversation's range in the index. Earlier contents do not count as
+    /// messages.
     fn count(&mut self, conversation: &ConversationId, seq: Seq, part: Part) {
         let messages = u64::from(part == Part::Message);
         match self.index.conversation_ranges.last_mut() {
@@ -105,7 +115,8 @@ impl Writer {
         self.filling.len()
     }
 
-    /// Ends the current block, so that the next entry starts a new one.
+    /// Ends the current block, so that the next entry starts a new one. Does nothing if the block
+    /// is empty.
     pub fn end_block(&mut self) {
         let Some(first) = self.first.take() else {
             return;

@@ -1,6 +1,11 @@
 //! Deletes segments that no shard refers to: those that a crashed node uploaded before it offloaded
 //! messages to them, and those whose messages were all loaded back.
 //!
+//! A *segment* is a file with old messages in the object store. The leader of the meta group runs
+//! the collector. It waits for `cold.orphan_ttl` twice. First the segment must be that old, because
+//! its uploader adds references only while it is much younger. Then it must stay unreferenced for
+//! that long, because a running backup may still copy it.
+//!
 //! Owner of the state: since when segments have been unreferenced. Invariant: a segment is deleted
 //! only if it is old enough that no new reference can appear, and then no shard refers to it.
 
@@ -33,7 +38,8 @@ pub struct SegmentCollector {
     cold: Arc<ColdTier>,
     router: Arc<Router>,
     meta: MetaWatch,
-    /// Since when segments have been unreferenced, as far as this node knows.
+    /// Since when segments have been unreferenced, as far as this node knows. It is only in memory:
+    /// a restart or another leader begins the wait again, which only delays a deletion.
     unneeded: Mutex<BTreeMap<SegmentId, Instant>>,
 }
 
@@ -70,6 +76,9 @@ impl SegmentCollector {
 
     async fn collect_old(&self, through: TimestampMs) -> anyhow::Result<usize> {
         let orphan_ttl = self.cold.config().orphan_ttl;
+
+        // A standby copies a segment before it replays the entries that refer to it. So its lag
+        // does not count towards the age.
         let lag_ms = (clock::now().0 - through.0).max(0);
         let before_ms = clock::ago(orphan_ttl).0.saturating_sub(lag_ms);
         // List the segments first, then read the references. No command adds a reference to a segment that
@@ -97,6 +106,8 @@ impl SegmentCollector {
     fn due(&self, unneeded: BTreeSet<SegmentId>) -> Vec<SegmentId> {
         let orphan_ttl = self.cold.config().orphan_ttl;
         let mut since = self.unneeded.lock();
+
+        // A segment that is needed again, or deleted, loses its waiting time.
         since.retain(|segment, _| unneeded.contains(segment));
         let is_due = |segment: &SegmentId| {
             let since = since.entry(*segment).or_insert_with(Instant::now);

@@ -2,6 +2,11 @@
 //! store does not keep such messages permanently. It also merges small segments, so that a quiet
 //! shard does not have one file for each day.
 //!
+//! A *segment* is an immutable file with old messages, which shards have *offloaded* from their
+//! state. Its index says how many messages of each conversation it has, and a shard knows how many
+//! it still refers to. The difference was deleted, or *trimmed* by the retention. A *request* comes
+//! from an erasure of users, which cannot wait for `cold.compact_after`.
+//!
 //! To compact a segment, the node loads all referenced messages of it back into the shard's state.
 //! They are offloaded again together with other old messages. Then no shard refers to the segment,
 //! and it is deleted ([`crate::worker::collector`]).
@@ -101,6 +106,9 @@ impl Offloader {
             }
 
             let is_old = created_at_ms(segment) < before_ms;
+
+            // `is_due` reads the index from the store, so without a request only old segments are
+            // checked, and none twice.
             let is_due = if is_requested || (is_old && !checked.contains_key(&segment)) {
                 let messages = (needed.messages, of_all_shards.get(&segment).copied());
                 let is_due = self.is_due(replica, segment, messages, is_requested).await;
@@ -118,6 +126,7 @@ impl Offloader {
                     continue;
                 }
                 Ok(true) => self.rehydrate_segment(replica, segment).await,
+                // A damaged segment must not stop the others. An outage of the store ends the pass.
                 Err(error @ ColdError::Damaged { .. }) => Err(error.into()),
                 Err(error) => return Err(error.into()),
             };
@@ -158,6 +167,7 @@ impl Offloader {
         let shard = replica.shard().0;
         for together in small.chunks(SMALL_SEGMENTS_TOGETHER) {
             for (_, segment) in together {
+                // Merging only saves files, so a segment that fails is left for a later pass.
                 if let Err(error) = self.rehydrate_segment(replica, *segment).await {
                     let error = format!("{error:#}");
                     tracing::warn!(shard, %segment, error, "cannot merge small cold tier segment");
@@ -192,10 +202,13 @@ impl Offloader {
             let own_in_file: u64 = own.clone().map(|stored| stored.messages).sum();
 
             // After a split, this shard must not keep a file that has erased messages of another.
+            // It has some if the other shards refer to fewer messages than the file has of them.
             if of_all_shards.is_some_and(|all| all.saturating_sub(messages) < in_file - own_in_file)
             {
                 return true;
             }
+
+            // The shard still refers to all its messages in the file.
             if own_in_file == messages {
                 return false;
             }
@@ -206,9 +219,11 @@ impl Offloader {
                 let has = read::offloaded_to(&reader, conversation, range, segment);
                 let has = has.iter().map(|(_, messages)| messages).sum();
                 let missing = stored.messages.saturating_sub(has);
-                let is_old = read::trimmed_through(&reader, conversation) >= stored.first;
-                // Trimmed messages may be those of an erased user.
-                if missing > 0 && (is_requested || !is_old) {
+                let is_trimmed = read::trimmed_through(&reader, conversation) >= stored.first;
+                // Without trimming, a missing message was deleted, and one is enough. Trimmed
+                // messages count only towards the share below. But for a request one is enough,
+                // too: it may be that of an erased user.
+                if missing > 0 && (is_requested || !is_trimmed) {
                     return true;
                 }
                 written += stored.messages;

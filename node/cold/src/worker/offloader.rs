@@ -1,5 +1,8 @@
 //! Offloads old messages to the cold tier.
 //!
+//! The *cold tier* is an object store with *segments*, immutable files of messages. A replica is
+//! *active* if it leads its shard, and the cluster accepts writes.
+//!
 //! A conversation's *offload timer* is a record in its shard. It is due once the conversation may have
 //! messages that are old enough. The leader of a shard periodically takes the due timers, and collects the
 //! old messages of their conversations in a segment. [`ColdTier::upload_and_offload`] moves them there.
@@ -97,6 +100,8 @@ impl Offloader {
             shards.retain(|shard, _| replicas.get(*shard).is_some_and(|one| one.is_active()));
             let mut scanned = Ok(());
             for replica in replicas.all() {
+                // A foreign store is not the one that the cluster has recorded, so nothing is
+                // written.
                 let is_idle = replica.shard() == META_SHARD || !replica.is_active();
                 if is_idle || self.cold.is_foreign() {
                     continue;
@@ -135,6 +140,7 @@ impl Offloader {
             }
         }
 
+        // After a small segment, wait until more messages are due, so that the shard has few files.
         let since = progress.lingers_since;
         if since.is_none_or(|since| since.elapsed() >= self.cold.config().batch_linger) {
             let is_small = self.offload_shard(replica).await?;
@@ -153,6 +159,9 @@ impl Offloader {
         let due = read_state(move || due_timers(&cold, &context, &reader)).await?;
 
         let router = &self.context.router;
+
+        // Each pass of this loop builds one segment. The lock keeps only one in memory on this
+        // node.
         let (mut position, mut total) = ((0, Seq(0)), 0);
         while position.0 < due.len() && replica.is_active() {
             let _upload_lock = self.cold.lock_uploads().await;
@@ -186,6 +195,8 @@ impl Offloader {
                 tracing::warn!(shard, %error, "cannot move offload timers; the next scan will retry");
             }
         }
+
+        // A pass that found nothing starts no wait, and neither does one that has left timers over.
         Ok((1..SEGMENT_BYTES_MIN).contains(&total) && due.len() < TIMERS_MAX)
     }
 }
@@ -197,6 +208,8 @@ fn due_timers(
     reader: &ShardReader,
 ) -> Arc<[DueTimer]> {
     let config = cold.config();
+
+    // A shard above this size offloads at the minimum age. 0 means no limit.
     let max = config.hot_shard_bytes_max;
     let is_too_large = max > 0 && context.store.approximate_bytes(reader.slots()) > max;
     let before = |kind| match config.offload_after(kind) {
@@ -204,7 +217,9 @@ fn due_timers(
         OffloadAfter::Age(_) if is_too_large => Some(clock::ago(cold.offload_after_min())),
         OffloadAfter::Age(age) => Some(clock::ago(age)),
     };
-    // The timers of excluded conversations stay due, so that an exclusion can end.
+    // The timers of excluded conversations stay due, so that their messages are offloaded when the
+    // exclusion ends. The limit is raised by their number, so that they cannot crowd out the
+    // others.
     let excluded = &config.excluded_conversations;
     let due = read::due_offload_timers(reader, reader.slots(), before, TIMERS_MAX + excluded.len());
     let with_criteria = |timer: OffloadTimer| {

@@ -1,6 +1,11 @@
 //! Checks the segments of the cold tier in the background. Few users read old messages, so a loss
 //! would otherwise show only when the backups no longer have the segment.
 //!
+//! A *segment* is a file with old messages in the object store. It is *lost* if a shard refers to
+//! it, and it is missing or damaged. [`find_missing_segments`] only lists the store, so it is
+//! cheap. [`find_damaged_segments`] reads every byte at a limited rate. [`watch_cold_tier`] notices
+//! when a problem has ended.
+//!
 //! Has no state: the cold tier remembers the lost segments.
 
 use std::collections::BTreeSet;
@@ -16,11 +21,13 @@ use crate::worker::collector::{QUERY_TIMEOUT, referred_to};
 
 /// Minimum interval at which a node checks whether a problem of the cold tier has ended.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
-/// After a review the node also waits this many times as long as it took.
+/// After a review the node also waits this many times as long as it took. A review asks all shards,
+/// so this limits its share of their time.
 const REVIEW_PAUSE_TIMES: u32 = 10;
 /// The longest of these pauses.
 const REVIEW_PAUSE_MAX: Duration = Duration::from_secs(30);
 
+/// The segments that any shard refers to.
 async fn needed(router: &Router) -> anyhow::Result<BTreeSet<SegmentId>> {
     Ok(referred_to(router, Instant::now() + QUERY_TIMEOUT).await?)
 }
@@ -31,6 +38,8 @@ pub async fn watch_cold_tier(cold: Arc<ColdTier>, router: Arc<Router>) {
     cold.probe().await;
     loop {
         let began = Instant::now();
+
+        // If a shard does not answer, the next round reviews the losses.
         if !cold.lost_segments().is_empty()
             && let Ok(needed) = needed(&router).await
         {
@@ -65,6 +74,9 @@ pub async fn lacks_segments(cold: Option<&ColdTier>, router: &Router) -> anyhow:
 /// When a shard or the store does not answer.
 pub async fn find_missing_segments(cold: &ColdTier, router: &Router) -> anyhow::Result<()> {
     cold.probe().await;
+
+    // Read the references before the listing. A segment is uploaded before a shard refers to it, so
+    // a new one cannot look missing.
     let mut missing = needed(router).await?;
     for present in cold.segments_before(i64::MAX).await? {
         missing.remove(&present);
@@ -72,7 +84,8 @@ pub async fn find_missing_segments(cold: &ColdTier, router: &Router) -> anyhow::
     if missing.is_empty() {
         return Ok(());
     }
-    // A segment may have been compacted and deleted meanwhile.
+    // A segment may have been compacted and deleted meanwhile, so ask the shards again.
+    // `read_segment` then records each loss.
     for segment in needed(router).await?.intersection(&missing) {
         match cold.read_segment(*segment).await {
             Err(error) if !error.is_loss() => return Err(error.into()),
@@ -100,6 +113,9 @@ pub async fn find_damaged_segments(
         let read = cold.inspect(segment).await;
         let read = read.map_err(|error| cold.record_loss(error));
         advance(segment);
+
+        // A missing segment is no loss here: it may have been deleted since the pass began.
+        // `find_missing_segments` reports the lost ones.
         let bytes = match read {
             Ok(bytes) => bytes.map_or(0, |bytes| bytes.len()),
             Err(error) if error.is_loss() => 0,

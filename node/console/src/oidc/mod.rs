@@ -1,5 +1,8 @@
 //! The login at an identity provider: OpenID Connect's authorization code flow with PKCE.
 //!
+//! [`begin`] sends the browser to the provider, which sends it back to [`finish`] with a code. The
+//! node exchanges that code for the person's claims, and sets the session cookie.
+//!
 //! A begun login is only in a signed cookie, so any node can finish it. [`provider`] talks to the
 //! provider, and [`token_claims`] decides who a person is.
 
@@ -26,9 +29,11 @@ pub use crate::oidc::provider::check_files;
 
 /// The path to which the provider sends a person back.
 pub(crate) const CALLBACK_PATH: &str = "/login/callback";
-/// Maximum number of begun logins of a browser. Each has a cookie, because the sessions of all tabs
-/// end at the same time.
+/// Maximum number of begun logins of a browser. The session ends in all tabs at once, so several
+/// may begin a login together. Each login has its own cookie, so that they do not overwrite each
+/// other.
 const LOGINS_MAX: usize = 8;
+/// Part of the signature, so that no other signed token passes as a begun login.
 const PURPOSE: &str = "login";
 /// How long a person may take at the provider, in seconds.
 const LOGIN_TTL_S: u64 = 10 * 60;
@@ -38,7 +43,9 @@ const NEXT_BYTES_MAX: usize = 1_024;
 /// A login that a browser has begun.
 #[derive(Serialize, Deserialize)]
 struct Begun {
+    /// Comes back in the callback's URL, and ties that request to this browser.
     state: String,
+    /// Comes back in the ID token, and ties that token to this login.
     nonce: String,
     /// The secret of PKCE.
     verifier: String,
@@ -103,6 +110,7 @@ fn location(next: &str) -> String {
     }
 }
 
+/// The name of a login's cookie. The prefix `__Host-` keeps other subdomains from setting it.
 fn login_cookie(number: usize) -> String {
     format!("__Host-carillon-login-{}", number % LOGINS_MAX)
 }
@@ -110,6 +118,7 @@ fn login_cookie(number: usize) -> String {
 /// The cookie for a new login: an unused one, if possible. The search begins at a random one, because
 /// tabs that begin together do not see each other's cookies.
 fn free_cookie(headers: &HeaderMap, begun: &Begun) -> String {
+    // `state` is random, so the sum of its bytes is, too.
     let first: usize = begun.state.bytes().map(usize::from).sum();
     let mut names = (first..first + LOGINS_MAX).map(login_cookie);
     let free = names.find(|name| cookie(headers, name).is_none());
@@ -163,7 +172,8 @@ pub(crate) async fn finish(
             response
         }
         Err(error) => {
-            // The audit log limits how many of these lines a stranger can cause.
+            // A stranger can cause failures at will. They go to the audit log, which limits the
+            // number of its records.
             let details = match &error {
                 LoginError::Provider(cause) | LoginError::Claim(cause) => format!(" cause={cause}"),
                 LoginError::NoRole(name) => format!(" name={name}"),

@@ -1,5 +1,9 @@
 //! The requests to the identity provider.
 //!
+//! A **discovery** reads the provider's endpoints from its well-known document. A login then needs
+//! [`Provider::authorization_url`] at its start, and [`Provider::exchange`] for the code that the
+//! browser brings back. Both run before the person is authenticated.
+//!
 //! Owner of the state: [`Provider`], which keeps the last discovery. Invariants: no URL comes from a
 //! browser or a token, and strangers cause only a limited number of requests at a time.
 
@@ -64,6 +68,7 @@ pub(crate) struct Provider {
     config: OidcConfig,
     redirect_uri: String,
     clock_skew: Duration,
+    /// The last discovery, also a failed one. The lock is held while one runs, so only one runs.
     last: Arc<Mutex<Option<(Instant, Discovery)>>>,
     exchanges: Semaphore,
 }
@@ -154,7 +159,8 @@ impl Provider {
         {
             return known.clone().map_err(anyhow::Error::msg);
         }
-        // In a task, so that a browser that disconnects cannot cause another request.
+        // The task keeps the lock and stores the result even if the browser disconnects. Otherwise
+        // a stranger could cause one request to the provider after the other.
         let config = self.config.clone();
         let discovery = tokio::spawn(async move {
             let found: Discovery = discover(&config)
@@ -202,7 +208,8 @@ impl Provider {
         // The parser's message could repeat a token.
         let tokens = serde_json::from_slice::<Tokens>(&tokens).ok();
         let tokens = tokens.context("the token endpoint has returned no id_token")?;
-        // The keys are newer than the token, so they include its key.
+        // Each login fetches the keys after the token, so they include its key even after a
+        // rotation.
         let keys = found.client.get(&found.endpoints.jwks_uri).await?;
         let mut claims = self.verify(&tokens.id_token, &keys, &begun.nonce)?;
         let config = &self.config;
@@ -223,6 +230,7 @@ impl Provider {
                 more.get("sub") == claims.get("sub"),
                 "{url} describes another person"
             );
+            // The claims of the signed ID token replace those with the same names.
             more.append(&mut claims);
             claims = more;
         }
@@ -245,6 +253,7 @@ impl Provider {
             .append_pair("redirect_uri", &self.redirect_uri)
             .append_pair("code_verifier", &begun.verifier);
         let methods = &endpoints.token_endpoint_auth_methods_supported;
+        // The specification makes `client_secret_basic` the default for a provider that lists none.
         let has_basic =
             methods.is_empty() || methods.iter().any(|one| one == "client_secret_basic");
         match &found.secret {
@@ -277,9 +286,10 @@ impl Provider {
         let keys = TokenKeys::parse(keys, Visibility::Public)?;
         let checked = keys.check(token, &rules, now_s());
         checked.context("the ID token is invalid")?;
-        // Its signature is verified.
+        // `check` has verified the signature, so decoding without a second check is safe.
         let claims: Claims = insecure_decode_claims(token)?;
         let text = |name: &str| claims.get(name).and_then(Value::as_str);
+        // `azp` is optional, and names the client to which the token was issued.
         let is_ours =
             text("nonce") == Some(nonce) && text("azp").is_none_or(|azp| azp == client_id);
         ensure!(is_ours, "the ID token belongs to another login");

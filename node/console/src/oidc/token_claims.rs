@@ -1,4 +1,8 @@
 //! Decides from a provider's claims who a person is, and which roles they have.
+//!
+//! The login calls [`session`] after it has verified the ID token. The configuration names the
+//! claims, and maps values such as group names to console roles. A person without a role gets no
+//! session.
 
 use carillon_auth::console::{ConsoleRole, ConsoleSession, Login};
 use carillon_auth::identity::NAME_BYTES_MAX;
@@ -8,7 +12,9 @@ use serde_json::Value;
 
 use crate::oidc::LoginError;
 
-/// The text of a claim that identifies a person.
+/// The text of a claim that identifies a person, after `prefix`. An email address that the provider
+/// marks as unverified is an error. The text goes into audit records, so it has no control
+/// characters.
 fn identifier(claims: &Claims, name: &str, prefix: &str) -> Result<String, LoginError> {
     let invalid = |problem: &str| Err(LoginError::Claim(format!("the claim {name} {problem}")));
     let text = match token_claims::identifier(claims, name) {
@@ -28,6 +34,7 @@ pub(super) fn session(
     claims: &Claims,
 ) -> Result<ConsoleSession, LoginError> {
     let name = identifier(claims, &config.name_claim, "")?;
+    // Providers give a list of texts, or a single one.
     let values: Vec<&str> = match claim(claims, &config.roles_claim) {
         Some(Value::Array(all)) => all.iter().filter_map(Value::as_str).collect(),
         one => one.and_then(Value::as_str).into_iter().collect(),
@@ -38,6 +45,7 @@ pub(super) fn session(
     if roles.is_empty() {
         return Err(LoginError::NoRole(name));
     }
+    // Only a support agent acts as a user of the chat, so only an agent needs that claim.
     let user_id = if roles.contains(&ConsoleRole::Agent) {
         identifier(claims, &config.user_claim, &config.user_prefix)?
     } else {

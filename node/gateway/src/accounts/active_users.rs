@@ -1,5 +1,9 @@
 //! The streams and calls of users on this node, so that a ban or a revocation can end them.
 //!
+//! Each stream or call registers an [`Activity`]. A ban tells all activities of the user to end,
+//! and then waits for them. It waits on a channel that carries no message. Each activity holds a
+//! sender, so the channel closes when the last one is dropped.
+//!
 //! Owner of the state: the mutex around the activities, held for one lookup.
 
 use std::collections::HashMap;
@@ -100,6 +104,7 @@ impl Activity {
         work: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
         tokio::select! {
+            // A ban wins over work that is ready at the same time.
             biased;
             Ok(why) = &mut self.end => Err(why),
             result = work => result,

@@ -1,5 +1,9 @@
 //! What this node knows of accounts: their restrictions and their tags.
 //!
+//! Each call checks its user here, instead of asking the user's shard. Accounts arrive from queries
+//! and from announcements, in any order, so `changed_at_ms` decides which is newer. An expired
+//! account still has a use: it applies when the shard does not answer.
+//!
 //! Owner of the state: [`AccountCache`], with a lock that is held for one lookup.
 
 use std::collections::HashMap;
@@ -49,6 +53,7 @@ impl AccountRestriction {
 
     /// The reason is that of an expired token, so that clients ask for a new one.
     fn revoked(&self) -> Failure {
+        // `iat` is in seconds, so the time is rounded up.
         let message = format!(
             "the token is revoked; get a new one, whose claim iat is at least {}",
             self.tokens_revoked_before_ms.unsigned_abs().div_ceil(1_000)
@@ -66,6 +71,7 @@ pub(crate) struct AccountCache {
 }
 
 struct CachedAccount {
+    /// When the entry was last stored, also after a failed query.
     at: Instant,
     /// When the account was changed, by the clock of its shard. It grows with each change.
     changed_at_ms: i64,
@@ -112,6 +118,7 @@ impl AccountCache {
     /// Tells the streams and calls of a user to end, who was banned, deleted or signed out.
     pub fn disconnect(&self, user: &UserId, account: &v1::User) {
         self.update(user, account);
+        // `update` has ended all activities of a banned or deleted user. This is a sign-out.
         if account.restriction.is_none() {
             let message = "the application backend has signed the user out";
             let signed_out = Failure::new(Reason::CredentialInvalid, message);
@@ -128,6 +135,7 @@ impl AccountCache {
         now: Instant,
     ) -> AccountRestriction {
         let mut cached = self.cached.lock();
+        // Evict only when the map would otherwise grow.
         if cached.len() >= ACCOUNTS_SWEEP_MIN.max(cached.capacity()) {
             cached.retain(|_, account| account.at + ACCOUNT_CACHE_TTL > now);
             if cached.len() > ACCOUNTS_KEPT_MAX {
@@ -147,6 +155,8 @@ impl AccountCache {
             restriction: AccountRestriction::default(),
             tags: None,
         });
+        // A failed query renews the entry, too, so that not each call waits for an unreachable
+        // shard.
         known.at = now;
 
         if let Some(account) = account {

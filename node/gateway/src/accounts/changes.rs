@@ -38,6 +38,7 @@ impl Accounts {
         if let Some(mut ended) = self.cache.update(&user, account) {
             // The channel closes when the last stream or call has ended.
             ended.recv().await;
+            // An ended call may have a command in flight. It must not take effect after the answer.
             self.shards.router.settled(&user).await;
         }
         Ok(())
@@ -106,6 +107,7 @@ impl Accounts {
                     tracing::debug!(peer = node.0, %error, "cannot tell a node of a changed account; will retry");
                     sleep(RETRY_INTERVAL).await;
                 }
+                // The node has become unreachable, which ends the loop.
                 None => {}
             }
         }

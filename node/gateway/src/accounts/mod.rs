@@ -61,6 +61,7 @@ impl Accounts {
             return Ok(());
         }
         let now = Instant::now();
+        // `true`: the cached account has not expired.
         if let Some((restriction, true)) = self.cache.get(user, now) {
             return restriction.check(caller);
         }
@@ -79,8 +80,9 @@ impl Accounts {
         restriction.check(caller)
     }
 
-    /// Rejects a user whom this node knows to be banned or deleted. That suffices for a frame,
-    /// because the user's shard tells all nodes with streams of the user.
+    /// Rejects a user whom this node knows to be banned or deleted, without a query. That suffices
+    /// for a frame on a stream, because the user's shard tells all nodes with streams of the user.
+    /// An expired cache entry is ignored, because its ban may have ended.
     pub(crate) fn check_known_account(
         &self,
         caller: &Caller,

@@ -3,6 +3,10 @@
 //! An API key is "bound" if its entry lists `users` or `conversations`. An agent in the console is
 //! limited to support conversations.
 //!
+//! A method's *policy* is declared in the protobuf contract. Its `subjects` are the request's
+//! fields with ids that a key must list. Its `exempt` names callers whose limit does not apply:
+//! bound keys for calls that a bot needs, or agents who look at their team.
+//!
 //! Invariant: a bound key is denied each call that is not known to stay within its lists. So a new
 //! call is denied unless its policy allows it, or it has a field `conversation_id` in `Chat`.
 //!
@@ -23,6 +27,7 @@ pub(crate) fn check_agent(caller: &Caller, conversation_id: &[u8]) -> Result<(),
     if !matches!(caller, Caller::Console(_)) {
         return Ok(());
     }
+    // Invalid text becomes the empty id, which is no support conversation.
     let id = std::str::from_utf8(conversation_id).unwrap_or_default();
     let allowed = caller.may_use_conversation(Some(id));
     allowed.map_err(|why| denied(&why))
@@ -43,6 +48,7 @@ pub(crate) fn check_chat_call(
     if caller.bound_key().is_none() || exempt == Exempt::BoundKeys {
         return Ok(());
     }
+    // A key with a list of conversations is also denied a call that names none.
     caller
         .may_use_conversation(conversation)
         .map_err(|why| denied(&why))
@@ -61,6 +67,8 @@ pub(crate) fn check_backend_call(
     }
 }
 
+/// Checks all `subjects` of a method. Denies a method without any, and a request that does not
+/// decode.
 fn names_subjects(key: &ApiKey, method: &Method, encoded: &[u8]) -> Result<(), AuthorizationError> {
     let subjects = method.policy().subjects;
     match DynamicMessage::decode(method.descriptor().input(), encoded) {

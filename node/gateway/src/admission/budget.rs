@@ -4,6 +4,10 @@
 //! A user has one budget on all connections. An application backend has one on each connection. So
 //! the users behind a proxy share nothing, and a full budget hurts only its holder.
 //!
+//! This keeps one caller from filling the node's memory, for example by not reading responses. The
+//! guard in front of the services takes a [`Permit`] for each call, and each buffer holds a
+//! [`Charge`]. Dropping them returns their part of the budget.
+//!
 //! Owner of the state: striped locks find a holder's budget, which exists while a [`Permit`] refers
 //! to it. Its counters are atomics.
 //!
@@ -100,10 +104,11 @@ impl Budgets {
         call: Option<CallInFlight>,
     ) -> Result<Arc<Permit>, Failure> {
         let budget = self.budget(holder);
-        let others = budget.counter(class).map_or(0, |counter| {
-            // From here on, dropping the permit returns it.
-            counter.fetch_add(1, Ordering::Relaxed)
-        });
+        // Count first and check afterwards, so that concurrent calls cannot pass the limit
+        // together. A rejection drops the permit, which takes the count back.
+        let others = budget
+            .counter(class)
+            .map_or(0, |counter| counter.fetch_add(1, Ordering::Relaxed));
         let permit = Permit {
             place: Place::Budget(budget, class),
             request_bytes: AtomicUsize::new(0),

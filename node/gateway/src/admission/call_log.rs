@@ -1,5 +1,8 @@
 //! Gives each response a request id, and reports its call in the log and in the caller's trace.
 //!
+//! Callers decide how many calls fail, and which ask for a trace with the header `traceparent`. So
+//! lines and spans have limits, and failures beyond them are logged only at the level `debug`.
+//!
 //! Owner of the state: [`CallLog`] counts the lines and spans of the current minute.
 //! Invariant: of a request, a line or a span has only the method and the ids in `traceparent`.
 
@@ -104,6 +107,8 @@ impl CallLog {
             let index = source as usize;
             span.is_sampled = method.is_some() && self.spans[index].admit(SPANS_MAX[index]);
         }
+        // A POST to an unknown path is reported under a fixed name, because the caller chooses the
+        // path.
         let other = (request.method() == http::Method::POST).then_some("other");
         LoggedCall {
             method: method.map(Method::name).or(other),
@@ -149,7 +154,8 @@ impl CallLog {
     }
 }
 
-/// The reason of an error response, or else its code. The message may quote the request.
+/// The reason of an error response, or else its code; `None` for a success. It never has the
+/// error's message, which may quote the request.
 fn reason_of<B>(response: &Response<B>) -> Option<String> {
     let Some(status) = response.extensions().get::<Status>() else {
         let code = response.status().as_u16();

@@ -66,7 +66,8 @@ impl Admission {
         }
     }
 
-    /// Rejects a user's call of `Chat`, or the frame that does the same, if the call is reserved.
+    /// Rejects a user's call of `Chat`, or the frame that does the same, if the configuration
+    /// reserves that call for the application backend.
     pub(crate) fn check_not_reserved(&self, caller: &Caller, call: &str) -> Result<(), Failure> {
         if self.limits.consent.denies_call(caller, call) {
             let message = format!("{call} is reserved for the application backend; use an API key");
@@ -85,7 +86,8 @@ impl Admission {
             if let Err(failure) = self.security.revalidate(caller) {
                 return failure;
             }
-            // `changed` fails only when the node stops.
+            // Check again when the keys change, and after the interval, because a token expires
+            // without a change. `changed` fails only when the node stops.
             let _ = tokio::time::timeout(CREDENTIALS_CHECK_INTERVAL, changes.changed()).await;
         }
     }

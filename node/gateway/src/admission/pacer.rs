@@ -4,6 +4,9 @@
 //! frames. So each frame counts, and large ones count several times. The rate is well above what
 //! the user's other limits accept.
 //!
+//! A pacer rejects nothing. A user who has sent more than the rate is in *debt*, and the stream is
+//! not read until time has paid it. All streams of a user on this node share that debt.
+//!
 //! Owner of the state: the rate limiter. A stream reports its frames in batches.
 
 use std::sync::Arc;

@@ -104,7 +104,9 @@ impl Bucket {
     }
 }
 
-/// The buckets of one user, device, method or conversation. Each is created at its first use.
+/// The buckets of one id: a user, device, method or conversation. Each is created at its first use.
+/// A user and a conversation with the same id use different fields. The ids of devices and methods
+/// include the user and a separator, so they can use the user's fields.
 #[derive(Default)]
 struct Buckets {
     sends: Option<Bucket>,
@@ -211,7 +213,8 @@ impl RateLimiter {
         self.owe(what, caller, id, Instant::now());
     }
 
-    /// Takes bytes from a user's storage allowance. Returns false, and takes none, if it has too few.
+    /// Takes bytes from a user's storage allowance: the few bytes that this node lets the user
+    /// store without asking the user's shard. Returns false, and takes none, if it has too few.
     pub fn take_allowance(&self, caller: &Caller, user: &[u8], bytes: u64, now: Instant) -> bool {
         let mut has_enough = true;
         self.update_bucket(
@@ -320,6 +323,8 @@ impl RateLimiter {
             if acquired(bucket, rate, now) {
                 return Ok(());
             }
+            // The error needs an actual value, which a bucket does not know. It reports one too
+            // many.
             let max = u64::from(rate.per_second);
             Err(Failure::rate_limited(what.limit(), max, max + 1)
                 .after(bucket.time_until_token(rate)))
@@ -353,6 +358,7 @@ impl RateLimiter {
     ) -> R {
         let mut stripe = self.stripes[(xxh3_64(id) % STRIPES as u64) as usize].lock();
         if !stripe.contains_key(id) {
+            // Evict only when the map would otherwise grow. A full bucket equals a new one.
             if stripe.len() >= BUCKETS_SWEEP_MIN.max(stripe.capacity()) {
                 stripe.retain(|_, buckets| !buckets.are_full(now));
                 // The next eviction waits until the number has doubled, even if this one found few.

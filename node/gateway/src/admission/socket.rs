@@ -1,5 +1,8 @@
 //! Limits the bytes that a node reads from a connection, before a library parses them. The
 //! libraries do not report the framing that they skip.
+//!
+//! So a limit on parsed messages would let a client send any amount of framing. A [`LimitedSocket`]
+//! lies below the library, and asks its [`ReadLimit`] before each read.
 
 use std::io;
 use std::pin::Pin;

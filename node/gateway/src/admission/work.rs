@@ -10,6 +10,10 @@
 //! search. Other reads continue until the debt is as large as the burst. Small writes never depend
 //! on the debt.
 //!
+//! The *burst* is the time that a user can save up: the earnings of `BURST_SECONDS`. A *turn* is
+//! the right to run one read. The meter is local to the call's task, so handlers add prices without
+//! passing it around.
+//!
 //! Owner of the state: the rate limiter has the debts; [`Turns`] has the users with running reads.
 
 use std::cell::{Cell, RefCell};
@@ -114,6 +118,7 @@ impl Turns {
         if let Some(turns) = all.get(&key).and_then(Weak::upgrade) {
             return turns;
         }
+        // Evicting only at powers of two spreads the cost of the scan over many insertions.
         if all.len() >= TURNS_SWEEP_MIN && all.len().is_power_of_two() {
             all.retain(|_, turns| turns.strong_count() > 0);
         }
@@ -238,6 +243,7 @@ impl Meter {
             self.add(price);
             return Ok(());
         }
+        // Expensive work is allowed the same debt as a read.
         self.check(Kind::Read)?;
         self.charge(price);
         Ok(())
@@ -268,7 +274,7 @@ impl Meter {
             let Ok(Ok(turn)) = turn.await else {
                 return Err(Failure::rate_limited(limit, max as u64, max as u64 + 1));
             };
-            // The calls before this one have paid by now.
+            // Check only after the wait: the calls that had the turn before have paid by now.
             self.check(kind)?;
             self.turn.replace(Some(turn));
         }
@@ -277,6 +283,8 @@ impl Meter {
 
     /// Rejects a call of this kind if the user's debt is too large for it.
     fn check(&self, kind: Kind) -> Result<(), Failure> {
+        // The debt that is tolerated, as the time in which it is paid. Charging zero reads the
+        // debt.
         let credit = match kind {
             Kind::Search => Duration::ZERO,
             Kind::Read => Duration::from_secs(BURST_SECONDS.into()),

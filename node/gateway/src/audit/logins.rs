@@ -1,5 +1,9 @@
 //! The audit records of logins to the console. If the record cannot be stored, the login succeeds
 //! anyway, and only the node's log has it.
+//!
+//! Equal calls share one record, the `Entry`, which counts them and their results. Successful
+//! logins have no limit of records. Failed ones have the limit of rejections, because any stranger
+//! can cause them.
 
 use carillon_api::error::Failure;
 use carillon_auth::console::{ConsoleRole, ConsoleSession};
@@ -35,6 +39,7 @@ impl Audit {
         let call = login(&actor(session), &roles, connection);
         let (entry, number) = self.count(call, Limit::None);
         entry.log();
+        // Let the background task write the result, too, before the record's window ends.
         entry.keep_current(Instant::now());
         // A failed write is repeated in the background.
         let deadline = Instant::now() + WRITE_TIMEOUT;

@@ -4,6 +4,11 @@
 //! - [`subject`]: what a request is about.
 //! - [`window`]: counts equal calls in one record, and limits the number of records.
 //!
+//! The classes: a `Strict` call waits for its record. `Frequent` is the same with a limited number
+//! of records, and only the first equal call waits. A `Repair` waits briefly, and runs also without
+//! a record. A `Status` call never waits. A *target* is what a call is about, such as a user or a
+//! conversation.
+//!
 //! Owner of the state: [`Audit`].
 //!
 //! The contract gives each method an [`AuditClass`]. Invariant: a call of the class `Strict` or
@@ -52,7 +57,8 @@ pub(crate) const OK: &str = "OK";
 const CANCELLED: &str = "CANCELLED";
 /// Interval between two checks for records to write.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Timeout of a write that no call depends on. A repair waits for that long, too.
+/// Timeout of a write that no call depends on. A call of the class `Repair` waits for that long,
+/// too.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of such writes at the same time.
 const WRITES_CONCURRENT_MAX: usize = 64;
@@ -218,7 +224,8 @@ impl Audit {
 
         // A person in the console gets no content without a record, even on a standby.
         let needs_record = matches!(caller, Caller::Console(_)) && method.service() != "Admin";
-        // An operator must be able to see what fills the disks.
+        // A read may run without a record when the disk is full: an operator must be able to see
+        // what fills it.
         let is_excused = |failure: &Failure| {
             !needs_record
                 && failure.value("limit") == Some(disk::RESERVE_LIMIT)
@@ -232,6 +239,7 @@ impl Audit {
         // A record is not stored. A repair runs anyway, because it must work without a quorum. So
         // does a call on a standby, which can store nothing of its own.
         if class == AuditClass::Repair || (!needs_record && self.cluster.meta().is_read_only()) {
+            // The node's log is then the only trace of this change.
             if is_each_stored {
                 recorded.entries.iter().for_each(|entry| entry.log());
             }
@@ -257,6 +265,7 @@ impl Audit {
         if !is_routine && failure.code() == Code::Unauthenticated {
             let origin = Origin::of(None, request.headers(), request.extensions());
             let mut call = origin.call(None, method);
+            // The rejected credential is a known API key, so the record names it.
             if let Some(name) = failure.value(API_KEY_METADATA) {
                 call.actor = AuditName::cut(&format!("api-key/{name}"));
             }
@@ -332,6 +341,7 @@ impl Audit {
             let message = "its shard did not answer before the deadline";
             return Err(Failure::new(Reason::Timeout, message));
         };
+        // The previous holder of the lock may have stored this call, too.
         if entry.stored_calls() >= calls {
             return Ok(());
         }

@@ -1,5 +1,10 @@
 //! Finds what a request is about, by the names of its fields. So a new method needs no code here.
 //!
+//! The audit log stores the result: the *targets* (users, conversations, nodes or shards), and the
+//! other *arguments* as text. Equal calls share one record, so each recorded field that varies
+//! costs records. Auditors must not learn the contents of chats. The requests of `Admin` are about
+//! the cluster, so their texts are recorded.
+//!
 //! Invariant: of the texts in requests of `carillon.v1`, only ids and the `reason` are recorded.
 
 use std::collections::BTreeSet;
@@ -97,6 +102,7 @@ impl Subject {
         let conversation = request.as_ref().and_then(|request| {
             let id = request.get_field_by_name("conversation_id")?;
             let id = id.as_str()?;
+            // `@al` is the caller's direct conversation with `al`.
             match id.strip_prefix('@') {
                 Some(other) => Some(ConversationId::direct(&user, &UserId::copied(other).ok()?)),
                 None => ConversationId::copied(id).ok(),
@@ -169,6 +175,7 @@ impl Subject {
             }
             // An invalid URL of an object store may have credentials.
             ("store", Value::String(url)) if url.contains(['@', '?']) => {}
+            // The whole id would let the log's readers fetch the file.
             ("urls", Value::String(url)) if MediaId::parse(url).is_some() => {
                 self.add_argument(format_args!("{name}={}", MediaId::redact(url)));
             }
@@ -190,7 +197,8 @@ impl Subject {
         }
     }
 
-    /// Adds a target, unless its id is invalid. The service rejects such a request.
+    /// Adds a target, unless its id is invalid. The service rejects such a request. One target
+    /// `Many` stands for all beyond [`TARGETS_MAX`].
     fn add_target(&mut self, target: Option<AuditTarget>) {
         let is_full = self.targets.len() >= TARGETS_MAX;
         let target = target.map(|target| if is_full { AuditTarget::Many } else { target });
@@ -199,6 +207,7 @@ impl Subject {
         }
     }
 
+    /// Appends an argument, unless the text is full. The record cuts it at that size anyway.
     fn add_argument(&mut self, argument: std::fmt::Arguments<'_>) {
         if self.arguments.len() < AUDIT_TEXT_BYTES_MAX {
             let separator = if self.arguments.is_empty() { "" } else { " " };

@@ -4,6 +4,10 @@
 //! window ends, its records are closed and stored for the last time. A [`Limit`] bounds the number
 //! of records: further calls share one record with the target `Many`.
 //!
+//! A record's *version* grows whenever a call begins or ends, so it tells whether the stored or
+//! logged copy is current. The pause grows after each write, also a successful one. So a busy
+//! record costs few writes in a window.
+//!
 //! Owner of the state: [`Window`], and each [`Entry`]. Both get the time from their callers.
 
 use std::collections::HashMap;
@@ -84,7 +88,7 @@ pub(super) struct Window {
     /// `None` until the window has a call.
     ends_at: Option<Instant>,
     open: HashMap<AuditedCall, Arc<Entry>>,
-    /// The number of records that count against each limit.
+    /// The number of records that count against each limit. The key is the limit's overflow call.
     used: HashMap<AuditedCall, u32>,
     closed: Vec<Arc<Entry>>,
 }
@@ -142,6 +146,7 @@ impl Window {
     /// Closes all records, so that they are stored and later calls get new ones.
     pub fn close(&mut self, now: Instant) {
         for entry in std::mem::take(&mut self.open).into_values() {
+            // Beyond the limit, the record's unstored counts are dropped, which bounds the memory.
             if self.closed.len() < CLOSED_MAX {
                 entry.close(now);
                 self.closed.push(entry);
@@ -164,6 +169,7 @@ impl Window {
     /// Removes the closed records that have no running call and need no further write.
     pub fn take_finished(&mut self) -> Vec<Arc<Entry>> {
         let finished = self.closed.extract_if(.., |entry| {
+            // Each running call holds a reference, and will still add its result.
             Arc::strong_count(entry) == 1 && entry.state.lock().is_finished()
         });
         finished.collect()
@@ -192,6 +198,8 @@ struct State {
 }
 
 impl State {
+    /// Whether no write is needed: the stored record is current, or the last writes have failed too
+    /// often. An open record has `None` failures, which is less than any number.
     fn is_finished(&self) -> bool {
         self.stored_version == self.record.version()
             || self.failures_after_close >= Some(FAILURES_AFTER_CLOSE_MAX)
@@ -244,6 +252,7 @@ impl Entry {
         }
         // The contract has a limited number of reasons.
         results.push((AuditName::cut(result), 1));
+        // A new kind of result is written at once, unless the record waits for the window's end.
         state.due_at = state.due_at.map(|due_at| due_at.min(now));
         true
     }

@@ -2,6 +2,9 @@
 //! backend rejected.
 //!
 //! Each shard returns a page of its oldest dead letters; the pages are merged.
+//!
+//! An event's id is made of positions, which a restore can give to other events. So each id that
+//! leaves the node carries the history generation, a text that changes with each such rewind.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -28,8 +31,8 @@ use crate::backend::Call;
 use crate::history;
 use crate::unary::page_token::DEAD_LETTERS;
 
-/// The time before the deadline of a retry that is reserved for the last deletion. It is at most a
-/// quarter of the call's time.
+/// The time before the deadline of a retry that is reserved for deleting the last accepted letter.
+/// It is at most a quarter of the call's time.
 const DELETE_TIME_MAX: Duration = Duration::from_secs(1);
 
 impl Call {
@@ -85,7 +88,8 @@ impl Call {
         Ok(page)
     }
 
-    /// Adds the missed message to a `MessageMissed` event. The message is in another shard.
+    /// Adds the missed message to a `MessageMissed` event. The message is in another shard. If the
+    /// message cannot be resolved, the event keeps only its reference.
     async fn with_message(&self, mut letter: v1::DeadLetter) -> Result<v1::DeadLetter, Failure> {
         let event = letter.event.as_mut().and_then(|event| event.event.as_mut());
         if let Some(Event::MessageMissed(missed)) = event
@@ -157,6 +161,7 @@ impl Call {
                 continue;
             }
 
+            // An id that is no longer a dead letter gets no entry in the response.
             let Some(mut event) = self.dead_letter(&id).await? else {
                 continue;
             };
@@ -218,13 +223,15 @@ fn parse_ids(ids: &[String], generation: &str) -> Result<Vec<EventId>, Failure> 
     Ok(events)
 }
 
+/// The key by which shards order their dead letters, and at which a page continues.
 fn key_of(letter: &v1::DeadLetter) -> Option<(TimestampMs, EventId)> {
     let event = EventId::parse(&letter.event.as_ref()?.id)?;
     Some((TimestampMs(letter.rejected_at_ms), event))
 }
 
 /// Merges the shards' pages, oldest event first, and returns whether more events follow. The result
-/// ends where the first incomplete page ends.
+/// ends where the first incomplete page ends, because that shard may have unread events right after
+/// it.
 fn merge(parts: Vec<DeadLettersPage>, limit: usize) -> (Vec<v1::DeadLetter>, bool) {
     let complete_through = parts.iter().filter_map(|part| part.next.clone()).min();
     let mut events: Vec<_> = parts.into_iter().flat_map(|part| part.items).collect();

@@ -1,4 +1,7 @@
 //! `ListRecentErrors`, `CheckToken` and `TestWebhook`: why an integration fails.
+//!
+//! Developers of an application backend call these. Each node keeps its recent errors only in its
+//! own memory, so a list asks all nodes and merges their answers.
 
 use std::time::Duration;
 
@@ -24,6 +27,7 @@ impl Call {
         &self,
         request: v1::ListRecentErrorsRequest,
     ) -> Result<v1::ListRecentErrorsResponse, Failure> {
+        // The ids are parsed only to reject an invalid filter, which would silently match nothing.
         if !request.user_id.is_empty() {
             UserId::copied(&request.user_id)?;
         }
@@ -133,6 +137,7 @@ impl Call {
                 let message = "the user is neither banned nor deleted";
                 vec![id, not_revoked, check("ban", true, message)]
             }
+            // `check_token` has passed the token's own expiry, so this reason means a revocation.
             Err(failure) if failure.reason == Reason::TokenExpired => {
                 vec![id, check("revocation", false, &failure.message)]
             }
@@ -140,6 +145,7 @@ impl Call {
         }
     }
 
+    /// Posts one test event from this node, without retries, and returns the backend's result.
     pub(super) async fn test_webhook(
         &self,
         _: v1::TestWebhookRequest,
@@ -153,7 +159,8 @@ impl Call {
         })
     }
 
-    /// The client of the webhook, and this call's permit to use it.
+    /// The client of the webhook, and this call's permit to use it. The caller must hold the permit
+    /// until its requests have ended.
     pub(super) fn webhook(&self) -> Result<(&WebhookClient, SemaphorePermit<'_>), Failure> {
         let client = self.gateway.webhook.as_deref().ok_or_else(|| {
             let message = "the cluster has no webhook; add [webhooks] to its configuration";

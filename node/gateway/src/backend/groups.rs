@@ -1,4 +1,7 @@
 //! `ModerateGroup`: changes of any group by the application's moderators.
+//!
+//! A moderator needs no membership and no role in the group. So the command names no actor; the
+//! dispatcher has already checked that the caller may moderate.
 
 use carillon_api::convert::conversation;
 use carillon_api::error::{Failure, Reason};

@@ -1,4 +1,8 @@
 //! `ImportMessages` and `ImportAnnotations`: import message history from another system.
+//!
+//! The caller chooses each message's `seq`, its position in the conversation, and the shard accepts
+//! only the next one. So commands must reach the shard in order. A failed call may have stored its
+//! first messages; the shard recognizes them in a retry. An annotation is a reaction or a pin.
 
 use carillon_api::error::{Failure, Reason};
 use carillon_api::limits::{IMPORTED_MAX, QUERIES_CONCURRENT_MAX};
@@ -127,6 +131,9 @@ impl Call {
         let mut senders = Vec::with_capacity(count);
         for message in &mut request.messages {
             senders.push(self.imported_user(std::mem::take(&mut message.sender_id))?);
+
+            // A withheld message is one that only its sender sees. Notes are a user's conversation
+            // with themselves, so they have no recipient from whom to hide it.
             if message.withheld && (!parent.is_direct() || parent.is_notes()) {
                 let why = "only a direct message to another user can be withheld; leave it out";
                 return Err(Failure::new(Reason::InvalidContent, why));
@@ -150,6 +157,8 @@ impl Call {
             // Each earlier content of an edited message takes the same steps as a message.
             let mut former = Vec::new();
             for edit in std::mem::take(&mut message.edits) {
+                // The time 0 means "never edited", and the command would then have no list of
+                // edits.
                 message.edited_at_ms = message.edited_at_ms.max(edit.replaced_at_ms).max(1);
                 let checked = check(v1::ImportedMessage {
                     client_message_id: message.client_message_id.clone(),
@@ -159,6 +168,9 @@ impl Call {
                 former.push((past_time(edit.replaced_at_ms), checked));
             }
 
+            // Each message after the first must directly follow an imported one. Otherwise a system
+            // message could take the position of one in flight, and the import would go on after
+            // the gap.
             let (checked, is_continuation) = (check(message)?, !reviews.is_empty());
             reviews.push(async move {
                 let mut command = intake.review(checked).await?.command();
@@ -174,7 +186,8 @@ impl Call {
             seq = Seq(seq.0.saturating_add(1));
         }
 
-        // Unordered, so that the texts between two files do not take the places of other files.
+        // The reviews run unordered, and are sorted afterwards. In an ordered buffer, finished
+        // texts would wait behind a slow file, and keep later files from starting.
         let reviews = stream::iter(reviews).buffer_unordered(QUERIES_CONCURRENT_MAX);
         let mut commands: Vec<ImportMessage> = reviews.try_collect().await?;
         commands.sort_by_key(|command| command.seq);

@@ -1,5 +1,9 @@
 //! `InspectUser`, `InspectConversation` and `ExplainDelivery`. They only run queries, and act as no
 //! user, so they move no read position and no presence.
+//!
+//! Support staff use them to learn why a user has not got a message. An explanation is a list of
+//! steps, one for each stage of a delivery. `InspectUser` and `ExplainDelivery` must also work
+//! during an outage, so they describe an unreachable shard instead of failing.
 
 use std::time::Duration;
 
@@ -36,6 +40,8 @@ impl Call {
         now + SHARD_WAIT_MAX.min(self.deadline.saturating_duration_since(now) / 2)
     }
 
+    /// The shard of a slot and its leader. The node id is 0 if no leader is known, or its node is
+    /// down.
     fn location(&self, slot: Slot) -> v1::ShardLocation {
         let cluster = &self.gateway.cluster;
         let shard = cluster.shard_of(slot);
@@ -90,6 +96,8 @@ impl Call {
         let shards = &self.gateway.shards;
         let known = self.own_devices(user).await?;
 
+        // The messages of large groups are in no inbox. So the badge, the user's unread count,
+        // needs a summary from each group's shard.
         let query = query::LargeGroups { user: user.clone() };
         let refs = read_positions(&shards.query(query, self.query_deadline()).await?)?;
         let (summaries, caveat) = match shards
@@ -109,6 +117,8 @@ impl Call {
             summaries,
         };
         let mut response = *shards.query(query, self.query_deadline()).await?;
+
+        // The devices from `own_devices` also say whether each is online, and on which node.
         for inspected in &mut response.devices {
             let id = inspected.device.as_ref().map(|device| &device.device_id);
             let mut all = known.devices.iter();
@@ -173,7 +183,9 @@ impl Call {
             self.continue_with(&mut explanation, answer, asked)?;
         }
 
-        // The explanation of a post ends in the author's shard, which lacks the reader's account.
+        // The explanation of a post ends in the author's shard, because readers fetch posts from
+        // the timeline. That shard lacks the reader's account, so this node adds the step about a
+        // ban.
         if conversation.is_posts()
             && let Some(last) = explanation.steps.last()
             && last.cause == Some(Cause::TimelineOnly)
@@ -185,7 +197,8 @@ impl Call {
             explanation.steps.push(banned);
         }
 
-        // The shard has no such message, but a node may still know why its send has failed.
+        // The `seq` 0 means that the shard has found no such message. If the shard has answered, a
+        // node may still know why the send has failed.
         if let MessageKey::Send(send) = &question.message
             && let Some(first) = explanation.steps.first_mut()
             && explanation.seq == Seq(0)
@@ -223,6 +236,9 @@ impl Call {
         let (stored, failed) = tokio::join!(stored, self.failed_sends(&conversation, ""));
         // A rejected first message leaves no conversation.
         let stored_at_ms = stored.as_ref().map_or(0, |stored| stored.last_entry_at_ms);
+
+        // The failure must not be older than the last entry. It must also be another user's, and
+        // have both ids by which a request names a send.
         let failed = failed.into_iter().find(|error| {
             error.occurred_at_ms >= stored_at_ms
                 && error.user_id != request.user_id
@@ -270,6 +286,8 @@ impl Call {
         Some(step)
     }
 
+    /// Parses a request. For a message that is named by its send, also reads from other shards what
+    /// could have rejected that send.
     async fn parse_question(
         &self,
         request: v1::ExplainDeliveryRequest,
@@ -317,7 +335,8 @@ impl Call {
         found.is_ok_and(|users| users.iter().any(|user| user.restriction.is_some()))
     }
 
-    /// The setting of the sender's partner in a direct conversation, if that user's shard answers.
+    /// Who may send a first message to the sender's partner in a direct conversation. `None` for
+    /// other conversations, and if the partner's shard does not answer.
     async fn can_message(&self, conversation: &ConversationId, sender: &UserId) -> Option<Who> {
         let (first, second) = conversation.direct_pair()?;
         let user = if first == *sender { second } else { first };
@@ -329,6 +348,7 @@ impl Call {
         Some(settings.ok()?.can_message.unwrap_or(default))
     }
 
+    /// Lets the recipient's shard continue `begun`, the steps from the conversation's shard.
     async fn ask_user_shard(
         &self,
         question: &Question,

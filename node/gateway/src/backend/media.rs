@@ -12,6 +12,7 @@ impl Call {
         &self,
         request: v1::ReadMediaRequest,
     ) -> Result<v1::ReadMediaResponse, Failure> {
+        // `None` names no user, so no user's access to the files is checked.
         let (urls, expires_at_ms) = self
             .gateway
             .download_urls(None, &request.urls, self.deadline)
@@ -27,10 +28,14 @@ impl Call {
         request: v1::DeleteMediaRequest,
     ) -> Result<v1::DeleteMediaResponse, Failure> {
         let mut ids = parse_urls(&request.urls)?;
+
+        // This only fails the call if uploads are not configured.
         self.gateway.intake.media()?;
         ids.sort_unstable();
         ids.dedup();
         let files = self.gateway.files();
+
+        // The records are read before the deletion, to count the files that still existed.
         let before = files.records(&ids, self.deadline).await?;
         files.delete(&ids).await?.ensure_done()?;
         let existed = before.iter().flatten().filter(|file| file.is_stored());

@@ -7,6 +7,10 @@
 //! the given day, and in which the sender can write without a row. A row is a user's entry in the
 //! conversation list. Then come the sender's rows. A deletion in one conversation visits that one,
 //! and then its threads.
+//!
+//! The two kinds of lists exist because no index has all messages of a sender. A *step* of the scan
+//! is one page of a list, or one page of the sender's messages and reactions in a conversation. A
+//! slot is one of the 4,096 hash ranges of ids; a shard holds consecutive slots.
 
 use std::time::Duration;
 
@@ -64,6 +68,8 @@ impl Call {
         } else {
             READ_BACKWARD
         };
+
+        // A page token overrides the request's start. Only `after_seq` pages forward.
         let start = match (token.parse(&request.page_token)?, request.start) {
             (Some(seq), _) if is_forward => PageStart::After(Seq(seq)),
             (Some(seq), _) | (None, Some(Start::BeforeSeq(seq))) => PageStart::Before(Seq(seq)),
@@ -98,6 +104,7 @@ impl Call {
         let position = DELETION.parse(&request.page_token)?;
         let (sender, seqs) = (request.sender_id, request.seqs);
         match (conversation, since) {
+            // The first form names single messages. It ends in one call, so it takes no page token.
             (Some(conversation), None) if sender.is_empty() && position.is_none() => {
                 self.delete_seqs(&conversation, seqs).await
             }
@@ -192,6 +199,7 @@ impl<'a> SenderDeletion<'a> {
         let next = match self.only.clone() {
             Some(conversation) => {
                 let mut position =
+                    // Here any list but `THREADS`, such as 0, stands for the conversation itself.
                     position.unwrap_or_else(|| DeletionPosition::begin(0, conversation.clone()));
                 let query = query::ModeratedMessages {
                     conversation: conversation.clone(),
@@ -256,6 +264,8 @@ impl<'a> SenderDeletion<'a> {
         let user = self.sender.clone();
         let after = position.conversation.clone();
 
+        // `position.list` is the slot from which to list, or `ROWS`. `next_list` follows the last
+        // page of this list; `None` ends the scan.
         let (page, next_list) = if let Some(only) = &self.only {
             // Threads are in the slot of their parent.
             let query = query::ConversationsWithoutRow {
@@ -339,6 +349,8 @@ impl<'a> SenderDeletion<'a> {
         &mut self,
         mut position: DeletionPosition,
     ) -> Result<Option<DeletionPosition>, Failure> {
+        // The position comes from the caller's token, and the list of threads may have other
+        // conversations of the slot. Neither may widen a deletion that is limited to `only`.
         let is_covered = |id: &ConversationId| {
             let only = self.only.as_ref();
             only.is_none_or(|only| id == only || parent_of(id.as_str()) == only.as_str())
@@ -347,6 +359,9 @@ impl<'a> SenderDeletion<'a> {
             return Ok(None);
         };
         let call = self.call;
+
+        // Both scans go from new to old, each before its `seq`. The value 0 means that it has
+        // ended.
         while position.messages_before > 0 || position.reactions_before > 0 {
             let query = query::SentSince {
                 conversation: conversation.clone(),
@@ -356,6 +371,9 @@ impl<'a> SenderDeletion<'a> {
                 reactions_before: position.reactions_before,
             };
             let page = call.gateway.query(query, call.deadline).await?;
+
+            // Old messages are in segments of an object store. A lost segment cannot be scanned, so
+            // the response says that the deletion is incomplete.
             self.response.incomplete |= page.ranges_lost > 0;
             self.response.deleted_messages += page.seqs.len() as u32;
             self.delete_reactions(&conversation, page.reacted_seqs)

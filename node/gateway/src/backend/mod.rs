@@ -1,6 +1,10 @@
 //! `carillon.v1.Backend`: the application backend's API for users, search, import, dead letters and
 //! notifications. `carillon.v1.Moderation`: the API for moderators' tools.
 //!
+//! This file has the calls that change accounts and profiles; the submodules have all others. Nodes
+//! cache whether an account is banned or deleted, so each change of an account is announced to
+//! them.
+//!
 //! Owner of no state. The dispatcher authorizes and records each call. Then the method of [`Call`]
 //! with its name runs.
 
@@ -86,17 +90,21 @@ impl Call {
         // After an error the account may be changed nevertheless.
         self.gateway.accounts.cache.invalidate(&user);
         let first_reply = match changed {
-            // The earlier attempt may have ended before its announcements.
+            // An earlier attempt with the same idempotency key has made the change, but may have
+            // ended before its announcements. So this attempt goes on, and makes them.
             Err(failure) if failure.reason == Reason::AlreadyApplied => None,
             changed => Some(changed?),
         };
 
         let accounts = &self.gateway.accounts;
-        // A repeated call gets the first reply, and must not announce a ban that has ended since.
+        // The announcement uses the account as it is now. A repeated call gets the reply of its
+        // first attempt, and must not announce a ban that has ended since.
         let present = accounts.users(std::slice::from_ref(&user), self.deadline);
         let present = present.await?.pop();
         let present = present.ok_or_else(|| Failure::internal("a shard has left out a user"))?;
         accounts.announce_account(&present, self.deadline).await?;
+
+        // The change also affects whether the user's posts are visible, so followers learn of it.
         if changes_posts {
             accounts.announce_to_followers(&user, self.deadline).await?;
         }
@@ -112,6 +120,8 @@ impl Call {
             ));
         }
         let length_ms = i64::from(request.seconds) * MS_PER_SECOND;
+
+        // A ban of 0 seconds has no end.
         let until = (length_ms > 0).then(|| TimestampMs(now().0 + length_ms));
         let reason = text("ban_reason_bytes_max", request.reason)?;
         let id = UserId::parse(request.user_id)?;
@@ -163,6 +173,9 @@ impl Call {
         request: v1::UpdateUsersRequest,
     ) -> Result<v1::UpdateUsersResponse, Failure> {
         check_count(request.users.len())?;
+
+        // All users are parsed first, so that an invalid one changes none. The changes themselves
+        // are independent: after a failure, some may have been stored.
         let mut changes = Vec::with_capacity(request.users.len());
         for one in request.users {
             let user = UserId::parse(one.user_id)?;
@@ -175,6 +188,8 @@ impl Call {
         }
 
         let changes = changes.into_iter().map(|(id, change)| async move {
+            // An uploaded avatar is stored before the profile names it. `OfKey` also allows a file
+            // that another user of this API key has uploaded.
             let picture = change.avatar_url.as_ref();
             let (intake, holder) = (&self.gateway.intake, Holder::User(id.clone()));
             let (caller, user) = (&self.caller, &id);

@@ -1,4 +1,8 @@
 //! `SendNotification` and `TestPushTargets`: notifications from the application backend.
+//!
+//! A push target is where the notifications of one device go, at a provider such as APNs or FCM.
+//! `SendNotification` only stores a notification in each user's shard, which sends it later.
+//! `TestPushTargets` calls the providers from this node, so that it can return their answers.
 
 use std::time::Duration;
 
@@ -30,6 +34,7 @@ impl Call {
         &self,
         request: v1::SendNotificationRequest,
     ) -> Result<v1::SendNotificationResponse, Failure> {
+        // This only fails the call if notifications are not configured.
         self.gateway.providers()?;
         let commands = commands(request)?;
         let mut stored = Vec::new();
@@ -60,6 +65,8 @@ impl Call {
         if targets.is_empty() {
             return Ok(Default::default());
         }
+
+        // The user's devices only complete the response, for example with their platforms.
         let users = std::slice::from_ref(&user);
         let known = gateway.live.devices(&user, users, deadline).await?;
         let known = known.into_iter().flat_map(|user| user.devices);
@@ -92,6 +99,9 @@ impl Call {
                 result,
             });
         }
+
+        // The shard gets the results like those of ordinary notifications. They have no `attempt`,
+        // because no stored notification has caused them.
         let (router, command) = (&gateway.router, CompleteNotifications { reports });
         router.command_at(user.slot(), &command, deadline).await??;
         Ok(v1::TestPushTargetsResponse { devices })
@@ -107,6 +117,8 @@ fn commands(request: v1::SendNotificationRequest) -> Result<Vec<SendNotification
         let message = "title is empty; give the notification a title";
         return Err(Failure::new(Reason::InvalidRequest, message));
     }
+
+    // Providers limit the size of a JSON payload, so escaped characters count with their escapes.
     let bytes = json_bytes(&request.title) + json_bytes(&request.text) + json_bytes(&request.data);
     if bytes > NOTIFICATION_BYTES_MAX {
         let (max, actual) = (NOTIFICATION_BYTES_MAX as u64, bytes as u64);

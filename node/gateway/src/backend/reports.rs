@@ -2,6 +2,10 @@
 //!
 //! Reports can be large. So each shard names only the ids of its oldest ones, and the call reads
 //! those that fit on the page.
+//!
+//! Reports are ordered by their numbers, and a page token is the number after which to continue.
+//! With filters a shard may end its scan early, so a page can be short or empty and still have a
+//! token.
 
 use std::pin::pin;
 
@@ -39,6 +43,8 @@ impl Call {
         }
 
         let page = REPORTS.page(request.page_size, &request.page_token)?;
+
+        // One more id tells whether there is a next page.
         let oldest = self.oldest_reports(&request, page.after, page.limit + 1);
         let (mut ids, checked_through) = oldest.await?;
         let mut more = ids.len() > page.limit;
@@ -59,6 +65,8 @@ impl Call {
             last = Some(id.number.0);
         }
 
+        // A full page continues after its last report. Any other continues where the shards have
+        // stopped scanning; `None` if all have reached their end.
         let end = if more { last } else { checked_through };
         response.next_page_token = REPORTS.after(end.as_ref());
         Ok(response)
@@ -86,6 +94,9 @@ impl Call {
             .router
             .ask_range(SlotRange::ALL, self.deadline, ask)
             .await?;
+
+        // Beyond the earliest end of a scan, that shard may have reports that it has not named. So
+        // later ids wait for the next page.
         let checked_through = parts.iter().filter_map(|part| part.next).min();
         let mut ids: Vec<_> = parts.into_iter().flat_map(|part| part.items).collect();
         ids.retain(|id| checked_through.is_none_or(|through| id.number.0 <= through));
@@ -118,6 +129,9 @@ impl Call {
             api_key_name: ModeratorName::cut(self.caller.name().unwrap_or_default()),
         });
         let command = ResolveReport { report, decision };
+
+        // The first decision about a report stays, and the shard returns it. An equal decision
+        // counts as a retry of it, not as `already_resolved`.
         let first = self.gateway.execute(&command, self.deadline).await?;
         Ok(v1::ResolveReportResponse {
             resolution: Some(resolution(&first)),
@@ -126,6 +140,7 @@ impl Call {
     }
 }
 
+/// Rejects an invalid filter, which would silently match nothing.
 fn check_filters(request: &v1::ListReportsRequest) -> Result<(), Failure> {
     if !request.conversation_id.is_empty() {
         ConversationId::copied(&request.conversation_id)?;

@@ -1,4 +1,7 @@
 //! `RevokeTokens`: rejects the tokens of a user that were issued before some time.
+//!
+//! The user's account stores that time, and nodes compare it with the claim `iat` of a token.
+//! `change_account` stores a change, and returns when the nodes know of it.
 
 use std::time::Duration;
 
@@ -25,8 +28,9 @@ impl Call {
         let issued_before = issued_before(request.issued_before_ms, now(), clock_skew)?;
         let change = AccountChange::RevokeTokens { issued_before };
         self.change_account(user.clone(), change.clone()).await?;
-        // The change runs a second time. Until all nodes knew of the first one, a revoked token
-        // could still set a push target.
+        // The change also removes push targets, the addresses of a device's notifications. Until
+        // all nodes knew of the first change, a revoked token could still set one. So the change
+        // runs a second time.
         let again = ChangeAccount {
             user: user.clone(),
             change,
@@ -43,6 +47,8 @@ fn issued_before(
     now: TimestampMs,
     clock_skew: Duration,
 ) -> Result<TimestampMs, Failure> {
+    // The cluster accepts an `iat` up to `clock_skew` ahead of its clock. `iat` has whole seconds,
+    // so the second after that is the first that no accepted token can have.
     let skew_s = i64::try_from(clock_skew.as_secs()).unwrap_or(i64::MAX);
     let latest_s = (now.0 / MS_PER_SECOND + 1).saturating_add(skew_s);
     let latest_ms = latest_s.saturating_mul(MS_PER_SECOND);

@@ -4,6 +4,9 @@
 //! The name index finds users by their words. For groups, and for the list of all users, slots are
 //! read in order, several at a time, until the page is full or the time is up. The next page
 //! continues there.
+//!
+//! A slot is one of the 4,096 hash values of ids, and each has its own users and groups. So results
+//! come in the order of their slots, and a short or empty page does not mean the end.
 
 use std::pin::pin;
 
@@ -45,6 +48,8 @@ impl SlotPosition {
         };
         let position = parts.and_then(|(slot, after_id)| {
             let slot = slot.parse().ok().filter(|slot| *slot < SLOTS)?;
+
+            // The caller could alter a token, so its id must belong to its slot.
             let is_there = after_id.is_empty() || Slot::of(after_id.as_bytes()) == Slot(slot);
             is_there.then(|| Self {
                 slot,
@@ -65,6 +70,8 @@ impl Call {
         request: v1::SearchUsersRequest,
     ) -> Result<v1::SearchUsersResponse, Failure> {
         check_name_query(&request.query)?;
+
+        // A query without words lists all users.
         if !NameQuery::new(&request.query).is_empty() {
             return self.search_accounts(request).await;
         }
@@ -82,6 +89,7 @@ impl Call {
         })
     }
 
+    /// Finds users by the words of their names, in the name index.
     async fn search_accounts(
         &self,
         request: v1::SearchUsersRequest,
@@ -154,6 +162,7 @@ impl Call {
         let slots = (from.slot..SLOTS).map(|slot| {
             // One more result tells whether the slot has a next page.
             let page = PageRequest {
+                // Only the first slot continues after an id; the others begin at their start.
                 after: after.take(),
                 limit: limit + 1,
             };
@@ -217,6 +226,8 @@ impl Call {
             "" => SearchScope::Slots(SlotRange::ALL),
             id => SearchScope::Conversations(vec![ConversationId::copied(id)?]),
         };
+
+        // `None` names no user, so the results are not limited to what a user may see.
         self.gateway.search(None, scope, terms, self.deadline).await
     }
 }

@@ -1,4 +1,7 @@
 //! The audit records of streams. A stream gets its record with its hello; its frames get none.
+//!
+//! The hello is the first frame, and names the user. The audit log shows when a credential that is
+//! not the user's own acts in that user's name. So streams with a user's token get no record.
 
 use carillon_api::error::{Failure, Reason};
 use carillon_auth::caller::Caller;
@@ -30,7 +33,9 @@ pub(super) async fn begin(
     begun.await.map(Some)
 }
 
-/// Records a rejected hello, if its caller may not act as its user.
+/// Records a rejected hello, if its caller may not act as its user. Other failures, such as an
+/// invalid id, are no denial. `origin` says where the call came from; a stream keeps it only until
+/// its start.
 pub(super) fn record_denial(
     audit: &Audit,
     caller: &Caller,

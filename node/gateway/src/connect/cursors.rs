@@ -29,6 +29,8 @@ pub(crate) struct Cursors {
 }
 
 impl Cursors {
+    /// The range that has the user's slot. A shard has consecutive slots, so its users are in few
+    /// ranges.
     fn range_of(&self, user: &UserId) -> &Mutex<HashMap<u64, AckCursor>> {
         &self.ranges[usize::from(user.slot().0) * TURNS / usize::from(SLOTS)]
     }
@@ -41,10 +43,13 @@ impl Cursors {
         device: &DeviceId,
         inbox_seq: u64,
     ) {
+        // Inbox entries are numbered from 1, so 0 acknowledges nothing.
         if inbox_seq == 0 {
             return;
         }
         let mut range = self.range_of(user).lock();
+
+        // `run` sleeps only while all ranges are empty, so only a first cursor must wake it.
         if range.is_empty() {
             self.wake.notify_one();
         }
@@ -56,7 +61,8 @@ impl Cursors {
         cursor.inbox_seq = cursor.inbox_seq.max(InboxSeq(inbox_seq));
     }
 
-    /// Removes the waiting cursor of a stream.
+    /// Removes the waiting cursor of a stream. A stream calls this at its end, to store the cursor
+    /// at once or to drop it.
     pub(super) fn take(&self, stream: u64, user: &UserId) -> Option<AckCursor> {
         self.range_of(user).lock().remove(&stream)
     }

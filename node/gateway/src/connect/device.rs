@@ -1,5 +1,8 @@
 //! What the device of a stream reports to the user's shard and to the application backend: its
 //! connection, and the inbox position that it has acknowledged.
+//!
+//! The stream's [`Reader`] calls these. No report waits for a reply, so a slow shard delays no
+//! stream.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,9 +29,12 @@ impl CommandSink for DiscardReplies {
 }
 
 impl Reader {
+    /// The event that tells the user's shard of this stream. A platform or client text that cannot
+    /// be stored becomes empty, and the stream goes on.
     pub(super) fn connected_event(&self, identity: &Identity) -> DeviceEvent {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        // Other users see the platform in the presence.
+        // Other users see the platform in the presence, so it must pass the word filters. These
+        // find texts by message type and field, which is why it is put into a `Hello`.
         let mut hello = v1::Hello {
             platform: text(&identity.platform),
             ..Default::default()
@@ -72,10 +78,12 @@ impl Reader {
         self.streams.submit(&command, self.discard.clone());
     }
 
-    /// Stores the waiting cursor of a stream that ends, ahead of its turn.
+    /// Stores the waiting cursor of a stream that ends, without waiting for the next periodic
+    /// round. A cursor is the last inbox entry that the device has acknowledged.
     pub(super) fn store_last_cursor(&self, identity: &Identity) {
         let streams = &self.streams;
-        // In another generation the cursor would skip entries that the device has not seen.
+        // The history generation changes when data is rewound, as by a restore. Positions are then
+        // used again, so the old cursor would skip entries that the device has not seen.
         if let Some(cursor) = streams.cursors.take(self.number, &identity.user)
             && *identity.history_generation == *streams.history_generation()
         {
@@ -93,6 +101,8 @@ impl Streams {
         } else {
             now + self.limits.op_timeout
         };
+
+        // Only the sink reads the context, and it discards it. So the request needs no id.
         let context = RequestContext {
             request: 0,
             at: now,

@@ -1,5 +1,11 @@
 //! The tasks that end streams whose credentials or positions are no longer valid, or to which this
 //! node cannot deliver.
+//!
+//! Each task waits for one event: a change of credentials, a network partition (the node is *cut
+//! off*), a demotion, or a new history generation. A demoted cluster has stopped its writes, so
+//! that a standby can take over. The generation changes when data is rewound, as by a restore.
+//!
+//! Clients get random delays for their reconnects, so that they do not all arrive at once.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -13,8 +19,8 @@ use crate::connect::Streams;
 use crate::history;
 use crate::metrics::DisconnectReason;
 
-/// Maximum time over which the clients of a node reconnect, in milliseconds. Below it, one client
-/// reconnects in each millisecond.
+/// Maximum time over which the clients of a node reconnect, in milliseconds. Up to this limit, the
+/// time is one millisecond for each stream.
 const RECONNECT_SPREAD_MS_MAX: usize = 30_000;
 /// The shorter time for a node that is cut off from its cluster, because its clients get no
 /// messages meanwhile.
@@ -26,10 +32,13 @@ impl Streams {
     /// Closes streams whose credentials have become invalid, until the node stops. Either the token
     /// expired, or its signing key or the API key was revoked.
     pub async fn disconnect_revoked(&self) {
+        // Only development mode has no certificates, and it checks no credentials.
         if self.admission.security.tls().is_none() {
             return;
         }
         let mut changes = self.admission.security.watch_changes();
+
+        // A change of keys is announced, but the expiry of a token is not. The ticks find those.
         let mut ticks = tokio::time::interval(CREDENTIALS_CHECK_INTERVAL);
         loop {
             tokio::select! {
@@ -119,6 +128,7 @@ impl Streams {
     /// The streams end at once, since their positions are wrong. Only the reconnects are spread,
     /// because each device then reads its data again.
     pub async fn disconnect_on_history_change(&self) {
+        // The generation is empty while this node knows no cluster.
         let mut known = String::new();
         loop {
             history::wait_for_change(&self.cluster, &known).await;

@@ -2,6 +2,10 @@
 //!
 //! The old stream stays among the listeners of its user's inbox. So this node keeps its subscription,
 //! by which the user's shard knows that the device is online.
+//!
+//! A node sends a stream away to drain or to balance. Without this wait, contacts and the
+//! application backend would see the device go offline and return. The old stream's task calls
+//! [`wait`] before it reports a disconnect, and the new stream's task calls [`is_known_online`].
 
 use std::time::Duration;
 
@@ -27,12 +31,16 @@ pub(super) async fn wait(streams: &Streams, identity: &Identity, listener: &List
     let end = Instant::now() + HANDOVER_TIME_MAX;
     let mut backoff = BACKOFF;
     loop {
-        // The clients of a demoted cluster go to another one, whose events must come after these.
+        // The clients of a demoted cluster go to another cluster, so no new stream appears in this
+        // one. The offline event must not wait, or it could follow that cluster's online event.
+        // Without a serving peer, no node can take the device either.
         let is_demoted = streams.cluster.meta().is_read_only();
         if Instant::now() >= end || is_demoted || streams.redirects.serving_peers() == 0 {
             return false;
         }
         sleep_until(end.min(Instant::now() + backoff.next_wait())).await;
+
+        // A new stream of the device on this node has replaced the listener.
         if !streams.live.registry.has_listener(&identity.user, listener) {
             return false;
         }

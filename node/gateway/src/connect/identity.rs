@@ -1,4 +1,7 @@
 //! Checks the hello of a stream.
+//!
+//! The hello is the first frame, and names the user and the device. The stream's reader checks here
+//! that the credential may act as them, and keeps the [`Identity`] until the stream ends.
 
 use bytes::Bytes;
 use carillon_api::error::Failure;
@@ -53,11 +56,15 @@ impl Identity {
         caller
             .may_chat_as(user.as_str(), Some(device.as_str()), Access::Write)
             .map_err(|why| denied(&why))?;
-        // A stream carries the whole inbox of its user.
+        // A stream carries the whole inbox of its user. `None` asks for all conversations, and so
+        // rejects an API key that is bound to some.
         caller
             .may_use_conversation(None)
             .map_err(|why| denied(&why))?;
 
+        // The history generation changes when data is rewound, as by a restore. A cursor (the last
+        // inbox entry that the device has) from before may point beyond unseen entries. So it is
+        // dropped, and the stream uses the stored one.
         let is_stale = history::is_other(&hello.history_generation, &generation);
         Ok(Self {
             share_key: device_key(user.as_bytes(), device.as_bytes()),
@@ -67,7 +74,7 @@ impl Identity {
             client: hello.client,
             inbox_cursor: hello.inbox_cursor.filter(|_| !is_stale),
             history_generation: generation.into(),
-            // No node has a longer zone.
+            // A zone is only a preference. One that no node can have is ignored, not rejected.
             zone: match std::str::from_utf8(&hello.zone) {
                 Ok(zone) if zone.len() <= NODE_TEXT_BYTES_MAX => zone.into(),
                 _ => Box::default(),
@@ -78,7 +85,8 @@ impl Identity {
         })
     }
 
-    /// The client as the scheduler knows it.
+    /// The client as the scheduler knows it, which decides whether to redirect a stream to another
+    /// node.
     pub fn scheduled_client(&self) -> Client {
         Client {
             user: self.user.clone(),

@@ -1,4 +1,8 @@
 //! The frame `mark_read`. Each has a short task, so that later frames of the stream do not wait.
+//!
+//! A read mark moves the user's own read position in a conversation. Its *receipt* tells the other
+//! members. The frame does the same as the call `MarkRead`, but is answered before its receipt is
+//! stored, where that is safe.
 
 use std::sync::Arc;
 
@@ -38,8 +42,8 @@ impl Reader {
         request_id: u64,
         request: v1::MarkReadRequest,
     ) {
-        // The mark registers before it checks the account. So a later ban ends it, and the check
-        // finds an earlier one.
+        // The `Activity` lets a ban of the user interrupt the mark. It begins before `accept_mark`
+        // checks the account. So a later ban ends the mark, and the check finds an earlier one.
         let activity = self
             .streams
             .accounts
@@ -65,7 +69,8 @@ impl Reader {
         }
     }
 
-    /// Charges a frame to the rate limits, checks it, and counts it as unanswered.
+    /// Charges a frame to the rate limits, checks it, and counts it as unanswered. The count comes
+    /// last, because only `finish_read_mark` takes it back.
     fn accept_mark(
         &self,
         identity: &Identity,
@@ -77,6 +82,8 @@ impl Reader {
         rate_limiter.acquire_call(caller, user.as_bytes(), device, METHOD, self.heard_at)?;
         self.streams.admission.check_not_reserved(caller, METHOD)?;
         self.streams.accounts.check_known_account(caller, user)?;
+
+        // A support agent in the web console may use only the conversations of their teams.
         check_agent(caller, request.conversation_id.as_bytes())?;
         let mark = ReadMark::parse(user, request)?;
         if !self.session.begin_read_mark() {
@@ -98,6 +105,8 @@ impl AcceptedMark {
         let deadline = self.received_at + streams.limits.op_timeout;
         // Boxed: otherwise each future around it would hold a copy.
         let marking = Box::pin(streams.read_marks.mark(&self.mark, deadline));
+
+        // `metered` charges the queries of the mark to its user.
         let marking = streams
             .admission
             .metered(session.caller(), &self.user, marking);
@@ -118,7 +127,8 @@ impl AcceptedMark {
 
         // Neither a ban nor a drain waits for this task from here on.
         drop((activity, session));
-        // The client does not repeat the mark, so the receipt gets the longest deadline.
+        // The client has its answer and does not repeat the mark, so the receipt gets the longest
+        // deadline. A failure is only counted: the user's next mark replaces a lost receipt.
         let deadline = Instant::now() + CALL_TIMEOUT_MAX;
         let stored = match receipt {
             Some(receipt) => streams.read_marks.store_receipt(receipt, deadline).await,

@@ -1,5 +1,13 @@
 //! Reads the frames of one `Connect` stream, from hello to the end.
 //!
+//! A stream is the two-way connection of one device. It goes through these steps: the client's
+//! `Hello`, a turn in the [`start_queue`], the subscription to the user's inbox, and the `Welcome`.
+//! From then on it is *live*, and reads frames. [`Reader::serve`] undoes everything at its end.
+//!
+//! The inbox is the user's numbered list of everything new. Its *head* is its last number, and a
+//! *cursor* is the last number that a device has processed. Rooms and broadcasts have no members: a
+//! stream gets their messages while it has entered them.
+//!
 //! Owner of the state: the [`Reader`], which is the stream's only task. The state that other tasks
 //! use is in the [`Session`].
 
@@ -124,6 +132,9 @@ pub(super) fn connect(
             return failure.into_status().into_http();
         }
     };
+
+    // With a user's token, the guard of the port has already counted the stream in that user's
+    // budget. For other callers, `identify` does so once the hello names the user.
     if let Some(admitted) = parts.extensions.get::<Admitted>()
         && admitted.permit.is_stream_of_user()
     {
@@ -208,9 +219,14 @@ impl Reader {
     async fn run(mut self) {
         if let Some((identity, start)) = Box::pin(self.wait_for_start()).await {
             self.session.identify(&identity.user, &identity.device);
+
+            // The activity lets a ban interrupt the stream. It begins before `prepare` checks the
+            // account, so that no ban falls between both.
             let active_users = &self.streams.accounts.cache.active_users;
             let activity = active_users.begin(self.session.caller(), &identity.user);
 
+            // The stream listens before `prepare` reads the inbox's head, so that it misses no
+            // later entry. It replaces an older stream of the same device.
             let listener = Listener::Session {
                 device: identity.device.clone(),
                 session: self.session.clone(),
@@ -265,6 +281,7 @@ impl Reader {
         let served = Box::pin(async {
             was_live = Box::pin(start.hold_during(self.welcome(identity))).await;
             if was_live {
+                // This asks before the report below, after which the device is always online.
                 let is_known = Box::pin(handover::is_known_online(&self.streams, identity)).await;
                 self.report_device(identity, self.connected_event(identity));
                 if !is_known {
@@ -292,6 +309,8 @@ impl Reader {
         }
         drop(activity);
 
+        // The stream no longer watches anything. Its rooms keep their subscriptions until after the
+        // wait below.
         self.streams.redirects.close(self.number);
         let rooms = self.session.leave_rooms();
         self.set_watched_users(&identity.user, BTreeSet::new());
@@ -469,7 +488,11 @@ impl Reader {
                         tokio::task::coop::consume_budget().await;
                         continue;
                     }
+
+                    // This replaces a conversation id such as `@bob` with its full form.
                     direct::resolve_in_frame(&identity.user, &mut frame);
+
+                    // A heartbeat retries `join_broadcasts` if that could not read the user's tags.
                     if !self.has_broadcasts && matches!(frame.frame, Some(Frame::Heartbeat(_))) {
                         Box::pin(self.join_broadcasts(identity)).await;
                     }
@@ -599,6 +622,7 @@ impl Reader {
         }
     }
 
+    /// Closes an idle stream. The same timer renews the device's report that it is still online.
     fn on_timer(&mut self, identity: &Identity) {
         let now = Instant::now();
         if self.reported_at + DEVICE_REPORT_INTERVAL <= now {
@@ -663,6 +687,8 @@ async fn prepare(
         .accounts
         .check_account(caller, &identity.user, deadline);
     let (cursor, head, ()) = futures_util::try_join!(cursor, head, account)?;
+
+    // The device claims entries that do not exist, and would skip them when they are written.
     if cursor > head {
         return Err(Failure::cursor_beyond_head(cursor, head));
     }

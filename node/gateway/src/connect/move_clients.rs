@@ -35,9 +35,11 @@ struct Progress {
     /// The shortest time for the whole move.
     spread: Duration,
     streams: usize,
+    /// The streams that were asked to go, of `streams` in all.
     sent: usize,
     /// The devices that were sent away and have no new stream yet.
     in_transit: usize,
+    /// The other nodes that can take streams.
     serving_peers: usize,
 }
 
@@ -50,11 +52,13 @@ impl Progress {
             peers => (peers * WINDOW_PER_NODE).saturating_sub(self.in_transit),
         };
 
-        // Devices that never return must not make the move endless.
+        // Devices that never return fill the window, and must not make the move endless. So the
+        // move keeps a minimum rate, even beyond the window.
         let at_least = self.elapsed.as_secs_f64() * f64::from(DRAIN_STREAMS_PER_S_MIN);
         let overdue = (at_least as usize).saturating_sub(self.sent);
 
-        // The move must not end before `spread`.
+        // The move must not end before `spread`, so the total grows evenly over that time. The 1
+        // lets the first stream go at once.
         let at_most = if self.elapsed < self.spread {
             1 + (self.streams as f64 * self.elapsed.div_duration_f64(self.spread)) as usize
         } else {
@@ -75,6 +79,8 @@ impl Streams {
         let mut in_transit: Vec<Weak<Session>> = Vec::new();
         let mut log_at = began + PROGRESS_INTERVAL;
         while !remaining.is_empty() {
+            // A session is dropped when its device has a new stream, or the wait for that has
+            // ended.
             in_transit.retain(|session| session.strong_count() > 0);
             let progress = Progress {
                 elapsed: began.elapsed(),

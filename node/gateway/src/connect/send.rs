@@ -1,4 +1,8 @@
 //! The frame `Send`: passes a message through the intake, and submits it to the router.
+//!
+//! The intake checks a content, and may *review* it: it then waits for filters, files or a webhook.
+//! The router passes the command to the conversation's shard. The reader does not wait for that
+//! shard: a sink gets the reply and answers the frame. So a stream can have many sends in flight.
 
 use std::sync::Arc;
 
@@ -38,6 +42,8 @@ impl Reader {
         let checked = async {
             let draft = draft?;
             let (conversation, id) = draft.ids();
+
+            // A support agent in the web console may use only the conversations of their teams.
             check_agent(caller, conversation.as_bytes())?;
 
             // Under overload, the router prefers a stream that waits for no other send.
@@ -48,6 +54,9 @@ impl Reader {
             };
             let router = &streams.shards.router;
             let admit = router.admit_send(conversation, actor.user, priority);
+
+            // After an overload has rejected a send, `retry_order` rejects later ones to the same
+            // conversation. Otherwise they would overtake its retry.
             self.retry_order
                 .admit(conversation, id, self.heard_at, admit)
                 .await?;
@@ -69,6 +78,7 @@ impl Reader {
             Err(failure) => return self.reject_send(request_id, failure, &ids),
         };
 
+        // From here on the send counts as in flight, until its sink answers it.
         if !self.session.begin_send() {
             let max = u64::from(SENDS_IN_FLIGHT_MAX);
             let failure = Failure::rate_limited("sends_in_flight_max", max, max + 1);
@@ -76,6 +86,8 @@ impl Reader {
         }
         let message = accepted.command();
         let mut sink = self.sink(message.conversation, ids);
+
+        // A flagged text is reported to moderators, or reviewed late, but only once it is stored.
         if let Some(flagged) = accepted.flagged() {
             sink = flagged.wrap_sink(sink);
         }
@@ -90,8 +102,10 @@ impl Reader {
             },
         };
 
-        // A direct message or a reply in a thread may need a second attempt. `DirectSends` keeps
-        // the later sends behind it.
+        // The shard rejects the first message of a direct conversation or a thread until this node
+        // has looked up the recipient's consent or the thread's root. `DirectSends` then makes the
+        // second attempt, and keeps the later sends behind it. `can_message` is already set for
+        // callers who need no consent.
         let router = &streams.shards.router;
         let needs_consent = message.conversation.is_direct() && message.can_message.is_none();
         if !needs_consent && !message.conversation.is_thread() {
@@ -149,6 +163,7 @@ struct SendSink {
 
 impl CommandSink for SendSink {
     fn complete(&self, context: RequestContext, result: Result<Reply, OperationError>) {
+        // A retry of a stored message is a duplicate, and must not be charged again.
         let is_new = |reply: &Reply| matches!(reply, Reply::Sent(sent) if !sent.duplicate);
         if let Some((rate_limiter, conversation)) = &self.limit
             && result.as_ref().is_ok_and(is_new)

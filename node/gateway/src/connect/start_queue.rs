@@ -57,6 +57,7 @@ struct Crowd {
     measurement: Option<(Instant, u32)>,
     /// The streams that were turned away, less those that could have started since.
     expected_back: f64,
+    /// The time at which `expected_back` was computed.
     expected_back_at: Instant,
 }
 
@@ -81,6 +82,8 @@ impl Crowd {
         let elapsed = now - *since;
         if elapsed >= RATE_INTERVAL {
             let measured = f64::from(*starts) / elapsed.as_secs_f64();
+
+            // The mean with the old rate smooths single measurements.
             self.rate = f64::midpoint(self.rate, measured).max(RATE_MIN);
             self.measurement = Some((now, 0));
         }
@@ -90,13 +93,16 @@ impl Crowd {
         QUEUE_STREAMS_MIN.max((self.rate * QUEUE_TIME.as_secs_f64()) as usize)
     }
 
+    /// The size of the crowd now. It shrinks at the rate of starts.
     fn expected_back(&self, now: Instant) -> f64 {
         (self.expected_back - self.rate * (now - self.expected_back_at).as_secs_f64()).max(0.0)
     }
 
     /// Counts a stream that is turned away. Returns the time over which it must draw its delay.
     fn turn_away(&mut self, now: Instant) -> Duration {
-        // The mean of the delays is half of the spread. It is the time that those before it need.
+        // A stream should return when the crowd before it has started, after `expected_back /
+        // rate`. Its delay is uniform within the spread, so the spread is twice that time. The
+        // crowd is capped at the size that gives `SPREAD_MAX`.
         let expected_back_max = self.rate * SPREAD_MAX.as_secs_f64() / 2.0;
         self.expected_back = (self.expected_back(now) + 1.0).min(expected_back_max);
         self.expected_back_at = now;
@@ -110,7 +116,9 @@ pub(crate) struct StartQueue {
     metrics: Arc<GatewayMetrics>,
     crowd: Mutex<Crowd>,
     waiting: AtomicUsize,
+    /// One permit for each of the [`STARTING_MAX`] streams that may start at once.
     places: Arc<Semaphore>,
+    /// A stream uses up its ticket; only [`Self::run`] adds new ones.
     tickets: Semaphore,
     /// Notified when the last ticket is taken.
     sold_out: Notify,
@@ -193,6 +201,8 @@ impl StartQueue {
         self.waiting.fetch_add(1, Ordering::Relaxed);
         self.metrics.streams_waiting.inc();
         let _waiting = Waiting(self);
+
+        // Without overload protection, a stream waits as long as it takes and is never turned away.
         if !self.overload.is_enabled() {
             return Ok(self.wait_for_start().await);
         }
@@ -209,6 +219,7 @@ impl StartQueue {
         self.tickets.acquire().await.expect(NEVER_CLOSED).forget();
         self.order_tickets();
 
+        // The count includes this stream.
         let others_wait = self.waiting.load(Ordering::Relaxed) > 1;
         self.crowd.lock().started(others_wait, Instant::now());
         StartPermit(place.expect(NEVER_CLOSED))

@@ -1,4 +1,12 @@
 //! The frame `Watch`: the conversations and users that a device has on its screen.
+//!
+//! Each frame replaces the previous one. A watching stream gets the changes of messages, typing
+//! events and presence. It may also ask for *live messages*: copies of new messages that arrive
+//! before their entries in the user's inbox.
+//!
+//! While a user gets live messages, the user's shard may buffer these inbox entries for up to a
+//! second. `end_buffering` makes it deliver them now. It is called whenever a stream may have
+//! stopped getting live messages.
 
 use std::collections::BTreeSet;
 
@@ -18,14 +26,15 @@ use crate::rejections::RequestIds;
 /// A valid `Watch`.
 struct CheckedWatch {
     conversations: Vec<(ConversationId, v1::Conversation)>,
+    /// The conversations that do not exist for this user. They do not fail the frame.
     not_found_ids: Vec<String>,
     users: BTreeSet<UserId>,
     teams: BTreeSet<ConversationId>,
 }
 
 impl Reader {
-    /// Replaces what the stream watches, and answers the frame. Later frames of this stream wait,
-    /// as they do for a review.
+    /// Replaces what the stream watches, and answers the frame. Later frames of this stream wait
+    /// until the conversations are read. A rejected frame changes nothing.
     pub(super) async fn watch(&mut self, identity: &Identity, request_id: u64, watch: v1::Watch) {
         let (is_live, has_feed) = (watch.live_messages, watch.feed);
         let checked = match self.check_watch(identity, watch).await {
@@ -40,6 +49,9 @@ impl Reader {
         };
 
         let (ids, conversations): (Vec<_>, Vec<_>) = checked.conversations.into_iter().unzip();
+
+        // Rooms have no members, and a thread can be read without joining it. So no inbox gets
+        // their messages for this user, and the stream must also *enter* them to get these.
         let rooms = ids
             .iter()
             .zip(&conversations)
@@ -47,7 +59,9 @@ impl Reader {
         let rooms: Vec<ConversationId> = rooms.map(|(id, _)| id.clone()).collect();
         let user = &identity.user;
 
-        // No frame of an old conversation follows the answer, and none of a new one precedes it.
+        // No frame of an old conversation follows the answer, and none of a new one precedes it. So
+        // `set_watched` runs twice: here it only removes, and below it adds. `gets_live_messages`
+        // changes between both: removals need its old value, and additions its new one.
         let remaining = self.watched.iter().filter(|id| ids.contains(id));
         self.set_watched(user, remaining.cloned().collect());
         self.session.answer(Frame::WatchAck(v1::WatchAck {
@@ -57,7 +71,8 @@ impl Reader {
         }));
 
         if std::mem::replace(&mut self.gets_live_messages, is_live) != is_live {
-            // The remaining conversations start again, so that a first frame confirms the change.
+            // The remaining conversations are watched again with the new setting. Each then gets a
+            // first `MessagesUpdated` frame, after which the client can rely on that setting.
             let subscriptions = &self.streams.live.subscriptions;
             for id in &self.watched {
                 subscriptions.unwatch(id, user, self.number);
@@ -78,7 +93,8 @@ impl Reader {
         live.watch_teams(&self.session, &mut self.teams, user, checked.teams);
     }
 
-    /// Replaces the users whose presence the stream watches.
+    /// Replaces the users whose presence the stream watches. A stream that watches none, before and
+    /// after, does not touch the shared table.
     pub(super) fn set_watched_users(&mut self, reader: &UserId, users: BTreeSet<UserId>) {
         let has_watched = std::mem::replace(&mut self.watches_presence, !users.is_empty());
         if has_watched || self.watches_presence {
@@ -93,10 +109,12 @@ impl Reader {
         for id in self.watched.iter().filter(|id| !ids.contains(id)) {
             subscriptions.unwatch(id, user, self.number);
             if self.gets_live_messages {
-                // The device now shows its conversation list, which follows the inbox.
+                // The device now shows its conversation list, which is built from inbox entries. So
+                // those must no longer wait in the buffer.
                 subscriptions.end_buffering(user, id);
             }
-            // A stream is always in its broadcasts.
+            // A stream enters its broadcasts like rooms when it starts, and stays in them whatever
+            // it watches.
             if !id.is_broadcast() && self.session.leave_room(id) {
                 subscriptions.leave_room(user, id.clone());
             }
@@ -120,6 +138,8 @@ impl Reader {
         mut watch: v1::Watch,
     ) -> Result<CheckedWatch, Failure> {
         let (streams, user) = (&self.streams, &identity.user);
+
+        // The key of this device's share of its user's rate limit.
         let device = Some(&*identity.share_key);
         streams.admission.rate_limiter.acquire_call(
             self.session.caller(),
@@ -161,7 +181,8 @@ impl Reader {
                 Err(failure) if failure.reason == Reason::ConversationNotFound => {
                     Ok(empty_direct_conversation(id, user))
                 }
-                // An error would keep the client from watching its other conversations.
+                // The cluster does not offer this kind of conversation yet. It counts as not found,
+                // because an error would keep the client from watching its other conversations.
                 Err(failure) if failure.reason == Reason::UpgradeNotFinalized => Ok(None),
                 found => found.map(Some),
             }
@@ -206,7 +227,9 @@ fn check_counts(watch: &v1::Watch) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A direct conversation of the user before its first message; `None` for all other ids.
+/// A direct conversation of the user before its first message, so that a client can already watch
+/// it; `None` for all other ids. `Side::of` is `None` unless the user is one of the pair. Notes are
+/// a user's conversation with themselves.
 fn empty_direct_conversation(id: &ConversationId, user: &UserId) -> Option<v1::Conversation> {
     Side::of(id, user).map(|_| v1::Conversation {
         conversation_id: id.as_str().to_owned(),

@@ -4,6 +4,10 @@
 //! Consent: each user's settings say who may add the user to a group; others can only invite. The
 //! budget limits how many strangers a user can approach in a day.
 //!
+//! Each check runs only if its rule applies to the caller. A *reserved* kind of conversation is one
+//! that the configuration lets only the application backend begin. Posts are the conversation
+//! `posts:<author>`, and a comment is a reply in the thread of a post.
+//!
 //! Owner of no state.
 
 use carillon_api::error::Failure;
@@ -87,6 +91,10 @@ impl Intake {
     /// mention in a group, it reaches users who have joined nothing.
     pub(super) fn mentioned_in_posts<P: Purpose>(&self, draft: &Draft<'_, P>) -> Vec<UserId> {
         let rules = &self.admission.limits.consent;
+
+        // In order: the message is new, not an edit or an import; it has more than a text, so it
+        // may have mentions; it is a post or a comment; its caller has a budget; and the cluster
+        // has finalized version 2.
         if P::HAS_CONVERSATION_LIMIT
             && !content::is_plain(&draft.content)
             && let Some(author) = draft.conversation.parent_or_self().author()
@@ -100,8 +108,8 @@ impl Intake {
         Vec::new()
     }
 
-    /// Checks that a user who creates or joins a group is below the limit without it. So a retry
-    /// succeeds.
+    /// Checks that a user who creates or joins a group may have one more. The count leaves out this
+    /// group, so a retry succeeds even if the first attempt has reached the limit.
     ///
     /// # Errors
     /// QUOTA_REACHED when the user is in too many groups.
@@ -176,7 +184,9 @@ impl Intake {
             self.shards.query(query, deadline)
         };
 
-        // Members and users who asked to join cost nothing, and neither does a forbidden call.
+        // The candidates are the users who count against the budget and the limit of groups. The
+        // group's shard leaves out members and users who asked to join, and a forbidden call costs
+        // nothing. A new group has no shard state to ask, so all users count.
         let has_budget = self.admission.limits.consent.budget(caller).is_some();
         let groups_max = self.admission.limits.consent.groups_max(caller);
         let candidates = if (has_budget || groups_max.is_some()) && !is_new {
@@ -204,6 +214,7 @@ impl Intake {
             match admission {
                 Admission::Add => {}
                 Admission::Invite => consent.invite.push(other),
+                // This user blocks the actor, who sees an invitation that the user never gets.
                 Admission::Withhold => consent.withhold.push(other),
             }
         }

@@ -4,6 +4,9 @@
 //! encoding: no singular field twice, no unknown fields, and text in UTF-8.
 //! Otherwise a reader's protobuf library could reject a message that the server accepted. [`parts`]
 //! lists the fields and limits of each part, and [`rules`] checks how the fields fit together.
+//!
+//! The intake calls [`check`] for each content. Nearly all have only a text ("plain"), and those
+//! are never decoded. The other functions expect a content that has passed [`check`].
 
 mod parts;
 mod rules;
@@ -41,7 +44,7 @@ pub(crate) fn check(encoded: &[u8]) -> Result<(), Failure> {
 }
 
 /// Whether a checked content has only a text. Then its single field is number 1 and fills the whole
-/// encoding.
+/// encoding. An empty text does not count, so that [`rules`] rejects it.
 pub(crate) fn is_plain(mut encoded: &[u8]) -> bool {
     let first = decode_key(&mut encoded).map(|(number, _)| number);
     let length = decode_varint(&mut encoded);
@@ -79,6 +82,7 @@ pub(crate) fn is_markdown(encoded: &[u8]) -> bool {
 /// Checks a part (a protobuf message inside of the content) and all parts in it. `depth` is the
 /// number of forwarded messages around it.
 fn walk(part: &Part, mut rest: &[u8], depth: u32) -> Result<(), Failure> {
+    // How often each field of `part.fields` has occurred, by its index.
     let mut found = [0_u32; FIELDS_MAX];
     while !rest.is_empty() {
         let (number, wire_type) = decode_key(&mut rest).map_err(malformed)?;
@@ -155,7 +159,8 @@ fn check_value(
         }
     };
 
-    // Required fields must not be empty.
+    // Required fields must not be empty. An empty part is left to `walk`, which knows what it
+    // needs.
     if value.is_empty() && field.times == Times::Required && !matches!(field.kind, Kind::Part(_)) {
         return Err(wrong("is empty"));
     }
@@ -164,6 +169,7 @@ fn check_value(
         Kind::Text { .. } if std::str::from_utf8(value).is_err() => Err(wrong("is not UTF-8")),
         Kind::User if !is_user(value) => Err(wrong("is not a valid user id")),
         Kind::Bytes { bytes_max } if value.len() > bytes_max => Err(wrong("is too long")),
+        // The size of a SHA-256 hash.
         Kind::Hash if value.len() != 32 => Err(wrong("is not 32 bytes long")),
         Kind::Part(inner) => walk(inner, value, depth),
         Kind::Content if depth >= FORWARDS_DEPTH_MAX => Err(wrong("is forwarded too deeply")),

@@ -2,6 +2,10 @@
 //!
 //! The calls and frames of users pass through this module before other code reads their
 //! conversation ids. It leaves invalid ids unchanged, and the code that parses them rejects them.
+//!
+//! The full id is `direct:ann,bob`, with both users in sorted order. The short form spares clients
+//! that rule. It also works as the parent of a thread: `thread:42,@bob` has the replies to message
+//! 42.
 
 use bytes::Bytes;
 use carillon_api::limits::WATCHED_CONVERSATIONS_MAX;
@@ -15,6 +19,8 @@ fn named(caller: &UserId, id: &[u8]) -> Option<ConversationId> {
     let Some(rest) = id.strip_prefix(b"thread:") else {
         return with_user(caller, id);
     };
+
+    // The parent follows the first comma. `start` is the unchanged part before it: `thread:42,`.
     let parent = &rest[rest.iter().position(|byte| *byte == b',')? + 1..];
     let start = &id[..id.len() - parent.len()];
     ConversationId::parse([start, with_user(caller, parent)?.as_bytes()].concat()).ok()
@@ -44,7 +50,7 @@ pub(crate) fn resolve_in_frame(caller: &UserId, frame: &mut ClientFrame) {
         Some(Frame::EphemeralEvent(event)) => resolve(caller, &mut event.conversation_id),
         Some(Frame::MarkRead(mark)) => resolve(caller, &mut mark.conversation_id),
         Some(Frame::Watch(watch)) => {
-            // A longer list is rejected.
+            // A longer list is rejected later, so its other ids are not worth the work.
             let ids = watch
                 .conversation_ids
                 .iter_mut()

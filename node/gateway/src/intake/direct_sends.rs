@@ -5,6 +5,10 @@
 //! has one send in flight to a conversation until it knows that the conversation has a message.
 //! That send is submitted at once, like all others.
 //!
+//! The rejection is `NeedsLookup`: the shard needs the recipient's consent or the thread's root,
+//! which the node must read elsewhere. The one send in flight is the *leading* send. Its sink,
+//! which gets the shard's reply, makes the second attempt and then releases the waiting sends.
+//!
 //! Owner of the state: the mutex of [`DirectSends`], which is never held during a submission.
 //! Invariants: the sends to one conversation reach its shard in their order; each is answered once;
 //! waiting sends count as in flight, so `sends_in_flight_max` limits them.
@@ -116,6 +120,8 @@ impl DirectSends {
         if next.is_none() {
             state.waiting.remove(&conversation);
             if has_begun {
+                // The set is only a cache. Without its entry, a conversation gets one more leading
+                // send.
                 if state.begun.len() >= BEGUN_MAX {
                     state.begun.clear();
                 }
@@ -174,7 +180,9 @@ impl LeadingSend {
                 match &error {
                     // The client repeats the failed send, so later ones must not be stored first.
                     Some(error) => send.sink.complete(send.context, Err(error.clone())),
+                    // The conversation has a message, so all waiting sends go, in their order.
                     None if has_begun => send.submit(&sends.router),
+                    // The shard has rejected the send, so the next one may be the first message.
                     None => return sends.submit_leading(conversation, send),
                 }
                 match sends.next(conversation, has_begun) {

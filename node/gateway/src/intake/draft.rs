@@ -3,6 +3,10 @@
 //!
 //! For each purpose, this file has the constructor of the draft, and the command that the
 //! [`Accepted`] draft becomes.
+//!
+//! The types enforce the order: only the intake's checks turn a draft into an [`Accepted`] one. So
+//! no call can store a content that has skipped them. "The filters" are the moderators' word lists,
+//! and "the webhook" is the application backend's review.
 
 use std::sync::Arc;
 
@@ -55,7 +59,8 @@ impl<P> Accepted<'_, P> {
 
 /// What a request does with its content. It selects the steps that apply.
 pub(crate) trait Purpose {
-    /// Whether the conversation's rate limit and the rule for broadcasts apply.
+    /// Whether the content is a new message of its sender. Then the conversation's rate limit
+    /// applies, and so does the rule that no user writes to a broadcast.
     const HAS_CONVERSATION_LIMIT: bool;
     /// Whether another system has accepted the content already. Then it has no price, and neither
     /// the filters nor the webhook see it.
@@ -73,7 +78,8 @@ pub(crate) trait Purpose {
 }
 
 impl<P: Purpose> Draft<'_, P> {
-    /// The holder of the content's files.
+    /// The holder of the content's files: the user or conversation whose reference keeps them
+    /// stored.
     pub(super) fn holder(&self) -> Holder {
         if P::IS_STORED_WITH_USER {
             Holder::User(self.actor.user.clone())
@@ -87,6 +93,7 @@ impl<P: Purpose> Draft<'_, P> {
 pub(crate) struct NewMessage {
     id: ClientMessageId,
     expiry: Option<Expiry>,
+    /// When the client first sent it. The shard rejects a retry that is too old to be recognized.
     first_attempt: Option<TimestampMs>,
 }
 
@@ -139,7 +146,9 @@ impl Accepted<'_, NewMessage> {
             sender: draft.actor.user,
             client_message_id: &draft.purpose.id,
             content: &draft.content,
-            // Without it, the shard rejects a first message until this node has checked it.
+            // This is the recipient's setting of who may write first. With `None`, the shard
+            // rejects a first direct message until this node has read that setting. A caller who
+            // needs no consent passes `Everyone`.
             can_message: (!needs_consent).then_some(Who::Everyone),
             expiry: draft.purpose.expiry,
             first_attempt: draft.purpose.first_attempt,
@@ -271,6 +280,7 @@ pub(crate) struct Import {
     seq: Seq,
     sent_at: TimestampMs,
     edited_at: Option<TimestampMs>,
+    /// Only its sender sees it.
     is_withheld: bool,
     expiry: Option<Expiry>,
 }
@@ -293,6 +303,9 @@ impl<'a> Draft<'a, Import> {
         message: v1::ImportedMessage,
     ) -> Result<Self, Failure> {
         let now_ms = now().0;
+
+        // The other system's clock may be wrong, so times are corrected instead of rejected. An
+        // `edited_at_ms` of 0 means that the message was never edited.
         let sent_at_ms = message.sent_at_ms.clamp(0, now_ms);
         let edited_at = TimestampMs(message.edited_at_ms.clamp(sent_at_ms, now_ms));
         let expiry = imported_expiry(&message, sent_at_ms)?;
@@ -318,6 +331,7 @@ fn imported_expiry(
     message: &v1::ImportedMessage,
     sent_at_ms: i64,
 ) -> Result<Option<Expiry>, Failure> {
+    // Without a fixed time, the expiry has not started: it waits for a reader, or there is none.
     if message.expires_at_ms == 0 {
         let after_seconds = message.expires_after_read_s;
         return limits::expiry((after_seconds > 0).then_some(v1::Expiry {
@@ -325,6 +339,8 @@ fn imported_expiry(
             starts_on_read: true,
         }));
     }
+
+    // The time is rounded up to at least one second, so that no message expires early.
     let after_ms = message.expires_at_ms.saturating_sub(sent_at_ms).max(1);
     Ok(Some(Expiry {
         after_s: u32::try_from(after_ms.unsigned_abs().div_ceil(1_000)).unwrap_or(u32::MAX),
@@ -355,6 +371,7 @@ impl Accepted<'_, Import> {
     }
 }
 
+/// A missing content becomes an empty one, which the intake's check rejects.
 fn encoded(content: Option<v1::Content>) -> Bytes {
     content
         .map(|content| content.encode_to_vec().into())

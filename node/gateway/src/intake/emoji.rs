@@ -1,4 +1,8 @@
 //! One form for each emoji, because keyboards and systems write the same one differently.
+//!
+//! Reactions are compared by their bytes. Without one form, a heart with and without U+FE0F would
+//! be two reactions with separate counts. A reaction may also be a name, such as `+1`, which stays
+//! as it is.
 
 use carillon_api::error::{Failure, Reason};
 use carillon_core::timeline::annotations::Reaction;
@@ -27,6 +31,9 @@ fn fully_qualified(text: &str) -> String {
     let components = CodePointSetData::new::<EmojiComponent>();
     let skin_tones = CodePointSetData::new::<EmojiModifier>();
     let emoji_by_default = CodePointSetData::new::<EmojiPresentation>();
+
+    // All selectors are removed, and the loop adds those that belong. One character that is no part
+    // of an emoji leaves the whole text unchanged.
     let characters = text.chars();
     let characters = characters.filter(|letter| ![TEXT_SELECTOR, EMOJI_SELECTOR].contains(letter));
     let mut characters = characters.peekable();

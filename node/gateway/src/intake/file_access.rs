@@ -4,6 +4,10 @@
 //! whose messages or avatars use it. A user gets a file that they have uploaded, or of which they
 //! can see a use at one of its holders. So the node asks the shards of the holders.
 //!
+//! The check has two steps. It first asks a few holders of each file. A *popular* file has more,
+//! and only if those few fail does it ask the holders that are likely for this user. That search is
+//! bounded, so it can deny a rare forward that the user does see.
+//!
 //! Has no state.
 
 use std::collections::BTreeSet;
@@ -63,7 +67,8 @@ impl FileAccess<'_> {
     /// MEDIA_NOT_FOUND, both for a missing file and for a denied one.
     pub async fn check(&self, files: &[MediaId]) -> Result<(), Failure> {
         let Actor { caller, user } = self.actor;
-        // A stream has no meter of its own. The box keeps the futures of plain sends small.
+        // `metered` charges the queries to the user; a stream, unlike a call, has no meter around
+        // it. The box keeps the futures of plain sends small.
         let admission = &self.intake.admission;
         let records = Box::pin(admission.metered(caller, user, self.records(files))).await?;
         match records.iter().position(Option::is_none) {
@@ -75,6 +80,8 @@ impl FileAccess<'_> {
     /// Reads the records of files, in their order. A denied file has none.
     pub async fn records(&self, files: &[MediaId]) -> Result<Vec<Option<FileRecord>>, Failure> {
         let found = self.references(files, FEW_HOLDERS_MAX).await?;
+
+        // `uses` has the pairs of a file and a holder about which the shards must be asked.
         let (mut allowed, mut uses, mut popular) = (BTreeSet::new(), Vec::new(), BTreeSet::new());
 
         for (&file, (record, holders)) in files.iter().zip(&found) {
@@ -115,10 +122,15 @@ impl FileAccess<'_> {
         let FileState::Stored(info) = &record.state else {
             return false;
         };
+
+        // A bound API key works only for the users or conversations that it lists. One that lists
+        // no users acts for all.
         let is_of_key = caller.bound_key().is_none_or(|key| {
             key.restrictions.users.is_none() || key.names_user(info.uploader.as_str()).is_ok()
         });
-        // Such a caller must not read what the user has sent to other conversations.
+        // A key that is bound to conversations, or a support agent in the console, must not read
+        // what the user has sent elsewhere. So it has the uploader's right only until the file's
+        // first use.
         let is_limited = caller.may_use_conversation(None).is_err()
             || (matches!(caller, Caller::Console(_)) && self.uploaders == Uploaders::User);
         let is_uploader =
@@ -180,7 +192,8 @@ impl FileAccess<'_> {
         Ok(answers.flat_map(|(_, files)| files).collect())
     }
 
-    /// Whether a holder is in the user's tenant, and the caller's credential reaches it.
+    /// Whether a holder is in the user's tenant, and the caller's credential reaches it. A tenant
+    /// is a set of users and groups that must see nothing of the others.
     fn may_ask(&self, holder: &Holder) -> bool {
         let Actor { caller, user } = self.actor;
         let tenancy = self.intake.admission.limits.tenancy;

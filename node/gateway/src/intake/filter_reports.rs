@@ -1,6 +1,10 @@
 //! Creates the reports that filters ask for, once the text is stored. No sender waits for that.
 //! A text that was accepted without a review takes the same way, to [`super::late_reviews`].
 //!
+//! A filter is a word or a domain on the moderators' list, and a report is an item in their queue.
+//! The intake makes a [`Flagged`] before the command runs. The caller passes it to the queue only
+//! after the command has succeeded, so a rejected text is never reported.
+//!
 //! Owner of the state: [`FilterReports`] has the queue. A node that fails loses it. Invariant: no
 //! report is stored after the erasure of its user has begun its scan.
 
@@ -75,6 +79,7 @@ impl FilterReports {
         }
     }
 
+    /// Flags a text that `filter` reports. Without a conversation, the report is about the user.
     pub(super) fn flag(
         &self,
         user: &UserId,
@@ -94,7 +99,8 @@ impl FilterReports {
         self.flagged(source, Cause::Filter(ReportComment::cut(&comment)))
     }
 
-    /// Flags a text that the failure policy has accepted. `request` is its encoded `ReviewRequest`.
+    /// Flags a text that was accepted because the review webhook is down. `request` is its encoded
+    /// `ReviewRequest`.
     pub(super) fn flag_unreviewed(
         &self,
         user: &UserId,
@@ -121,7 +127,8 @@ impl FilterReports {
 }
 
 impl Flagged {
-    /// Reports the text, which is stored now. `seq` is that of its message, if it has one.
+    /// Reports the text, which is stored now. `seq` is that of its message, if it has one. A full
+    /// queue drops the report, so that the sender never waits.
     pub fn report(self: Arc<Self>, seq: Option<Seq>) {
         if self.queue.try_send((self.clone(), seq)).is_err() {
             self.metrics.filter_reports_dropped.inc();
@@ -149,6 +156,8 @@ impl Intake {
     /// Creates the waiting reports and runs the late reviews, until the node stops.
     pub(crate) async fn create_reports(&self) {
         let waiting = self.reports.waiting.lock().take();
+
+        // Only the first call gets the queue.
         let Some(waiting) = waiting else {
             return;
         };
@@ -206,7 +215,8 @@ impl Intake {
 
         let spend = SpendBudget {
             user: user.clone(),
-            // A repeated subject counts, too: each new profile would get a new report.
+            // The budget counts each id once, so a random id makes every report count. Otherwise a
+            // user could cause a new report with each change of the profile.
             expense: Expense::FilterReport(rand::random()),
             per_day: REPORTS_PER_DAY.into(),
         };
@@ -214,6 +224,7 @@ impl Intake {
 
         let command = CreateReport {
             subject,
+            // No user has made this report.
             reporter: None,
             statement: Box::new(Statement {
                 reason: ReportReason::Filter,

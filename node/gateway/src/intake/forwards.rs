@@ -6,6 +6,10 @@
 //!
 //! Invariant: a stored copy has the mark only if it equalled a message that its forwarder could
 //! read. No stored copy has a source, because a conversation's id can tell who talks to whom.
+//!
+//! A copy that differs, or whose original cannot be read, is not rejected: it only gets no mark.
+//! The intake calls `verify_forwards` before the filters. It applies the result again after the
+//! filters and the review webhook, so that a copy which they have changed loses its mark.
 
 use bytes::Bytes;
 use carillon_api::error::Failure;
@@ -39,9 +43,12 @@ impl Verified {
 
     fn mark(&self, content: &mut v1::Content) {
         for copy in copies(content) {
+            // A mark is requested by a source, or was set before: by the client or by an earlier
+            // pass. Either way it stays only if the copy equals a verified one.
             let is_claimed = copy.source.take().is_some() || copy.verified;
             copy.verified = is_claimed && self.0.iter().any(|known| is_same(known, copy));
-            // The marks inside of a verified copy are those of its original.
+            // The marks inside of a verified copy are those of its original. Inside any other copy
+            // the client may have invented them, so the empty list removes them all.
             if !copy.verified
                 && let Some(inner) = &mut copy.content
             {
@@ -82,6 +89,8 @@ impl Intake {
             direct::resolve(actor.user, &mut source.conversation_id);
             let seq = Seq(source.seq);
             let conversation = ConversationId::parse(source.conversation_id)?;
+
+            // `content` is only a decoded duplicate. The draft changes in `apply` below.
             let copy = std::mem::take(copy);
             checks.push(async move {
                 let original = self
@@ -107,7 +116,8 @@ impl Intake {
             .await?;
         let mut verified = Verified(found.into_iter().flatten().collect());
 
-        // An edit has no sources for the copies that its message has already.
+        // Stored copies have no source, so an edit cannot name one for them. They keep their mark
+        // if they equal a marked copy of the stored message.
         if let Some(seq) = draft.purpose.edited_seq() {
             let conversation = draft.conversation.clone();
             let stored = self
@@ -188,7 +198,8 @@ fn is_copy_of(copy: &v1::ForwardedMessage, original: &v1::Message) -> bool {
         && *copied == expected
 }
 
-/// Removes those parts from an original that its copy may lack, and does lack.
+/// Removes those parts from an original that its copy may lack, and does lack. A forwarding app may
+/// drop these references and previews, but may not change them.
 fn leave_out(original: &mut v1::Content, copy: &v1::Content) {
     clear_like(&mut original.reply_to_seq, &copy.reply_to_seq);
     clear_like(&mut original.mentioned_user_ids, &copy.mentioned_user_ids);
@@ -214,6 +225,7 @@ fn leave_out(original: &mut v1::Content, copy: &v1::Content) {
     }
 }
 
+/// Clears a field of the original if it is empty in the copy.
 fn clear_like<T: Default + PartialEq>(original: &mut T, copy: &T) {
     if *copy == T::default() {
         *original = T::default();

@@ -2,6 +2,9 @@
 //!
 //! A few bytes can become a thousand times as many, or be empty blocks that only cost time. So the
 //! node inflates small parts, charges each to the caller, and lets other tasks run between them.
+//!
+//! Both the gRPC and the HTTP port use it. A caller pays twice: with processor time through its
+//! [`Meter`], and with memory through its [`Permit`].
 
 use std::io::{self, Write as _};
 use std::sync::Arc;
@@ -27,7 +30,9 @@ const DECODER_BYTES: usize = 80 << 10;
 /// Inflates one request at its caller's cost.
 #[derive(Default)]
 pub(crate) struct Inflater {
+    /// `None` for a caller whose work is not limited.
     meter: Option<Meter>,
+    /// The request's share of its caller's budget of bytes, if the port's guard has given it one.
     permit: Option<Arc<Permit>>,
 }
 
@@ -38,6 +43,9 @@ impl Inflater {
             .headers()
             .get(header)
             .filter(|name| *name == "gzip")?;
+
+        // An invalid credential is ignored here. The call is rejected for it before its body is
+        // read.
         let caller = guard::caller(&admission.security, request).ok();
         let admitted = request.extensions().get::<Admitted>();
         Some(Self {

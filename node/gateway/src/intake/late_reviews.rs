@@ -1,6 +1,10 @@
 //! Reviews texts late that were accepted while the review webhook was down. When the webhook works
 //! again, the node sends it these texts, and reports those that it does not accept.
 //!
+//! The review webhook lets the application backend accept, change or reject a text before it is
+//! stored. Here the text is stored already, so a late review changes nothing: it can only create a
+//! report for the moderators.
+//!
 //! Owner of the state: [`LateReviews`]. A node that stops loses it.
 //!
 //! A text may itself make the webhook fail. So only one late review is in flight, and a failure
@@ -75,6 +79,7 @@ struct Queue {
     /// Oldest first.
     waiting: VecDeque<LateReview>,
     bytes: usize,
+    /// The part of `bytes` that each sender has. A sender without waiting texts has no entry.
     sender_bytes: HashMap<UserId, usize>,
 }
 
@@ -88,6 +93,9 @@ impl Queue {
     fn push(&mut self, late: LateReview) -> Result<(), Full> {
         let (user, bytes) = (&late.source.user, late.bytes());
         let own_bytes = self.sender_bytes.get(user).copied().unwrap_or(0) + bytes;
+
+        // The sender's limit comes first, so that a flooding sender is reported even if the node is
+        // full.
         if own_bytes > SENDER_BYTES_MAX {
             return Err(Full::Sender(Box::new(late)));
         }
@@ -160,6 +168,7 @@ impl Intake {
         let request = late.decoded();
         let finding = match webhook.ask_late(&request).await {
             Ok(ReviewOutcome::Rejected(why)) => format!("The late review rejects it ({why})"),
+            // A replacement that equals the text is an acceptance.
             Ok(ReviewOutcome::Changed(changed)) if request.content.as_ref() != Some(&changed) => {
                 "The late review would change it".to_owned()
             }

@@ -2,6 +2,10 @@
 //! or profile is accepted.
 //!
 //! Only messages that may name uploads are decoded; this check costs almost nothing.
+//!
+//! An upload is temporary until something uses it. Storing it has two steps: `refer` records its
+//! *holder*, the conversation or user that uses it, and `retain` keeps its object in the bucket.
+//! Without a configured store, addresses are ordinary text and nothing happens here.
 
 use std::collections::BTreeMap;
 
@@ -70,6 +74,9 @@ impl Intake {
             return Ok(());
         }
         let files = Vec::from_iter(limited_files(encoded)?.into_keys());
+
+        // An import may attach what any user of its API key has uploaded; a send only its sender's
+        // uploads, or files that the sender can see.
         let uploaders = if is_import {
             Uploaders::OfKey
         } else {
@@ -78,7 +85,8 @@ impl Intake {
         self.file_access(actor, uploaders).check(&files).await
     }
 
-    /// Adds the holder's references to the files that a checked content names, and stores them.
+    /// Adds the holder's references to the files that a checked content names, and stores them. It
+    /// checks no access: [`Self::check_media`] does that for what a user has sent.
     pub(super) async fn store_media(
         &self,
         holder: &Holder,
@@ -111,6 +119,9 @@ impl Intake {
         let id = url.and_then(|url| MediaId::parse(url.as_str()));
         if let (Some(media), Some(id)) = (&self.media, id) {
             self.file_access(actor, uploaders).check(&[id]).await?;
+
+            // An avatar states no name and no size. The size 0 skips the comparison with the
+            // upload.
             let (names, size_bytes) = (vec![(id, FileName::default())], 0);
             self.files.refer(&holder, actor.user, names).await?;
             let sizes = vec![ReferencedFile { id, size_bytes }];

@@ -36,6 +36,11 @@
 //! - [`storage`]: the budget of stored bytes.
 //! - [`emoji`]: the form of emoji in reactions.
 //!
+//! A *filter* is a word or a domain on the moderators' list. The *review webhook* lets the
+//! application backend accept, change or reject a text. A *price* is processor time that is charged
+//! to the sender. A *reserved* kind of conversation or attribute is only for the backend. The steps
+//! are split into two functions so that a plain text, the common case, passes without any wait.
+//!
 //! Owner of the state: [`Intake`] has the compiled filters, and the queue of their reports.
 
 pub(crate) mod consent;
@@ -103,7 +108,8 @@ pub(crate) enum Checked<'a, P> {
     Limited(Unreviewed<'a, P>),
 }
 
-/// A checked draft that has a price, files, forwards or a repost, or that the filters or the webhook must see.
+/// A checked draft that has a price, files, forwards or a repost, or that the filters or the
+/// webhook must see.
 pub(crate) struct Unreviewed<'a, P>(Draft<'a, P>);
 
 /// A draft that has passed all steps. Its methods make the commands.
@@ -148,7 +154,8 @@ impl Intake {
             if draft.conversation.is_broadcast() && matches!(caller, Caller::User(_)) {
                 return Err(CommandError::InsufficientRole.into());
             }
-            // No membership limits who writes to a broadcast.
+            // No membership limits who writes to a broadcast. So an API key that is bound to some
+            // users or conversations must list the broadcast itself.
             if draft.conversation.is_broadcast()
                 && let Some(key) = caller.bound_key()
             {
@@ -157,6 +164,8 @@ impl Intake {
             }
             let rate_limiter = &self.admission.rate_limiter;
             if rate_limiter
+                // The error itself waits for `review`, which first checks that the sender is no
+                // stranger.
                 .check_conversation(caller, &draft.conversation)
                 .is_err()
             {
@@ -216,10 +225,13 @@ impl Intake {
             self.admission.pay_files(caller, user, files)?;
         }
 
-        // Step 5: the filters, after the originals of forwards and reposts are read.
+        // Step 5: the filters, after the originals of forwards and reposts are read. Reserved
+        // attributes are checked again for the copies that have failed their verification. Declared
+        // attributes are checked again because a mask may have broken their type.
         let verified = Box::pin(self.verify_forwards(&mut draft)).await?;
         Box::pin(self.resolve_repost(&mut draft)).await?;
         self.check_reserved_attributes(&draft)?;
+
         self.filter_draft(&mut draft).await?;
         self.check_attributes(&draft.content)?;
 
@@ -233,6 +245,8 @@ impl Intake {
         if let Some(webhook) = self.webhook_for(&draft) {
             let passed = reviews::ask(webhook, &draft).await?;
             match passed {
+                // The backend is trusted, so its content skips the filters and the check of access
+                // to files.
                 Passed::Changed(changed) => {
                     let mut replacement = bytes::Bytes::from(changed.encode_to_vec());
                     content::check(&replacement)?;
@@ -261,8 +275,9 @@ impl Intake {
         Ok(Accepted(draft))
     }
 
-    /// Applies a conversation's rate limit, which would tell a stranger that the conversation exists.
-    /// So a stranger's message takes the usual steps, and the shard rejects it.
+    /// Applies a conversation's rate limit, but only to users who can read it. The error would tell
+    /// a stranger that the conversation exists. So a stranger's message takes the usual steps, and
+    /// the shard rejects it.
     async fn limit_members(
         &self,
         actor: Actor<'_>,
@@ -292,8 +307,9 @@ impl Intake {
         check_attributes(&self.attributes, &content.attributes)
     }
 
-    /// Whether the draft needs [`Intake::check_may_begin`]. A direct message that is sent now does
-    /// not: its shard reports a first message.
+    /// Whether the draft could create a conversation of a reserved kind, and so needs
+    /// [`Intake::check_may_begin`]. That holds for posts and scheduled messages. A direct message
+    /// that is sent now is checked later, when its shard reports that it is the first.
     fn may_begin_reserved<P: Purpose>(&self, draft: &Draft<'_, P>) -> bool {
         let rules = &self.admission.limits.consent;
         P::HAS_CONVERSATION_LIMIT

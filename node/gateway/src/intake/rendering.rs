@@ -1,12 +1,16 @@
 //! A styled text as readers see it. Users type marks around a styled part, as in `**bold**`, and the
 //! components hide them (`withoutMarks` in the TypeScript SDK).
+//!
+//! The word filters need this form, too: `b**a**d` has no forbidden word, but readers see `bad`. A
+//! style covers only the part between its marks, counted in UTF-16 code units.
 
 use carillon_proto::v1::text_style::Style;
 use carillon_proto::v1::{Emphasis, TextStyle};
 
 const FENCE: &str = "```";
 
-/// The marks that may stand before and after a style, longest first.
+/// The marks that may stand before a style, and those that may stand after it, longest first.
+/// `None` if the style has none that matter.
 fn marks(style: &Style) -> Option<[Vec<String>; 2]> {
     let mark = match style {
         Style::CodeLanguage(language) => {
@@ -33,6 +37,8 @@ fn marks(style: &Style) -> Option<[Vec<String>; 2]> {
 pub(super) fn without_marks(text: &str, styles: &[TextStyle]) -> Option<String> {
     let to_units = |text: &str| Vec::from_iter(text.encode_utf16());
     let units = to_units(text);
+
+    // The ranges of a style's opening and closing mark. Nothing is hidden unless it has both.
     let ranges_of = |style: &TextStyle| {
         let (start, end) = (
             style.start as usize,
@@ -50,6 +56,8 @@ pub(super) fn without_marks(text: &str, styles: &[TextStyle]) -> Option<String> 
             .find(|mark| after.starts_with(mark))?;
         Some([start - opening.len()..start, end..end + closing.len()])
     };
+
+    // Marks are blanked first and removed afterwards, so that the offsets of all styles stay valid.
     let mut shown = Vec::from_iter(units.iter().copied().map(Some));
     for range in styles.iter().filter_map(ranges_of).flatten() {
         shown[range].fill(None);

@@ -5,6 +5,10 @@
 //! Reads fill in the field `original` for each reader.
 //!
 //! Invariant: a stored repost is in a post, names a post, and has no `original`.
+//!
+//! A post is a message in the conversation `posts:<user>`. The intake calls `check_repost` first,
+//! which needs no I/O, and `resolve_repost` later. A *plain* repost adds nothing of its own, so a
+//! repost of it points to its original instead. That keeps chains of empty reposts from forming.
 
 use bytes::Bytes;
 use carillon_api::error::{Failure, Reason};
@@ -91,6 +95,8 @@ impl Intake {
         draft: &mut Draft<'_, P>,
     ) -> Result<(), Failure> {
         let mut content = content::unless_plain(&draft.content);
+
+        // An imported repost is taken as it is: another system has accepted it.
         let Some(repost) = repost_mut(&mut content).filter(|_| !P::IS_HISTORY) else {
             return Ok(());
         };
@@ -108,10 +114,11 @@ impl Intake {
 
         let original = self.read_reposted(actor, &named, deadline).await?;
         if let Some(inner) = plain_repost(&original) {
+            // The sender must be able to read that original, too.
             self.read_reposted(actor, inner, deadline).await?;
             repost.clone_from(inner);
             draft.content = content.encode_to_vec().into();
-            // The other id may be longer.
+            // The other conversation id may be longer, so the content may now exceed its limit.
             content::check(&draft.content)?;
         }
         Ok(())

@@ -6,6 +6,9 @@
 //!
 //! A malformed request is rejected here, because prost may decode much more of it than was counted:
 //! it reads a field beyond the end of its message, and a map whatever its wire type is.
+//!
+//! The dispatcher of calls uses [`read_message`], then [`count_fields`], and charges the caller for
+//! the count. Only then does a handler decode the request.
 
 use bytes::{Bytes, BytesMut};
 use carillon_api::error::{Failure, Reason};
@@ -26,14 +29,16 @@ use crate::intake::gzip::Inflater;
 const REQUEST_FIELDS_MAX: usize = 65_536;
 /// Size up to which a request is cheap, whatever its fields are.
 const UNCOUNTED_BYTES_MAX: usize = 1 << 10;
-/// Number of fields up to which a content is checked only after it is decoded.
+/// The number of a request's fields at which the first pass of [`count_fields`] stops. Ordinary
+/// requests have fewer.
 const FEW_FIELDS_MAX: usize = 4_096;
 /// Maximum depth that is counted. prost rejects deeper messages.
 const DEPTH_MAX: u32 = 100;
 /// Number of fields that a nested message counts as: it takes much more memory than a number.
 const FIELDS_PER_MESSAGE: usize = 2;
 
-/// Checks that the headers of a gRPC call announce no compression.
+/// Checks that the headers of a gRPC call announce no compression. A unary call may use gzip: its
+/// caller ignores this error if it has an [`Inflater`].
 pub(crate) fn check_uncompressed(headers: &HeaderMap) -> Result<(), Status> {
     if headers
         .get("grpc-encoding")
@@ -109,6 +114,8 @@ pub(crate) async fn read_message(
                 "the body has more than one message; a unary call takes one",
             ));
         }
+
+        // The flag may be 0, or 1 if the message can be inflated.
         is_valid_message = flag <= u8::from(inflater.is_some()) && message.len() == length;
     }
 
@@ -140,7 +147,10 @@ pub(crate) fn count_fields(kind: &MessageDescriptor, encoded: &[u8]) -> Result<u
     if count.fields <= FEW_FIELDS_MAX {
         return checked(&count);
     }
-    // This stops at the first list that is too long.
+    // The request has unusually many fields. If they are in its content, the content's own check
+    // stops at the first list that is too long. That is cheaper than counting on, and names the
+    // list. It is only a shortcut: the intake checks each content again, also one that the first
+    // pass has not reached. Other requests with many fields may be valid, and get the second pass.
     count.content.map(content::check).transpose()?;
     checked(&Count::of(kind, encoded, REQUEST_FIELDS_MAX))
 }
@@ -159,7 +169,8 @@ fn checked(count: &Count<'_>) -> Result<usize, Failure> {
     Ok(fields)
 }
 
-/// Counts the values of a request in JSON, which need not be valid.
+/// Counts the values of a request in JSON, which need not be valid. Each value follows a comma or
+/// an opening bracket, so it counts those outside of strings.
 ///
 /// # Errors
 /// INVALID_ARGUMENT when it has too many.
@@ -228,6 +239,8 @@ impl<'a> Count<'a> {
                 known_kind = kind.get_field(number).map(|field| field.kind());
             }
             if wire_type != WireType::LengthDelimited {
+                // A message or a map must have a length. prost would decode such a map anyway, with
+                // fields that were not counted.
                 if matches!(known_kind, Some(Kind::Message(_))) {
                     return None;
                 }
@@ -239,6 +252,8 @@ impl<'a> Count<'a> {
             let value = rest.split_off(..length)?;
             match &known_kind {
                 Some(Kind::Message(inner)) => {
+                    // Only the request's own content is summed. An import has many deeper ones,
+                    // which the intake limits one by one.
                     if depth == 0 && inner.name() == "Content" {
                         self.content_bytes += length;
                         self.content = Some(value);
@@ -250,7 +265,7 @@ impl<'a> Count<'a> {
                     self.walk(inner, value, depth + 1)?;
                 }
                 None | Some(Kind::String | Kind::Bytes) => {}
-                // A packed list of numbers.
+                // A packed list of numbers. Each has at least one byte, so this is an upper bound.
                 Some(_) => self.fields += length,
             }
         }

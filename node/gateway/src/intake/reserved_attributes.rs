@@ -1,5 +1,9 @@
 //! The attributes that only application backends set: `clients.reserved_attributes`.
 //!
+//! An attribute is a named value on a message, a profile or a group. An app reserves those that its
+//! clients must be able to trust, such as a payment status. So a user may neither set one, nor
+//! invent it in a forwarded copy, nor remove it by an edit.
+//!
 //! Owner of no state.
 
 use carillon_api::error::{Failure, Reason};
@@ -13,6 +17,7 @@ use tokio::time::Instant;
 use crate::intake::{Draft, Intake, Purpose, content, forwards};
 
 impl Intake {
+    /// The names that this caller may not use; none for the application backend.
     fn denied_attributes(&self, caller: &Caller) -> &[String] {
         self.admission.limits.consent.denied_attributes(caller)
     }
@@ -52,8 +57,10 @@ impl Intake {
         let mut unchecked = vec![v1::Content::decode(draft.content.clone()).unwrap_or_default()];
         while let Some(mut content) = unchecked.pop() {
             self.check_attribute_names(caller, content.attributes.keys())?;
-            // A verified copy has the attributes of its original. A copy with a source gets this
-            // check again after its verification, which also removes a false mark.
+            // A verified copy equals a real message, so its attributes are genuine. The intake runs
+            // this check before and after it verifies copies. The first run skips copies that claim
+            // the mark or name their original in `source`. Verification removes all sources and
+            // false marks, so the second run checks those that have failed.
             let copies = forwards::copies(&mut content);
             let unverified = copies.filter(|copy| !copy.verified && copy.source.is_none());
             unchecked.extend(unverified.filter_map(|copy| copy.content.take()));
@@ -78,6 +85,9 @@ impl Intake {
             previews: false,
         };
         let stored = self.shards.query(query, deadline).await?.messages.pop();
+
+        // The shard rejects an edit of another user's message. An error here would reveal its
+        // attributes.
         let own = stored.filter(|message| message.sender_id == edit.actor.as_str());
         match own.as_ref().and_then(v1::Message::content) {
             Some(content) => self.check_attribute_names(caller, content.attributes.keys()),

@@ -3,6 +3,9 @@
 //! The client repeats the rejected send, and may have sent later ones before it knew. So the stream
 //! rejects the other sends to that conversation, too, until it accepts the repeated one.
 //!
+//! For example, a client sends A and B, and an overloaded shard rejects A. If B were stored, the
+//! retry of A would come after it. So A leaves a *hold*, which rejects B with the same error.
+//!
 //! Owner of the state: the stream's reader.
 
 use std::time::Duration;
@@ -12,9 +15,11 @@ use carillon_routing::operation::OperationError;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Time after which the client knows of a rejection. It need not repeat the send.
+/// Duration of a hold. By then the client knows of the rejection, and keeps the order itself. A
+/// hold must end without a retry, too, because the client need not repeat the send.
 const HOLD_TIME: Duration = Duration::from_secs(1);
-/// Number of held conversations from which a stream rejects its sends to all others, too.
+/// Maximum number of holds for single conversations. The next hold covers all conversations, which
+/// bounds the list.
 const HOLDS_MAX: usize = 64;
 
 /// A rejected send. Its ids are hashed, because they would keep their receive buffer in memory.
@@ -48,6 +53,8 @@ impl RetryOrder {
         self.holds.retain(|hold| {
             now < hold.ends_at && (hold.conversation, hold.message) != (conversation, message)
         });
+
+        // An idle stream keeps no memory for holds.
         if self.holds.is_empty() {
             self.holds.shrink_to_fit();
         }

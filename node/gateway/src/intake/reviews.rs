@@ -1,4 +1,9 @@
 //! Has the application backend review a message or another text before it is accepted.
+//!
+//! The backend gets a request at its review webhook, and accepts, replaces or rejects the text. The
+//! intake calls [`ask`] for a message, and [`ask_about_texts`] for names, profiles and other texts.
+//! If the webhook is down, the configuration decides whether a text fails, or passes and gets a
+//! *late review* once the webhook works again.
 
 use carillon_api::error::{Failure, Reason};
 use carillon_config::ReviewKind;
@@ -57,6 +62,8 @@ pub(super) async fn ask_about_texts(
         return Ok(None);
     }
 
+    // The texts also form a plain content, one on each line. So a backend can review them like a
+    // message.
     let lines: Vec<&str> = texts.iter().map(|one| one.text.as_str()).collect();
     let lines = lines.join("\n");
     let conversation = conversation_of(message).map(|id| id.to_string());
@@ -70,7 +77,8 @@ pub(super) async fn ask_about_texts(
     };
 
     match outcome(webhook, &request).await? {
-        // The lines of a replacement cannot be assigned to the fields.
+        // The lines of a replacement cannot be assigned to the fields, so any change is a
+        // rejection.
         Passed::Changed(changed) if changed.text != lines => {
             let message = "the review does not accept the text; change it";
             Err(Failure::new(Reason::RejectedByReview, message))
@@ -96,6 +104,8 @@ async fn outcome(webhook: &Review, request: &v1::ReviewRequest) -> Result<Passed
             let message = format!("the review rejected the message: {why}");
             Err(Failure::new(Reason::RejectedByReview, message))
         }
+        // `Failed` is about this request or its sender, and `Unavailable` is an outage of the
+        // webhook.
         ReviewOutcome::Failed(why) => Err(Failure::new(Reason::ReviewFailed, why)),
         ReviewOutcome::Unavailable => {
             let message = "the review is unavailable; send the message again later";

@@ -2,6 +2,11 @@
 //! are not messages.
 //!
 //! The application backend is exempt from both.
+//!
+//! A filter is a word or a domain on the moderators' list. It rejects a text, masks it with `*`, or
+//! reports it. Visible text is what a user writes and others see. There are three ways in:
+//! `filter_draft` for the content of a message, `screen` for other calls, and `allows_at_once` for
+//! frames that cannot wait. All walk the fields by reflection, so one table lists the visible ones.
 
 use std::sync::Arc;
 
@@ -50,7 +55,9 @@ impl Intake {
             })
     }
 
-    /// Whether no filter rejects or masks a short message that cannot wait for the filters.
+    /// Whether no filter rejects or masks a short message that cannot wait for the filters. It is
+    /// also false for a long message, and while the filters are unknown. Filters that only report
+    /// are ignored here.
     pub(crate) fn allows_at_once<M: Message + Name>(&self, caller: &Caller, message: &M) -> bool {
         let is_unchanged = |matcher: &Matcher| {
             let message = decode(M::NAME, message.encode_to_vec().into());
@@ -102,6 +109,8 @@ impl Intake {
     pub(crate) fn screened_kind(&self, caller: &Caller, request: &str) -> Option<ReviewKind> {
         let kind = kind_of(request).filter(|_| !is_exempt(caller))?;
         let is_reviewed = self.webhook.as_ref().is_some_and(|hook| hook.covers(kind));
+
+        // With this closure, `allow` is true only if the filters are known and there are none.
         (is_reviewed || !self.filters.allow(|_| false)).then_some(kind)
     }
 
@@ -130,6 +139,9 @@ impl Intake {
         if let Some(webhook) = self.webhook.as_ref().filter(|hook| hook.covers(kind)) {
             let unreviewed =
                 reviews::ask_about_texts(webhook, actor.user, kind, &mut message).await?;
+
+            // The webhook is down, so the text needs a late review. If a filter reports it,
+            // moderators see it anyway.
             if let Some(unreviewed) = unreviewed.filter(|_| flagged.is_none()) {
                 let conversation = conversation.as_ref();
                 flagged = Some(self.reports.flag_unreviewed(
@@ -162,6 +174,9 @@ fn check_sizes(request: &mut DynamicMessage) -> Result<(), Failure> {
             (actual <= max).then_some(()).ok_or_else(too_large)
         };
         let limited = |limit, max| within(limit, max, text.len());
+
+        // `field` is such as `ProfileUpdate.name`. Parsers are called only for their limits. The
+        // names of attributes come as labels, and their values share one limit.
         match field.split_once('.').unwrap_or_default() {
             ("ProfileUpdate", "name") => limited("user_name_bytes_max", USER_NAME_BYTES_MAX)?,
             ("UserStatus", _) => limited("status_bytes_max", STATUS_BYTES_MAX)?,
@@ -187,7 +202,8 @@ fn check_sizes(request: &mut DynamicMessage) -> Result<(), Failure> {
     })
 }
 
-/// Masks the visible text of a message.
+/// Masks the visible text of a message, and notes the first text to report. Fails if a filter
+/// rejects one.
 fn filter(matcher: &Matcher, message: &mut DynamicMessage) -> Result<Filtered, Failure> {
     let mut filtered = Filtered::default();
     for_each_visible_text(message, &mut |VisibleText { field, class, text }| {

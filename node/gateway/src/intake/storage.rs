@@ -34,7 +34,8 @@ const FREE_WRITES: [&str; 6] = [
     "MarkRead",
     "SendPartialMessage",
 ];
-/// The reserve of a method is this fraction (1/8) of an allowance: about 100 small calls.
+/// The reserve of a method is this fraction (1/8) of an allowance: about 100 small calls. All
+/// allowances have the same size, so the price is multiplied by this instead.
 const RESERVE_PART: u64 = 8;
 
 impl Intake {
@@ -88,6 +89,7 @@ impl Intake {
         Box::pin(self.pay_and_refill(actor, price, per_day)).await
     }
 
+    /// Spends the price of this write, and the next allowance, from the budget in the user's shard.
     async fn pay_and_refill(
         &self,
         Actor { caller, user }: Actor<'_>,
@@ -97,13 +99,15 @@ impl Intake {
         let command = SpendBudget {
             user: user.clone(),
             expense: Expense::Storage {
+                // The shard counts an id once, so a command that is sent again is not paid twice.
                 id: rand::random(),
                 size_bytes: price + REFILL_BYTES,
             },
             per_day,
         };
         let deadline = Instant::now() + REFILL_WAIT_MAX;
-        // A shard that does not answer must not stop its users' sends to all other shards.
+        // Only a rejection fails the write. After a timeout the write and the allowance are free: a
+        // shard that does not answer must not stop its users' sends to all other shards.
         if let Ok(Err(rejection)) = self.shards.router.command(&command, deadline).await {
             return Err(rejection.into());
         }

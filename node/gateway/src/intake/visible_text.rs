@@ -2,6 +2,11 @@
 //!
 //! A test fails when a request of `Chat` has a field of the type `string` or `bytes` that is neither
 //! in [`VISIBLE`] nor in the test's lists of other fields.
+//!
+//! [`for_each_visible_text`] walks any protobuf message by reflection, and looks up each field in
+//! that table. Its result for a field is a *row*: the name and the class, or `None` for a hidden
+//! field. *Marks* are the characters around a styled part, as in `b**a**d`, which readers do not
+//! see.
 
 use std::borrow::Cow;
 
@@ -107,6 +112,7 @@ pub(super) fn for_each_visible_text(
     visit: &mut Visit<'_>,
 ) -> Result<(), Failure> {
     // The user who forwards a verified copy has not chosen the id of its sender.
+    // `has_field_by_name` is true only if the message has such a field, and it is set.
     let is_verified = message.has_field_by_name("verified");
     for (field, value) in message.fields_mut() {
         if is_verified && field.name() == "sender_id" {
@@ -115,7 +121,9 @@ pub(super) fn for_each_visible_text(
         visit_value(row_of(&field), value, visit)?;
     }
     if message.has_field_by_name("styles") {
-        // After the masks, because their stars can become marks.
+        // Only a `Content` has styles. Its text is checked again as readers see it, after the
+        // masks, because their stars can become marks. It counts as a label, because a mask in this
+        // form could not be written back.
         let content: v1::Content = message
             .transcode_to()
             .map_err(|error| Failure::internal(format!("cannot read a styled text: {error}")))?;
@@ -147,6 +155,7 @@ fn visit_value(
             }
         }
         Value::Map(entries) => {
+            // A map has no order. Sorting makes the first error and the reviewed texts repeatable.
             let mut entries: Vec<_> = entries.iter_mut().collect();
             entries.sort_unstable_by_key(|(name, _)| *name);
             for (name, value) in entries {
@@ -179,6 +188,9 @@ fn unescaped(data: &str) -> Cow<'_, str> {
     while let Some((before, escape)) = rest.split_once('\\') {
         let digits = escape.strip_prefix('u').and_then(|after| after.get(..4));
         let code = digits.and_then(|digits| u16::from_str_radix(digits, 16).ok());
+
+        // The UTF-16 unit that the escape means, and its length after the backslash. Escaped blanks
+        // become a space, and an invalid escape stays as it is.
         let (unit, bytes) = match (code, escape.bytes().next()) {
             (Some(unit), _) => (unit, "u0000".len()),
             (None, Some(b'b')) => (u16::from(b'\x08'), 1),

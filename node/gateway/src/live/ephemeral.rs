@@ -6,6 +6,10 @@
 //! Nodes store, propose and acknowledge nothing. Each step drops an event that it cannot pass on at
 //! once, so messages never wait for ephemeral events.
 //!
+//! A watcher is a stream that has the conversation on its screen. A *partial message* is one that a
+//! bot is still writing: watchers get it in pieces, and may ask to stop it. Only such a stop is
+//! kept, in the leader's memory, for the bot's next piece.
+//!
 //! Owner of the state: the queue of the events whose watchers this node must find.
 //! The rate limit of a stream is in the stream's reader.
 
@@ -68,6 +72,7 @@ impl EphemeralEvents {
             Some(Kind::Typing(_)) => true,
             Some(Kind::Custom(custom)) => custom.encoded_len() <= CUSTOM_BYTES_MAX,
             Some(Kind::StopClientMessageId(id)) => id.len() <= ID_BYTES_MAX,
+            // Only nodes send these, after they have checked them.
             Some(Kind::ReadSeq(_) | Kind::DeliveredSeq(_) | Kind::Partial(_)) | None => false,
         };
         if is_allowed && let Ok(conversation) = ConversationId::copied(&event.conversation_id) {
@@ -128,7 +133,8 @@ impl EphemeralEvents {
         if node == self.cluster.me() {
             self.on_frame(step, shard, body);
         } else if let Some(link) = self.cluster.relay(node) {
-            // The event is dropped if the link is full: other frames matter more.
+            // The event is dropped if the link is full: other frames matter more. The 0 is the
+            // correlation id, which only frames with an answer need.
             let _ = link.send(step, shard, 0, |buffer| buffer.put_slice(&body));
         }
     }
@@ -147,6 +153,8 @@ impl EphemeralEvents {
         if let Kind::StopClientMessageId(id) = &kind {
             return local.add_stop(shard, &conversation, &sender, id);
         }
+
+        // These kinds need the permission to send messages; receipts do not.
         let is_writing = matches!(kind, Kind::Typing(_) | Kind::Custom(_));
         for (node, users) in local.event_recipients(shard, &conversation, &sender, is_writing) {
             let users = users.iter().map(UserId::as_bytes);
@@ -216,6 +224,7 @@ fn encode_with_users<'a>(event: &[u8], users: impl Iterator<Item = &'a [u8]>) ->
     body.put_u32_le(event.len() as u32);
     body.put_slice(event);
     for user in users {
+        // An id has at most `ID_BYTES_MAX` bytes, so its length fits.
         body.put_u8(user.len() as u8);
         body.put_slice(user);
     }
@@ -228,7 +237,8 @@ fn read_event(body: &mut Bytes) -> Option<Bytes> {
     (length <= body.len()).then(|| body.split_to(length))
 }
 
-/// Iterates over the users that follow the event. Ends at damaged data.
+/// Iterates over the users that follow the event. Ends at damaged data. In a frame to the leader
+/// they are the excluded users, and in a frame to a node the recipients.
 struct Addressees<'a>(&'a [u8]);
 
 impl<'a> Iterator for Addressees<'a> {

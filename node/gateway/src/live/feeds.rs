@@ -8,6 +8,11 @@
 //! cost nothing here. [`crate::live::subscriptions`] marks each topic when its leader has accepted the
 //! subscription, so no change is lost before that, or with a leader.
 //!
+//! A feed has the posts of the authors whom a user follows, and the messages of the user's
+//! channels. A topic is what this node subscribes to at a shard's leader. Posts of ordinary authors
+//! are delivered to each follower, and so change the user's own topic. Those of channels and
+//! popular authors are not, so each such *source* is a topic.
+//!
 //! Owner of the state: the task of each stream has its topics; [`FeedWatches`] finds streams by topic.
 
 use std::collections::BTreeSet;
@@ -41,10 +46,12 @@ pub(crate) struct FeedWatch {
     pub(super) user: UserId,
     /// Unique on this node.
     number: u64,
+    /// The stream's latest `Watch` frame asks for the feed.
     is_on: AtomicBool,
     has_ended: AtomicBool,
     /// The user's channels and popular authors may have changed.
     has_stale_topics: AtomicBool,
+    /// The mark. Any number of marks wake the task once.
     pending: Notify,
 }
 
@@ -127,6 +134,7 @@ impl FeedWatches {
         };
         for watch in watches.values() {
             match topic {
+                // The user may also have followed or left a source.
                 FeedTopic::User(_) => watch.mark_topics_stale(),
                 FeedTopic::Source(_) => watch.mark(),
             }
@@ -181,6 +189,8 @@ impl Live {
                 let Some(session) = session.upgrade() else {
                     break;
                 };
+
+                // A slow stream gets the frame in the next round.
                 if !session.try_push(Frame::FeedChanged(v1::FeedChanged {})) {
                     watch.mark();
                 }
@@ -192,6 +202,7 @@ impl Live {
         self.set_feed_topics(&watch, &mut topics, BTreeSet::new());
     }
 
+    /// Reads the user's sources, and subscribes to them.
     async fn renew_feed_topics(
         &self,
         watch: &Arc<FeedWatch>,
@@ -199,12 +210,14 @@ impl Live {
     ) -> Result<(), Failure> {
         let mut needed = BTreeSet::from([FeedTopic::User(watch.user.clone())]);
         if topics.is_empty() {
-            // A change of the sources after the query must mark the stream.
+            // The user's own topic is added before the query, so that a change of the sources after
+            // it marks the stream.
             self.set_feed_topics(watch, topics, needed.clone());
         }
         let query = query::FeedSources {
             user: watch.user.clone(),
             before: None,
+            // With 0, the shard returns only the sources whose posts are not delivered.
             limit: 0,
             all_groups: false,
         };

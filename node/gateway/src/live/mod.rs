@@ -12,6 +12,11 @@
 //! - [`push_rounds`]: wakes the streams of a burst of pushes together.
 //! - [`stripes`]: divides tables of users by slot.
 //!
+//! A node subscribes at the leader of each shard, which then *pushes* changes to it. They arrive in
+//! [`Sessions::on_push`]. An inbox is a user's numbered list of everything new, and a *listener* is
+//! a stream or a call that waits for it. A push is only a shortcut: a stream that misses one gets a
+//! `Resync` frame, and its client reads the entries with `Sync`.
+//!
 //! Owner of the state: [`Live`] holds these parts, and each has its own locks.
 
 pub(crate) mod ephemeral;
@@ -129,7 +134,8 @@ impl Live {
         self.registry.add(user, listener, listeners_max)
     }
 
-    /// Removes a listener. The shard's leader must know whether the user has none, one or more.
+    /// Removes a listener. The shard's leader must know whether the user has none, one or more. So
+    /// it is told only if at most one remains.
     pub fn unlisten(&self, user: &UserId, listener: &Listener) {
         if let Some(0 | 1) = self.registry.remove(user, listener) {
             self.subscriptions.listeners_changed(user.clone());
@@ -141,11 +147,15 @@ impl Live {
     fn push_entry(&self, kind: EntryKind, subject: &Bytes, targets: Targets<'_>) {
         let began = self.tracer.as_ref().map(|tracer| (tracer, Instant::now()));
 
-        // `Enlarging` is a message after which the user may have another large group.
+        // `Enlarging` is a message after which the user may have another large group. The messages
+        // of such a group are in no inbox, so this node must subscribe to it.
         let (kind, enlarges) = match kind {
             EntryKind::Enlarging => (EntryKind::Message, true),
             kind => (kind, false),
         };
+
+        // An envelope precedes a message, with what only nodes need to know. A malformed push is
+        // dropped, and the gap causes a Resync.
         let (envelope, subject) = match kind {
             EntryKind::Message => match Envelope::open(subject) {
                 Some(opened) => opened,
@@ -168,7 +178,8 @@ impl Live {
             let is_here = result != PushResult::NoListener;
             users += usize::from(is_here);
             queued += u64::from(result == PushResult::Queued);
-            // `Sync` reports the messages that it returns.
+            // The sender of a watched direct message learns that a device gets it. That is reported
+            // here only if a stream sends it; otherwise `Sync` reports it when it returns it.
             if result == PushResult::Queued
                 && envelope.is_watched
                 && let Ok(user) = UserId::parse(Bytes::copy_from_slice(target.user))
@@ -191,7 +202,8 @@ impl Live {
         }
         self.push_rounds.add(wakers);
 
-        // Only messages have an envelope, and only they are measured and traced.
+        // Only messages have an envelope, and only they are measured and traced. A buffered message
+        // was delayed on purpose, so its age is no latency.
         if queued > 0 && envelope != Envelope::default() && !envelope.was_buffered {
             // The id has the time of the log entry, also for an imported message. The estimates of
             // the cluster time differ a little between nodes, so the age can be negative.
@@ -209,6 +221,7 @@ impl Live {
 
 impl Sessions for Live {
     fn on_push(&self, push: Push<'_>) {
+        // The first two kinds use the way of inbox entries, but only end streams.
         match push {
             Push::Inbox {
                 kind: EntryKind::DeviceEnded,

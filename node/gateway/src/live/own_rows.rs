@@ -48,23 +48,29 @@ impl Live {
         deadline: Instant,
     ) -> Result<CommandResult<C>, Failure> {
         let router = &self.shards.router;
+
+        // The user's shard has no row at all, or one that is behind. Any other result is final.
         let lacks_row = match router.command(command, deadline).await? {
             Err(CommandError::ConversationNotFound) => true,
             Err(CommandError::NotDeliveredYet) => false,
             result => return Ok(result),
         };
 
+        // Without a row, the conversation's shard tells whether waiting can help.
         if lacks_row && !self.gets_row(user, conversation, deadline).await? {
             return Ok(Err(CommandError::ConversationNotFound));
         }
         if lacks_row && self.is_delivered(user, conversation, deadline).await? {
-            // The row exists by now, or none will come: the messages were withheld from the user.
+            // The row exists by now, or none will come: the messages were withheld from the user,
+            // for example by a block. So one more attempt decides.
             return Ok(router.command(command, deadline).await?);
         }
 
         // A delivery is in flight. Listen to the inbox, and retry whenever it grows.
         let waiter = Arc::new(InboxWaiter::default());
         let listener = Listener::InboxWaiter(waiter.clone());
+
+        // The user has too many listeners on this node, so the command cannot wait.
         if self.listen(user, listener.clone()).is_err() {
             return Ok(Err(CommandError::NotDeliveredYet));
         }
@@ -76,6 +82,8 @@ impl Live {
 
         let until = deadline.min(Instant::now() + DELIVERY_WAIT_MAX);
         loop {
+            // The inbox's end is read before the attempt, so that a delivery during it ends the
+            // wait.
             let head = self.subscriptions.inbox_head(user, deadline).await?;
             match router.command(command, deadline).await? {
                 Err(CommandError::ConversationNotFound | CommandError::NotDeliveredYet) => {}
@@ -88,7 +96,8 @@ impl Live {
         }
     }
 
-    /// Whether all entries of the conversation that are for the user are in the inbox.
+    /// Whether all entries of the conversation that are for the user are in the inbox. That also
+    /// holds for a reader of a thread who has not joined it, and so gets none.
     async fn is_delivered(
         &self,
         user: &UserId,

@@ -8,6 +8,10 @@
 //! Some users are read for each watcher instead: those who block too many users to name them, and
 //! all users before cluster version 2.
 //!
+//! A read for all streams is a *shared* presence; the other users are *unshared*. A *report* is one
+//! batch of changes for one stream. A presence *expires* when it may change without a push, and is
+//! then read again. The cluster version rises only when all nodes have a new release.
+//!
 //! Owner of the state: the mutex around the [`PresenceTable`]. No session is locked while it is held.
 
 mod table;
@@ -79,6 +83,7 @@ impl PresenceWatches {
             None => KnownPresence {
                 shared: None,
                 locations: Vec::new(),
+                // The random factor spreads the reads of users who were first watched together.
                 expires_at: Some(at + V1_READ_INTERVAL.mul_f64(rand::rng().random_range(0.7..1.0))),
             },
         };
@@ -87,8 +92,11 @@ impl PresenceWatches {
     }
 }
 
+/// Converts the leader's answer, which has arrived at `at`.
 fn known_presence(read: UserPresence, at: Instant) -> KnownPresence {
     let devices = read.unfiltered.devices.iter();
+
+    // The node 0 means that the device's record names none.
     let located = devices.filter(|(_, node)| *node != NodeId(0));
     let locations = located.map(|(device, node)| DeviceLocation {
         node: *node,
@@ -103,6 +111,7 @@ fn known_presence(read: UserPresence, at: Instant) -> KnownPresence {
         SharedPresence::new(presence(read.unfiltered), read.hides_presence, &blocked)
     };
     KnownPresence {
+        // `blocked` is `None` if the user blocks too many users to name them.
         shared: read.blocked.map(shared),
         locations,
         expires_at: valid_for.and_then(|valid_for| at.checked_add(valid_for)),
@@ -126,6 +135,9 @@ impl Live {
         let changed = table.watch(watcher, users, Instant::now());
         drop(table);
         self.watches.changed.notify_one();
+
+        // These users have got their first watcher or lost their last, so their subscriptions
+        // change.
         for user in changed {
             self.subscriptions.presence_changed(user);
         }

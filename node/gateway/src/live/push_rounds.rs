@@ -5,6 +5,10 @@
 //! system call. So pushes only collect wakers here. The task of the rounds runs next on the pushing
 //! thread, when the pushing task has queued all frames, and wakes the streams.
 //!
+//! A push is a change that a shard's leader sends to this node for its streams. "Runs next" relies
+//! on Tokio, which runs a task that was just woken on the same thread, as soon as the waking task
+//! yields.
+//!
 //! Owner of the state: the list of wakers, under its mutex. Invariant: a stream's body is listed at
 //! most once, since its waker is taken from it.
 
@@ -33,6 +37,8 @@ impl PushRounds {
             waiting.extend(wakers);
             first
         };
+
+        // If the list had wakers, a round is already requested and takes these, too.
         if first {
             self.wake.notify_one();
         }

@@ -1,5 +1,14 @@
 //! The streams and waiting calls on this node, by the user to whose inbox they listen.
 //!
+//! An inbox is a user's numbered list of everything new, and its *head* is its last number. A
+//! shard's leader pushes each entry to this node once, and the registry passes it to all listeners
+//! of the user. A device has at most one stream here. The table is divided by slot into *stripes*,
+//! so that pushes to different users rarely share a lock.
+//!
+//! Pushes collect wakers instead of waking, so that a stream writes a burst of frames at once.
+//! Large groups and rooms have their messages in no inbox; a stream gets those of a room while it
+//! has entered it.
+//!
 //! Owner of the state: striped locks, each held during one push.
 
 use std::sync::Arc;
@@ -60,6 +69,7 @@ pub(crate) struct InboxWaiter {
 impl InboxWaiter {
     /// Records that the inbox has grown to `head`.
     pub fn advance(&self, head: u64) {
+        // Only one call waits, and `Notify` keeps the wake-up if it does not wait yet.
         if self.head.fetch_max(head, Ordering::AcqRel) < head {
             self.news.notify_one();
         }
@@ -124,6 +134,8 @@ impl Registry {
             ),
         };
 
+        // The replaced stream does not count, so a device can reconnect while its user is at the
+        // limit.
         let others = listeners.len() - usize::from(replaced.is_some());
         if others >= listeners_max {
             let (max, actual) = (listeners_max as u64, others as u64 + 1);

@@ -16,6 +16,11 @@
 //! [`crate::live::feeds`] those that watch their feed, and
 //! [`crate::live::presence`] the streams that watch users.
 //!
+//! An inbox is a user's numbered list of everything new. Large groups and rooms have their messages
+//! in no inbox, so their timelines are topics. `LargeGroups` is no subscription, but a read of a
+//! user's large groups. A topic is *needed* if a stream or a call here uses it, and *ended*
+//! otherwise.
+//!
 //! Owner of the state: the mutex around the marks. A task ends when no topic is marked.
 
 mod resume;
@@ -65,8 +70,9 @@ const PRESENCE_USERS_MAX: usize = 250;
 /// Pause after a query for fewer users. The changes of a user during it share the next read.
 const PRESENCE_PAUSE: Duration = Duration::from_millis(200);
 
-/// Number of marked presences of a shard from which they wait for no turn. Clients can mark users
-/// faster than a busy node reads them.
+/// Number of marked presences of a shard from which their task no longer waits until the node has
+/// time. Clients can mark users faster than a busy node reads them, so the marks would grow without
+/// limit.
 const PRESENCE_BACKLOG_MAX: usize = 65_536;
 
 /// The kinds of the topics whose queries are shorter.
@@ -105,6 +111,7 @@ impl PendingChange {
 
 #[derive(Default)]
 struct PendingChanges {
+    /// The marked topics of one task.
     topics: BTreeMap<Topic, PendingChange>,
     /// The last topic of the previous batch.
     taken_through: Option<Topic>,
@@ -180,6 +187,7 @@ impl Details {
     fn to_request(&self, topic: &Topic) -> TopicRequest {
         let (participant_count, live_user_count) = match self {
             Details::None => (0, 0),
+            // For an inbox, the field of the participants has the number of listeners.
             Details::Inbox { listeners } => (*listeners, 0),
             Details::Timeline(request) => (request.participant_count, 0),
             Details::Watchers(request) => (request.count, request.live_count),
@@ -249,7 +257,8 @@ impl Subscriptions {
         }
     }
 
-    /// Removes the ends of timelines, which may have moved back.
+    /// Handles a rewind of the cluster's data, such as a restore. It removes the known log
+    /// positions and ends of timelines, which may have moved back.
     pub fn history_changed(&self) {
         self.clear_positions();
         for id in self.timelines.rewind() {
@@ -275,6 +284,7 @@ impl Subscriptions {
 
     /// Adds a user's stream that has entered a room.
     pub fn enter_room(&self, user: &UserId, room: ConversationId) {
+        // True means that the stream already gets the entries, and only the count is outdated.
         if self.timelines.enter(user, &room) {
             self.mark_later(room);
         } else {
@@ -332,9 +342,9 @@ impl Subscriptions {
         queued
     }
 
-    /// Makes the user's shard deliver what it has buffered, because the user does not see the live
-    /// messages of this conversation. A new subscription to the inbox does that. Direct messages to
-    /// a connected user are never buffered.
+    /// Makes the user's shard deliver what it has buffered. A shard may delay inbox entries while
+    /// the user gets them as live messages, and this user no longer does. A new subscription to the
+    /// inbox releases them. Direct messages to a connected user are never buffered.
     pub fn end_buffering(&self, user: &UserId, conversation: &ConversationId) {
         if !conversation.is_direct() {
             self.mark(Topic::Inbox(user.clone()));
@@ -386,6 +396,8 @@ impl Subscriptions {
         }
     }
 
+    /// Marks a topic, and starts its task unless that runs. A task runs exactly while it has an
+    /// entry in `tasks`.
     fn enqueue(&self, topic: Topic, change: PendingChange) {
         let task = (kind(&topic), self.router.shard_of(topic.slot()));
         let mut tasks = self.tasks.lock();
@@ -409,11 +421,15 @@ impl Subscriptions {
                 self.overload.turn(Priority::Presence).await;
             }
 
+            // This is read before the query, so that `rerouted` sees a change of the routes during
+            // it.
             let version = self.router.routing_version();
             let Some(batch) = self.next_batch(task) else {
                 return;
             };
             let topics = batch.needed.len() + batch.ended.len();
+
+            // The batch had only `LargeGroups` of users who have left, which need no query.
             if topics == 0 {
                 continue;
             }
@@ -479,7 +495,8 @@ impl Subscriptions {
             ended: Vec::new(),
             leader_changed,
         };
-        // A timeline takes the space of the users that its request names.
+        // A topic takes one unit of the query's space, or one for each user that its request names.
+        // Topics that no longer fit are marked again for the next batch.
         let mut space = topics_max;
         for (topic, change) in marked {
             if space == 0 {
@@ -557,6 +574,8 @@ impl Subscriptions {
         users: Vec<UserId>,
         deadline: Instant,
     ) -> Result<(), OperationError> {
+        // Before cluster version 2 no query reads a presence for all watchers. `None` makes each
+        // stream read it alone.
         if users.is_empty() || self.router.require(ClusterVersion::V2).is_err() {
             users.iter().for_each(|user| self.watches.store(user, None));
             return Ok(());
@@ -593,9 +612,12 @@ impl Subscriptions {
                             .apply_answer(&id, request.number, state.last_entry);
                     }
                 }
+                // The feed may have changed before the subscription began, so its streams must read
+                // it.
                 Topic::Feed(topic) => {
                     self.feeds.mark(&topic);
                 }
+                // `send` has stored the presence already.
                 Topic::Presence(_) => {}
             }
         }

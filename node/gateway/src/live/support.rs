@@ -3,6 +3,11 @@
 //! A team is a topic as in [`crate::live::feeds`]: its leader pushes only that one of its
 //! conversations has a new entry. Before each frame the task checks that the user is still a member.
 //!
+//! A team is a group of agents, and its queue has their conversations with customers. A push
+//! *marks* the watch, which wakes its task. The frame `SupportQueueChanged` only names the team,
+//! and the client then reads the queue. So changes combine into at most one frame in each
+//! [`REPORT_INTERVAL`].
+//!
 //! Owner of the state: a task for each stream and team.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,9 +46,13 @@ impl Live {
         user: &UserId,
         teams: BTreeSet<ConversationId>,
     ) {
+        // The teams that are still in `before` at the end are dropped, which ends their tasks.
         let mut before = watches.take();
         for team in teams {
             let kept = before.as_mut().and_then(|before| before.0.remove(&team));
+
+            // A watch has ended if its user was no member. It starts again, since the user may be
+            // one now.
             let watch = kept.filter(|watch| !watch.has_ended()).unwrap_or_else(|| {
                 let (session, watch) = (Arc::downgrade(session), FeedWatch::new(user));
                 task::spawn(
@@ -92,6 +101,8 @@ impl Live {
                 team_id: team.as_str().to_owned(),
             });
             let is_sent = is_member && session.upgrade().is_some_and(|open| open.try_push(frame));
+
+            // After a failed read, or for a slow stream, the next round tries again.
             if !is_sent {
                 watch.mark();
             }

@@ -14,6 +14,13 @@
 //! A watched thread is a room for those who have not joined it. They lose their access by changes of
 //! its parent. So each entry names the parent's epoch, and after a change the leader is asked again.
 //!
+//! An entry is a message or a system message, numbered by `seq`. A room has no members: streams
+//! *enter* it, and their users are its participants. A broadcast is a room that all streams enter.
+//! The frame `TimelineHead` tells a stream the last `seq`, so that its client reads what it lacks.
+//! To *refresh* a group means to ask its leader again: [`Timelines::request`], then
+//! [`Timelines::apply_answer`]. The *epoch* is a number that changes whenever users may have lost
+//! access to a parent's threads.
+//!
 //! Owner of the state: the mutex. It is held while entries are queued to streams, which keeps them
 //! in order. Invariant: a stream that got a `TimelineHead` gets every later entry in order, or
 //! another `TimelineHead`.
@@ -59,7 +66,7 @@ struct Group {
     unknown: HashSet<UserId>,
     /// The leader knows that this node subscribes.
     is_subscribed: bool,
-    /// How often the group was reset.
+    /// How often the group was reset. An answer to a request from before a reset is ignored.
     resets: u32,
     /// The number of users here who have entered the room.
     participant_count: u32,
@@ -149,11 +156,14 @@ impl Group {
             }
         }
 
+        // A gap: the missing entries may have removed users, so all must be admitted again.
         if self.is_subscribed && seq > self.last_seq.next() {
             self.reset();
             self.last_seq = seq;
             return None;
         }
+
+        // The entry is a repetition, or precedes the end that the leader has reported.
         if seq <= self.last_seq {
             return Some(Vec::new());
         }
@@ -186,9 +196,12 @@ impl Group {
         if !std::mem::replace(&mut self.is_subscribed, true) {
             self.last_seq = self.last_seq.max(end);
         }
+
+        // Entries after `end` may have passed during the query, without going to these users.
         let from = end.max(self.last_seq);
         let mut admitted = Vec::new();
         for user in members {
+            // A removal after `end` is newer than the answer.
             let was_removed = self.removed.get(&user).is_some_and(|at| *at > end);
             if let Some(subscriber) = self.users.get_mut(&user)
                 && !was_removed
@@ -235,7 +248,8 @@ impl State {
 /// Encodes one entry for its different readers.
 struct EntryFrames<'a> {
     update: &'a TimelineUpdate,
-    /// Set if the entry must not tell who the group's members are.
+    /// Set if the group hides its members and the entry names some. Each named user then gets a
+    /// frame of their own, and all others an anonymous one.
     concealed: Option<ConcealedEntry>,
 }
 
@@ -396,6 +410,8 @@ impl Timelines {
         let accepted = state.accept(update);
         let group = state.groups.get(&update.group);
         let has_ended = matches!(update.remaining, RemainingMembers::Nobody);
+
+        // `accept_in_thread` may have left users whose access the leader must confirm.
         let must_ask = is_thread && group.is_some_and(|group| !group.unknown.is_empty());
         let is_stale = has_ended || accepted.is_none() || must_ask;
 
@@ -502,6 +518,8 @@ impl Timelines {
             state.groups.remove(id);
             return None;
         }
+
+        // The answer to this request includes all removals so far.
         group.removed.clear();
         Some(TimelineRequest {
             users: group.unknown.iter().take(users_max).cloned().collect(),
@@ -527,12 +545,15 @@ impl Timelines {
             // The answer may be that of an earlier leader.
             return true;
         }
+
+        // In another epoch, the users who were admitted earlier may have lost their access.
         let earlier_epoch = std::mem::replace(&mut group.access_epoch, answer.access_epoch);
         if group.is_subscribed && earlier_epoch != answer.access_epoch {
             group.reset();
             return true;
         }
 
+        // The answer names users by their index in the request.
         for (index, first) in answer.members.iter().zip(&answer.visible_from) {
             let user = request.users.get(*index as usize);
             if let Some(subscriber) = user.and_then(|user| group.users.get_mut(user)) {
@@ -555,7 +576,9 @@ impl Timelines {
             }
         }
 
-        // The participants of a broadcast change with each stream, and are reported after a delay.
+        // The leader is asked again to end the subscription, to admit further users, or to correct
+        // the count. The participants of a broadcast change with each stream, and are reported
+        // after a delay.
         group.users.is_empty()
             || !group.unknown.is_empty()
             || (group.participant_count != request.participant_count && !id.is_broadcast())

@@ -11,6 +11,11 @@
 //!
 //! [`crate::live::subscriptions`] subscribes this node to all watched conversations.
 //!
+//! A stream watches the conversations on its screen. A *live message* is a copy of a new message
+//! that it gets before the inbox entry. A conversation is *crowded* above
+//! [`UNCROWDED_WATCHERS_MAX`] watching users. Frames usually do not say which reactions are the
+//! reader's own, so that readers can share them; only a user who has just reacted gets that.
+//!
 //! Owner of the state: the mutex. A conversation has a task only while a watcher is behind.
 //! Invariant: each frame of a stream continues at or before the revision of its previous frame, or
 //! has no messages. A live message never follows a frame with a later revision.
@@ -67,7 +72,9 @@ struct Watcher {
 }
 
 impl Watcher {
-    /// The revision after which its next frame starts.
+    /// The revision after which its next frame starts. It goes back to before the user's reaction,
+    /// so that the message comes again with `own` set. `None` sorts before all revisions, so such a
+    /// watcher is always behind.
     fn after(&self) -> Option<u64> {
         let revision = self.revision?;
         Some(
@@ -151,6 +158,7 @@ impl Watchers {
             stream,
             session: Arc::downgrade(session),
             is_live,
+            // Only the next subscription names this watcher, so it waits for that answer.
             request: state.requests + 1,
             revision: None,
             reacted_after: None,
@@ -297,6 +305,8 @@ impl Watchers {
                 }
             }
         }
+
+        // Live messages exist for their low latency, so the streams are woken here, not in a round.
         wakers.into_iter().for_each(Waker::wake);
         Some((queued, missed))
     }
@@ -318,6 +328,8 @@ impl Watchers {
     async fn run(self: Arc<Self>, id: ConversationId) {
         while let Some(mut behind) = self.take_behind(&id) {
             behind.sort_unstable_by_key(|(_, watcher)| watcher.after());
+
+            // An empty list means that only slow streams are behind.
             let mut interval = if behind.is_empty() {
                 LONG_UPDATE_INTERVAL
             } else {
@@ -354,6 +366,8 @@ impl Watchers {
         let (mut behind, mut has_slow) = (Vec::new(), false);
         for (user, watchers) in &mut conversation.users {
             for watcher in watchers {
+                // Skip a watcher whose subscription is not answered yet, and one that is up to
+                // date.
                 if watcher.request > conversation.answered
                     || watcher.after() >= Some(conversation.revision)
                 {
@@ -424,6 +438,8 @@ impl Watchers {
             let frame = answer
                 .filter(|(_, view)| view.is_member)
                 .map(|(answer, view)| {
+                    // A first frame, and one after a gap in the changes, starts at the answer's
+                    // revision and has no messages. The client then reads them itself.
                     let after = before.after().filter(|_| !answer.is_gap);
                     let after = after.map_or(answer.revision, |after| after.min(answer.revision));
                     let encode = || update_frame(id, after, answer, view);
@@ -448,6 +464,9 @@ impl Watchers {
             let Some(watcher) = watchers.into_iter().flatten().find(is_same) else {
                 continue;
             };
+
+            // A user who may not see the conversation gets no frame, but advances, so that the task
+            // can end.
             let is_sent = frame.is_none_or(|frame| {
                 let session = watcher.session.upgrade();
                 session.is_some_and(|session| session.try_push_encoded(&frame, &mut wakers))
@@ -486,6 +505,7 @@ fn update_frame(
             view.own_reactions.get(index as usize),
             &mut message.annotations,
         ) {
+            // `own` has one bit for each reaction of the message, in their order.
             for (bit, reaction) in annotations.reactions.iter_mut().enumerate() {
                 reaction.own = Some(own >> bit & 1 == 1);
             }

@@ -1,5 +1,10 @@
 //! Puts the audit log around a call: the record comes before the call, its result after it.
 //! Messages leave `Backend`, `Moderation` and `Search` only after their conversations have a record.
+//!
+//! The audit log shows what API keys and operators have done, and to whom. The dispatcher calls
+//! [`begin`] and [`end`] around the handler. The record is stored first, so that no crash leaves an
+//! action without one. A record's *subject* lists its *targets*, the users and conversations of the
+//! call. A *bound* API key works only for the users or conversations that it lists.
 
 use std::task::{Poll, ready};
 
@@ -28,6 +33,7 @@ pub(super) struct Begun {
     method: &'static Method,
     caller: Caller,
     origin: Origin,
+    /// The targets that the request has named, which the first record has already.
     named: Vec<AuditTarget>,
     /// The caller's deadline, less the time for an error.
     deadline: Option<Instant>,
@@ -79,7 +85,8 @@ pub(super) async fn begin(
     };
     let origin = Origin::of(Some(caller), head.headers(), head.extensions());
 
-    // A denial counts against the limit of denials, so it must not get the record of a call.
+    // The rights that depend on the request are checked here, before the record. Denials have their
+    // own records with their own limit, so a denied call must not get the record of a call.
     if !method.is_of(CHAT)
         && let Err(failure) = check_backend_call(caller, method, encoded)
             .and_then(|()| check_chat_scope(caller, method, encoded))
@@ -88,8 +95,9 @@ pub(super) async fn begin(
         return Err(failure);
     }
 
-    // A part of the caller's timeout is left for the error. A repair runs without its record, so it
-    // keeps most of the timeout.
+    // A tenth of the caller's timeout is left for the error. A call of the class `Repair` must work
+    // without a quorum, so it runs even if its record cannot be stored. It waits only a quarter of
+    // the timeout, and keeps the rest.
     let wait = timeout.map_or(audit.call_timeout, |timeout| {
         if method.policy().audit == AuditClass::Repair {
             timeout / 4
@@ -160,6 +168,7 @@ fn subject(
 ) -> Result<Option<Subject>, Failure> {
     if !method.is_of(CHAT) {
         return Ok(Some(match method.policy().audit {
+            // A call that only reads the cluster's status has no targets.
             AuditClass::Status => Subject::default(),
             AuditClass::Strict | AuditClass::Frequent | AuditClass::Repair => {
                 Subject::of(method, encoded)
@@ -172,11 +181,15 @@ fn subject(
     if !Subject::has_details(method) {
         return Ok(Some(Subject::as_user(user)));
     }
+
+    // The details need the decoded request. The dispatcher limits its fields only later, so this
+    // does it first.
     count_fields(&method.descriptor().input(), encoded)?;
     Ok(Some(Subject::with_details(user, method, encoded)))
 }
 
-/// Records the result of a call. A stream has it at its end.
+/// Records the result of a call. A stream has it at its end. If the conversations of a response
+/// cannot be recorded, the caller gets that error instead of the response.
 pub(super) async fn end(
     audit: &Audit,
     begun: Box<Begun>,
@@ -207,6 +220,7 @@ pub(super) async fn end(
     answer
 }
 
+/// The result of a failed call for its record: the reason, or else the name of the gRPC code.
 fn result(status: &Status) -> String {
     match error::reason(status) {
         reason if reason.is_empty() => code_name(status.code()).to_owned(),

@@ -1,4 +1,8 @@
 //! Passes gRPC calls to the [`Dispatcher`], and guards the services of libraries.
+//!
+//! The dispatcher is itself the tower service, instead of generated tonic servers. So it can reject
+//! a call by its headers before the body is read. Services from libraries do not pass it, so
+//! [`AuthenticatedService`] checks their callers.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -46,6 +50,9 @@ impl Dispatcher {
         let (parts, body) = request.into_parts();
         let mut head = Request::from_parts(parts, ());
         let method = Method::at(head.uri().path());
+
+        // `Connect` is the two-way stream of a device. It is admitted like a call, but reads its
+        // own body.
         if is_connect(method) {
             let response = match self.admit_chat(method, &mut head) {
                 Ok((caller, _)) => connect(&self.gateway.streams, caller, head.map(|()| body)),
@@ -54,6 +61,10 @@ impl Dispatcher {
             return Box::pin(ready(Ok(response)));
         }
         let inflater = Inflater::of(&self.gateway.admission, &head, "grpc-encoding");
+
+        // `check_uncompressed` rejects every compression, so its error does not count for gzip,
+        // which has an inflater. The dispatcher polls this future only after it has admitted the
+        // call.
         let message: RequestMessage = match check_uncompressed(head.headers()) {
             Err(status) if inflater.is_none() => Box::pin(ready(Err(status))),
             _ => Box::pin(read_message(body, inflater)),
@@ -64,8 +75,8 @@ impl Dispatcher {
     }
 }
 
-/// A service that is open to every authenticated caller. The first call creates it, so it must always
-/// be ready.
+/// A service that is open to every authenticated caller. The inner service is created by the first
+/// call, and its `poll_ready` is never asked. So it must be one that is always ready.
 #[derive(Clone)]
 pub struct AuthenticatedService<S> {
     inner: Arc<LazyLock<S, Box<dyn FnOnce() -> S + Send>>>,

@@ -1,4 +1,8 @@
 //! Whether the user is using the device of a stream. An active device gets no notifications.
+//!
+//! The client says so with `Activity` frames, when its app goes to the background or returns. Other
+//! frames only renew the time. That time matters because a connection can die unnoticed: only a
+//! frame after a message shows that the device was still there to see it.
 
 use carillon_clock as clock;
 use carillon_core::TimestampMs;
@@ -19,6 +23,7 @@ pub(super) enum DeviceActivity {
 }
 
 impl DeviceActivity {
+    /// The state after a frame that has arrived at `at`.
     fn after(self, frame: &ClientFrame, at: Instant) -> Self {
         let is_active = match &frame.frame {
             Some(Frame::Activity(activity)) => activity.active,

@@ -2,6 +2,9 @@
 //!
 //! tonic's decoder keeps a buffer as large as the stream's largest frame. This one has none between
 //! two frames.
+//!
+//! Each frame is a gRPC message: a byte for the compression flag, four bytes of length, and the
+//! protobuf encoding. A node has many idle streams, so their buffers would add up.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -24,7 +27,7 @@ const FIELD_BYTES_PER_FRAME: usize = 128;
 
 /// Reads [`ClientFrame`]s from the body of a request.
 pub(crate) struct FrameDecoder {
-    /// The mutex is never locked. It makes the decoder `Sync`.
+    /// The mutex is never locked, because `get_mut` needs no lock. It makes the decoder `Sync`.
     body: Mutex<Body>,
     received: BytesMut,
     /// Charges the decoding to the stream's user.
@@ -57,6 +60,7 @@ impl FrameDecoder {
                         self.received.extend_from_slice(data);
                         continue;
                     }
+                    // Trailers: the client has ended the stream.
                     None => None,
                 },
                 Some(Err(status)) => (status.code() != Code::Cancelled).then_some(status),
@@ -85,6 +89,8 @@ impl FrameDecoder {
             return Ok(None);
         }
         self.received.advance(GRPC_PREFIX_BYTES);
+
+        // The last frame takes the whole buffer with it, so that an idle stream keeps none.
         let frame = if self.received.len() == length {
             std::mem::take(&mut self.received)
         } else {
@@ -96,12 +102,17 @@ impl FrameDecoder {
     fn decode_frame(&mut self, encoded: impl Buf) -> Result<ClientFrame, Status> {
         let bytes = encoded.remaining();
         let frame = ClientFrame::decode(encoded);
+
+        // A content is only sliced here, not decoded, so its bytes cost nothing. An invalid frame
+        // is charged, too.
         let content_bytes = match frame.as_ref().map(|frame| &frame.frame) {
             Ok(Some(Frame::Send(send))) => send.content.len(),
             _ => 0,
         };
         if let Some(pacer) = &mut self.pacer {
-            // The guard pauses the stream when it next sees the user's debt.
+            // The guard, the layer that reads the body, has charged the bytes, so they are 0 here.
+            // The returned pause is ignored: the guard pauses the stream when it next sees the
+            // debt.
             pacer.charge((bytes - content_bytes) / FIELD_BYTES_PER_FRAME, 0);
         }
         frame.map_err(|error| {

@@ -3,6 +3,10 @@
 //! Client frames are decoded into mirrors of the generated types, in which ids and content are
 //! slices of the receive buffer. The character set of ids implies UTF-8, and the intake checks the
 //! content. Server frames are written with their gRPC prefix into the session's buffer.
+//!
+//! Both avoid work for each message. The mirrors must keep the field numbers of chat.proto. A
+//! pushed message is already encoded, so its frame is written by hand around these bytes, instead
+//! of decoding and encoding it for each stream. The tests compare both with the generated code.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use carillon_proto::codec::GRPC_PREFIX_BYTES;
@@ -12,7 +16,8 @@ use prost::encoding::{encode_varint, encoded_len_varint};
 
 use carillon_routing::pushes::EntryKind;
 
-/// Protobuf keys of length-delimited and varint fields with numbers below 16.
+/// Protobuf keys: the field number, shifted by 3, and the wire type, which is 2 for a length and 0
+/// for a varint. All numbers are below 16, so each key is one byte: the `1` in the sums below.
 const FRAME_INBOX_ENTRY: u8 = 3 << 3 | 2;
 const FRAME_EPHEMERAL_EVENT: u8 = 8 << 3 | 2;
 const FRAME_TIMELINE_MESSAGE: u8 = 9 << 3 | 2;
@@ -180,6 +185,8 @@ fn put_number(out: &mut BytesMut, key: u8, number: u64) {
     }
 }
 
+/// The size of the encoded `InboxEntry`. It counts a subject, so the kind must be `Message`,
+/// `State` or `Contact`; callers convert or handle the others.
 fn entry_len(entry: &Entry<'_>) -> usize {
     let number_len = |number| match number {
         0 => 0,
@@ -194,6 +201,7 @@ fn entry_len(entry: &Entry<'_>) -> usize {
         + number_len(entry.mentions.into())
 }
 
+/// Appends the prefix of gRPC: 0 for "not compressed", and the length.
 fn put_prefix(out: &mut BytesMut, length: usize) {
     out.reserve(GRPC_PREFIX_BYTES + length);
     out.put_u8(0);

@@ -6,6 +6,15 @@
 //! - [`activity`]: whether the user is using the device.
 //! - [`SessionTable`]: all sessions of this node, and draining. [`permits`]: limits their number.
 //!
+//! The reader task handles the client's frames, and the response body writes the queue to the
+//! connection. Other tasks queue answers, and *push* entries of the user's inbox, the numbered list
+//! of everything new. A push never waits: a full queue drops it, and the client later gets a
+//! `Resync` frame that makes it read the missed entries. Pushes return the body's waker instead of
+//! calling it, so that a burst of them causes one write.
+//!
+//! A stream ends in one of two ways. `finish` and `send_away` first wait for the answers to its
+//! sends. All others close it at once, and [`Unsent`] says whether the queued frames still go out.
+//!
 //! Owner of the state: the mutex around the queue. It is held while one frame is encoded; wakers
 //! are called after it is released.
 
@@ -71,6 +80,7 @@ pub(crate) struct Session {
     is_sent_away: AtomicBool,
     /// Set by the hello.
     device: OnceLock<(UserId, DeviceId)>,
+    /// Counts the session against the node's limit until it is dropped.
     _permit: SessionPermit,
 }
 
@@ -178,7 +188,8 @@ impl Session {
     }
 
     /// Queues a message of a large group or a room, as a complete frame. Returns the waker that
-    /// must be woken to send it.
+    /// must be woken to send it. Without `is_member`, the stream takes it only if it has entered
+    /// the room.
     #[must_use]
     pub fn push_timeline(
         &self,
@@ -211,7 +222,9 @@ impl Session {
         self.change(|queue| queue.timeline_head(group, last, is_member));
     }
 
-    /// Enters a room. Returns false if the stream is already in it, or is not live.
+    /// Enters a room. Returns false if the stream is already in it, or is not live. A room has no
+    /// members, so a stream gets its messages only while it is in it. A stream is live from its
+    /// `Welcome` until it ends.
     pub fn enter_room(&self, room: &ConversationId) -> bool {
         let mut inner = self.inner.lock();
         inner
@@ -245,7 +258,8 @@ impl Session {
         is_queued
     }
 
-    /// Handles the inbox's end as reported by a new leader.
+    /// Handles the inbox's end as reported by a new leader. If the stream has missed entries before
+    /// it, it gets a Resync.
     pub fn on_inbox_head(&self, head: u64) {
         if self.change(|queue| queue.on_inbox_head(head)) {
             self.metrics.resync(ResyncReason::Gap);
@@ -273,7 +287,8 @@ impl Session {
         self.inner.lock().queue.has_sends_in_flight()
     }
 
-    /// Queues the answer to a send that was counted.
+    /// Queues the answer to a send that was counted. The last answer may close an ending stream,
+    /// for which the reader waits.
     pub fn finish_send(&self, request_id: u64, result: Result<SendAck, Failure>) {
         let frame = match result {
             Ok(sent) => {
@@ -606,6 +621,7 @@ impl http_body::Body for SessionBody {
                 Poll::Ready(Some(Ok(BodyFrame::data(bytes))))
             }
             NextFrame::End(status) => {
+                // The status has up to three headers: its code, its message and its details.
                 let mut trailers = http::HeaderMap::with_capacity(3);
                 let added = status.add_header(&mut trailers);
                 let frame = added.map(|()| BodyFrame::trailers(trailers));

@@ -4,6 +4,11 @@
 //! decides which devices get it. It reserves a permit of the provider for each send. It stores the
 //! attempts in the shard with one command. Then it encrypts and sends.
 //!
+//! A *pending notification* is the stored record of what a user's devices must still get about one
+//! subject. Its *claim* keeps the worker from starting its job twice; if the claim is dropped with
+//! the job undone, the job is found again. Its *share* is its part of the node's limits. A *permit*
+//! is a place among a provider's requests in flight.
+//!
 //! Owner of the state: a task for each batch, and one for its sends. Invariants: nothing is sent
 //! before the shard has accepted its attempt; no send waits for the provider of another one.
 
@@ -93,6 +98,9 @@ impl Notifications {
         let (sources, active) = tokio::join!(self.sources(&all), self.active_devices(&all));
         let worker = self.clone();
         let decide = move || worker.decide(claims, all, sources, active);
+
+        // After a panic or at shutdown the items are dropped, here and below. Their jobs stay in
+        // the shard.
         let mut waiting = spawn_blocking(decide).await.unwrap_or_default();
 
         // Items that get their permits begin at once. The others try again until the deadline.
@@ -117,10 +125,13 @@ impl Notifications {
             }
             // Without this pause, each released permit would cause a log entry of its own.
             sleep(ROUND_INTERVAL).await;
+
+            // After the deadline, the next round postpones all items that still get no permit.
             let _ = timeout_at(deadline, releases.changed()).await;
         }
     }
 
+    /// Decides on each pending notification. The four lists have the same order.
     fn decide(
         &self,
         claims: Vec<Running>,
@@ -140,6 +151,8 @@ impl Notifications {
                     pending.decide(Some(candidate), &active, self.delays),
                     Some(notification),
                 ),
+                // There is no message to announce: the notification is a custom one, or at most
+                // removes an earlier one.
                 Ok(None) => (pending.decide(None, &active, self.delays), None),
                 Err(Unanswered) => {
                     self.context.metrics.count_postponed("shard_unavailable");
@@ -170,10 +183,15 @@ impl Notifications {
         let is_busy = |result: &Result<Permit, Wait>| {
             matches!(result, Err(Wait::TargetBusy | Wait::UpstreamBusy))
         };
+
+        // Wait only if no send could begin, so that no permit lies unused. A busy provider may be
+        // free within the deadline, unlike one that is down.
         if may_wait && results.iter().all(Result::is_err) && results.iter().any(is_busy) {
             return false;
         }
 
+        // `postpone` visits the sends in the order of `results`, and keeps those that return
+        // `None`.
         let mut results = results.into_iter();
         let (pending, permits) = (&item.pending, &mut item.permits);
         let mut postponed = Vec::new();
@@ -184,6 +202,8 @@ impl Notifications {
                     return None;
                 }
                 Err(Wait::TargetBusy) => ("provider_busy", postponement(pending, Duration::ZERO)),
+                // Other users' requests cause this wait, and may end soon. So the retry may come
+                // early.
                 Err(Wait::UpstreamBusy) => {
                     let wait = postponement(pending, Duration::ZERO);
                     let wait = self.early_retries.lock().shorten(wait, Instant::now());
@@ -214,6 +234,8 @@ impl Notifications {
             senders,
             mut badges,
         } = ready;
+
+        // All items are of one shard, so the slot of any of them routes the command there.
         let Some(slot) = items.first().map(|item| item.claim.job.slot) else {
             return;
         };
@@ -228,6 +250,9 @@ impl Notifications {
         let Ok(Ok(reply)) = reply else {
             let shard = replica.shard().0;
             tracing::debug!(shard, ?reply, "cannot begin notifications; will retry");
+
+            // Frees the permits at once, but keeps the claims during the pause. That delays the
+            // retry.
             for item in &mut items {
                 item.permits.clear();
             }
@@ -236,6 +261,7 @@ impl Notifications {
         };
 
         spawn_blocking(move || {
+            // The shard answers once for each send, in the order of the items and their sends.
             let mut answers = reply.accepted.into_iter();
             let (badges, mut accepted) = (badges.counts(), Vec::with_capacity(answers.len()));
             for item in items {

@@ -1,4 +1,8 @@
 //! Records what has become of notifications, for `ListRecentErrors`.
+//!
+//! Each node keeps these entries in memory, so that an operator can find out why a device got no
+//! notification. Successes are recorded, too. A *step* is the decision about one user and one
+//! subject, and its *candidate* is the message that it announces.
 
 use carillon_api::recent_errors::{self, RecentError};
 use carillon_core::DeviceId;

@@ -59,16 +59,24 @@ impl Notifications {
         let claims = replica
             .jobs()
             .claim(reader, || reader.slots(), priority, now, limit);
+
+        // Never before `now`, so that a job that was claimed as due is also read as due.
         let read_at = clock::now().max(now);
+
+        // A bad block is a corrupt part of the store. If the prefetch meets one, each job reads
+        // alone, so that only the affected jobs fail.
         let view = unless_bad_block(|| prefetched(reader, &claims, room.sends));
         let view = view.unwrap_or_else(|| MemoizingView::new(reader));
         let mut found = Claimed::default();
         for claim in claims {
             if room.sends == 0 {
+                // Earlier jobs had several targets and used up the sends. This one keeps its turn.
                 claim.put_back();
                 continue;
             }
             let read = |(user, subject)| read::pending_notification(&view, user, subject, read_at);
+
+            // At a bad block the claim is dropped, and the job is found again later.
             let Some(pending) = unless_bad_block(|| notification(&claim).and_then(read)) else {
                 continue;
             };
@@ -100,7 +108,8 @@ fn notification(claim: &Claim) -> Option<(&UserId, &Subject)> {
 }
 
 /// A view with the state of the first pending notifications, as far as they have this number of
-/// targets. It reads their records first, so that each later change also changes their versions.
+/// targets. It reads their records before the rest of their state. So the version in a record is
+/// never newer than that state, and the shard can detect a decision that is outdated.
 fn prefetched<'a, V: ReadView>(
     reader: &'a V,
     claims: &[Claim],

@@ -45,6 +45,8 @@ impl Notifications {
         }
         let (router, deadline) = (&self.context.router, Instant::now() + SOURCE_TIMEOUT);
         let answers = router.notification_sources(&queries, deadline).await;
+
+        // There is one answer for each query, so notifications without a query take none.
         let mut answers = answers.into_iter();
         let source = |pending: &Pending| match pending.source_query {
             Some(_) => answers.next().unwrap_or(Err(Unanswered)),
@@ -54,10 +56,13 @@ impl Notifications {
     }
 
     /// The user's active devices, for each pending notification. Asks each node once.
+    /// A device is active while its app is in front and in use. A node that does not answer has
+    /// none.
     pub(super) async fn active_devices(&self, all: &[Pending]) -> Vec<Active> {
         let mut by_node: BTreeMap<NodeId, Vec<(usize, DeviceId)>> = BTreeMap::new();
         for (position, pending) in all.iter().enumerate() {
-            // Otherwise it can only cause `CLEAR`, which active devices get, too.
+            // Activity matters only if there is something to show. Any other pending notification
+            // can only remove an earlier one (`CLEAR`), and active devices get that, too.
             if pending.source_query.is_some() || pending.custom().is_some() {
                 for (device, node) in &pending.connected {
                     by_node
@@ -101,6 +106,8 @@ impl Notifications {
             async move {
                 match router.query(query, deadline).await {
                     Ok(Ok(users)) => Ok(users),
+                    // After a split or merge, `ask_shards` needs this error to ask the new shards.
+                    // Any other error loses only the names of this shard.
                     Err(OperationError::Moved) => Err(Failure::from(OperationError::Moved)),
                     Ok(Err(_)) | Err(_) => Ok(Vec::<v1::User>::new()),
                 }
@@ -132,6 +139,8 @@ impl Notifications {
 }
 
 /// The parts of the badges of some users of a shard.
+/// A user's shard counts most unread messages itself. Those of *large groups* are in no inbox, so
+/// the shard of each such group must add a *summary*.
 pub(super) struct Badges {
     rows: BTreeMap<UserId, (UnreadRows, LargeGroupSummaries)>,
     queries: Vec<SummaryQuery>,
@@ -155,7 +164,8 @@ impl Badges {
         }
     }
 
-    /// The badge of each user. Leaves out those for whom a shard has not answered.
+    /// The badge of each user. Leaves out those for whom a shard has not answered, because their
+    /// count could be too low.
     pub fn counts(mut self) -> BTreeMap<UserId, u64> {
         for (query, answer) in self.queries.into_iter().zip(self.answers) {
             match (answer, self.rows.get_mut(&query.user)) {

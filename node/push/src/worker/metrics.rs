@@ -37,6 +37,8 @@ pub(super) fn outcome_name(outcome: Outcome) -> &'static str {
     match outcome {
         Outcome::Accepted => "accepted",
         Outcome::Unavailable { .. } => "unavailable",
+        // `Untrusted`: the node has not sent, because the key that set the target is no longer
+        // valid.
         Outcome::Rejected | Outcome::Untrusted => "rejected",
         Outcome::Unregistered { .. } => "unregistered",
     }

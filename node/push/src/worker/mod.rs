@@ -6,6 +6,12 @@
 //! Reads and encryption run on blocking threads, and the node proposes the commands for one shard
 //! at a time.
 //!
+//! A *job* is a stored key with a due time and a priority. Most are *pending notifications*: what
+//! one user's devices must still get about one subject. Other jobs create these, for example by
+//! going through the members of a large group, or release a push token. The worker *claims* a job
+//! in memory while it runs. A job that ends undone stays in the shard, so most errors here simply
+//! return.
+//!
 //! Code map:
 //! - `due`: claims due jobs within the limits.
 //! - `batch`: decides on pending notifications, and sends them. `lookups`: its questions to other
@@ -99,7 +105,9 @@ pub struct Notifications {
     budget: Mutex<Budget>,
     /// The number of claims, for each of [`Priority::NOTIFICATIONS`].
     running: [AtomicUsize; 3],
+    /// Limits the rate at which the members of large groups get pending notifications.
     pages: Mutex<PagePace>,
+    /// One for each job that keeps later subpages in memory; see [`PAGES_MAX`].
     page_permits: Semaphore,
     /// One large group at a time scans its members.
     scan_permit: Semaphore,
@@ -205,6 +213,7 @@ impl Notifications {
     }
 
     fn running(&self, priority: Priority) -> &AtomicUsize {
+        // The priorities of notifications have the values 1 to 3.
         &self.running[priority as usize - 1]
     }
 
@@ -216,7 +225,8 @@ impl Notifications {
             jobs: RUNNING_JOBS_MAX.saturating_sub(running).min(BATCH_JOBS_MAX),
             sends: budget.available(),
         };
-        // Each batch has its own queries and log entries, so a large post starts no small ones.
+        // Each batch costs its own queries and log entries. So the jobs of a large group wait until
+        // the budget allows a large batch, instead of starting many small ones.
         let should_wait = priority == Priority::Bulk && !budget.has_saved(BATCH_JOBS_MAX);
         (!room.is_empty() && !should_wait).then_some(room)
     }
@@ -232,12 +242,15 @@ impl Notifications {
                     .read_subpages(&*replica, &claim.job)
                     .await
                     .unwrap_or_default();
-                // The same page again: another leader has moved the job.
+                // Stop if there is no plan at the first read, or the same page again. In the latter
+                // case this job's step had no effect: another leader has moved the job.
                 let first = subpages.front().map(|plan| plan.advance.clone());
                 if first == previous {
                     return;
                 }
                 previous = first;
+
+                // Without a permit, only the first subpage stays, and the next round reads again.
                 match (subpages.len() > 1).then(|| self.page_permits.try_acquire()) {
                     Some(Ok(permit)) => _page_permit = Some(permit),
                     _ => subpages.truncate(1),
@@ -253,6 +266,9 @@ impl Notifications {
                 sleep(RETRY_INTERVAL).await;
                 return;
             }
+
+            // Only a page with further members continues. Any other step has finished or postponed
+            // the job.
             if !matches!(plan.advance.step, JobStep::Page { next: Some(_), .. }) {
                 return;
             }
@@ -293,6 +309,9 @@ impl Notifications {
             });
             try_join_all(Vec::from_iter(parts)).await?;
         }
+
+        // The progress is stored last. After a failure the members are told again, and none is
+        // skipped.
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         router.advance_job(plan, deadline).await
     }
@@ -309,6 +328,9 @@ fn subpages(mut plan: JobPlan) -> VecDeque<JobPlan> {
     let mut rest = users.as_deref().unwrap_or_default();
     loop {
         let (mut subpage, mut users) = (plan.clone(), std::mem::take(&mut rest));
+
+        // A step covers the members after `after` through `next`. So this subpage ends at its last
+        // member, and the remaining plan begins there. The sort must follow this cut.
         if users.len() > SUBPAGE_MEMBERS
             && let JobStep::Page { next, .. } = &mut subpage.advance.step
             && let JobStep::Page { after, .. } = &mut plan.advance.step

@@ -1,5 +1,11 @@
 //! The rates and delays of the worker.
 //!
+//! The worker sends the notifications of a node, and must leave CPU time and writes to the chat
+//! itself. [`Budget`] limits its sends. [`PagePace`] limits how fast the members of large groups
+//! are *told*, which stores a pending notification for each. [`postponement`] and [`EarlyRetries`]
+//! decide when a notification that could not be sent is due again. A *job* is the work for one such
+//! notification, and a *target* is one device's address.
+//!
 //! No I/O; the caller passes the time and the random numbers.
 
 use std::time::Duration;
@@ -53,7 +59,8 @@ impl Budget {
         self.balance.max(0.0).ceil() as usize
     }
 
-    /// Whether this number of sends may begin, or the bucket is half full. It would overflow soon.
+    /// Whether this number of sends may begin, or the bucket is half full. A small bucket may never
+    /// hold that number, and a caller that waited longer would lose sends to its overflow.
     pub fn has_saved(&self, sends: usize) -> bool {
         self.balance >= (self.sends_per_s * BURST.as_secs_f64() / 2.0).min(sends as f64)
     }

@@ -1,5 +1,10 @@
 //! Builds the `Notification` that a target gets.
 //!
+//! A *target* is one device. The *subject* is a conversation, or a custom notification of the
+//! application backend. The *source* is the message to announce, as the conversation's shard has
+//! described it. Without one there is nothing left to show, and `CLEAR` removes the earlier
+//! notification from the device.
+//!
 //! Has no state.
 
 use std::collections::BTreeMap;

@@ -1,5 +1,8 @@
 //! Stores the results of sends, many in one command.
 //!
+//! A shard stores each attempt to send a notification before the send, and repeats it unless a
+//! result follows. So a lost result causes at most a duplicate notification.
+//!
 //! Owner of the state: [`Reports`], for one round interval. A result that cannot be stored is
 //! dropped, and the shard repeats its attempt.
 
@@ -35,6 +38,8 @@ impl Notifications {
     pub(super) async fn store_reports(self: Arc<Self>) {
         loop {
             self.reports.added.notified().await;
+
+            // Lets further results arrive, so that they share a log entry.
             sleep(ROUND_INTERVAL).await;
             let queue = std::mem::take(&mut *self.reports.queue.lock());
             let mut by_shard: BTreeMap<ShardId, Vec<PushReport>> = BTreeMap::new();
@@ -52,6 +57,7 @@ impl Notifications {
         }
     }
 
+    /// Stores results of one shard. `slot` is that of any of their users, and routes the command.
     async fn complete(self: Arc<Self>, slot: Slot, reports: Vec<PushReport>) {
         let command = CompleteNotifications { reports };
         let deadline = Instant::now() + COMMAND_TIMEOUT;

@@ -1,4 +1,8 @@
 //! Changes of the leader and of the members.
+//!
+//! These methods wrap openraft's, and add the checks that it lacks. A leadership transfer begins
+//! only if the target can win. A membership change names the configuration that it was planned for.
+//! A *joint* configuration is the step between two sets of voters, in which both need a majority.
 
 use std::time::Duration;
 
@@ -274,9 +278,11 @@ impl Group {
     /// merely to be unreachable). The voters ignore the lease of the leader on that node. Returns
     /// false and does nothing if the leader is not on that node or this replica is not a voter.
     ///
-    /// Do not call this for a node that may still run: its leader may count a confirmation for up to
-    /// one heartbeat too long, see the module `append`. If several replicas survive, one of them
-    /// should call this first.
+    /// A *lease* is the time in which followers vote for no other replica than their leader. Do not
+    /// call this for a node that may still run. Its leader may take a follower's answer as up to
+    /// one heartbeat newer than it is, which is safe only while leases hold. It could then serve a
+    /// stale read. If several replicas survive, one of them should call this first, or they split
+    /// the vote.
     ///
     /// # Errors
     /// If the group has stopped.
@@ -293,6 +299,8 @@ impl Group {
         // follows.
         inner.forced.allow(status.term + 1);
         let fatal = |fatal| stopped(inner.shard, &fatal);
+
+        // `false` skips the pre-vote, which the voters would reject during the lease.
         inner.raft.trigger().elect(false).await.map_err(fatal)?;
         Ok(true)
     }
@@ -330,6 +338,8 @@ impl Group {
         let node = |member: RaftReplica| ReplicaNode {
             node: member.node.0,
         };
+
+        // `retain` matters only if voters are removed.
         let (changes, retain) = match change {
             MembershipChange::AddLearner(member) => {
                 let nodes = [(id(member), node(member))];
@@ -376,6 +386,8 @@ impl Group {
         let only_from = Precondition::LastMembershipLogId {
             last_membership_log_id: Some(log_id_of(joint_config)),
         };
+
+        // An empty change makes openraft take the remaining step out of the joint configuration.
         let nothing = ChangeMembers::AddVoterIds(Default::default());
         let raft = &self.inner.raft;
         let ended = raft.change_membership_if(nothing, true, [only_from]).await;

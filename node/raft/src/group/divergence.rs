@@ -4,6 +4,10 @@
 //!
 //! The terms of a log never decrease. So a leader contradicts the committed entries if it has an
 //! entry of a later term at or before their last index.
+//!
+//! The receiving side calls [`Group::diverges`] before openraft sees an append request or a
+//! snapshot. For example, this replica has committed index 3 in term 1. A leader that sends index 2
+//! with term 2 has lost that entry.
 
 use openraft::async_runtime::WatchReceiver;
 
@@ -18,6 +22,9 @@ impl Group {
         if divergence.borrow().is_some() {
             return true;
         }
+
+        // `known` is the newest leader or candidate that this replica knows, as (term, replica id).
+        // openraft orders leaders by this pair.
         let (committed, known) = {
             let metrics = self.inner.raft.metrics();
             let metrics = metrics.borrow_watched();
@@ -29,7 +36,8 @@ impl Group {
             (metrics.local_committed, known)
         };
 
-        // A replaced leader may well have entries that were never committed.
+        // A replaced leader may well have entries that were never committed. openraft rejects its
+        // requests anyway, so they prove no damage.
         let is_current = (vote.leader_id.term, vote.leader_id.node_id) >= known;
         let Some(committed) = committed.filter(|_| is_current) else {
             return false;

@@ -1,4 +1,7 @@
 //! Reading a group's log, for copying it to another place.
+//!
+//! The log archive uses it. A *failed* entry is a committed one that the replica cannot apply. An
+//! operator may *skip* it, and skipped entries then count as empty, also in a copy.
 
 use std::io;
 
@@ -37,6 +40,9 @@ impl Group {
         };
         for record in found.map_err(io::Error::other)? {
             let entry = record.0;
+
+            // The log returns only what it still has, so a later index means that `first` was
+            // purged.
             if entry.log_id.index != entries.next {
                 return Ok(None);
             }

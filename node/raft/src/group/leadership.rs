@@ -4,6 +4,9 @@
 //! in a new term, the task also watches the applied position. Invariant: if `me_leading` is true,
 //! this replica is the leader in `term` as far as it knows, and has applied everything that was
 //! committed before its term.
+//!
+//! A *failed entry* is a committed entry that the state machine cannot apply. The replica applies
+//! nothing after it, so it must not serve as the leader.
 
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
@@ -52,6 +55,8 @@ pub(super) fn spawn_watcher(
                 let leading = server.state == ServerState::Leader
                     && server.current_leader == Some(me.replica.0);
 
+                // A new leader begins its term with a blank entry. Once it has applied an entry of
+                // its own, it has also applied all that earlier leaders have committed.
                 let own = &server.vote.leader_id;
                 let applied_own = applied
                     .borrow_and_update()
@@ -63,6 +68,9 @@ pub(super) fn spawn_watcher(
                     let node = server.membership_config.get_node(&id);
                     node.map(|node| member(id, node))
                 });
+
+                // openraft may name this replica as the leader before it leads, which counts as no
+                // leader.
                 let ready = if leading {
                     me_leading
                 } else {

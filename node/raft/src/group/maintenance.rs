@@ -1,5 +1,9 @@
 //! Flushing the machine, purging the flushed part of the log, and installing snapshots.
 //!
+//! The *machine* is the shard's state. Its writes become durable only with a *flush*, so until then
+//! the log must keep their entries for a replay. A *purge* deletes the start of the log. A follower
+//! that needs purged entries gets a snapshot of the whole state instead.
+//!
 //! openraft does not purge automatically here. openraft treats a flush as building a snapshot, and
 //! learns from it up to which entry the state is durable. Invariant: purged ≤ flushed.
 
@@ -127,6 +131,7 @@ impl Group {
         }
 
         // Purge what exceeds either limit, but only flushed entries that no archive or follower needs.
+        // `by_entries` and `by_bytes` are the last index that each limit would purge, if any.
         let first_in_bytes = inner.log.first_of_last(retention.bytes);
         let by_entries = last.index.checked_sub(retention.entries);
         let by_bytes = first_in_bytes.checked_sub(1);
@@ -148,6 +153,8 @@ impl Group {
 
     /// The index after which live followers need the log, within its last `bytes_max` bytes. A
     /// follower that receives a snapshot still has its old index, which is before the snapshot's.
+    /// So the log keeps the entries after that snapshot, too. `u64::MAX`: no follower limits the
+    /// purge.
     fn followers_need_after(&self, bytes_max: u64) -> u64 {
         let live = self.status().followers.into_iter().filter(|follower| {
             let silence_max = if follower.may_need_snapshot {
@@ -213,7 +220,8 @@ impl Group {
         let vote = codec::whole_vote(vote).map_err(malformed)?;
         let record = AppliedRecord::decode(applied).map_err(malformed)?;
 
-        // openraft asserts this condition. Here the values come from the network.
+        // Only an elected leader sends a snapshot, and its state has no entry of a later leader.
+        // openraft asserts this, so values from the network must be checked first.
         let possible = vote.committed
             && record
                 .last

@@ -1,6 +1,9 @@
 //! Triggers a leader's heartbeats on the timer grid, so that all groups of a node wake together. Also
 //! switches off (*parks*) openraft's ticks while they can have no effect, which saves an idle node's CPU.
 //!
+//! The *timer grid* is the multiples of an interval on the wall clock, so timers that are rounded
+//! to it end together.
+//!
 //! openraft ticks five times in each heartbeat interval, at other times for each group. A tick
 //! sends a leader's heartbeats, and starts the election of another replica. That election begins no
 //! earlier than `election_timeout_min` after the replica's vote was last renewed. Each request of
@@ -41,6 +44,9 @@ async fn run(me: RaftReplica, raft: Raft, heartbeat: Duration, election_timeout_
         };
 
         let next_round = || grid::round_down(Instant::now() + heartbeat, heartbeat);
+
+        // `None`: the ticks must run. A leader needs none, because this task sends its heartbeats.
+        // Another replica needs them only once an election may be due.
         let parked_until = if leads {
             if raft.trigger().heartbeat().await.is_err() {
                 return;
@@ -72,6 +78,8 @@ async fn earliest_election(raft: &Raft, election_timeout_min: Duration) -> Optio
     let asked = raft.external_request(move |state| {
         let now = Instant::now();
         let renewed = state.vote_last_modified();
+
+        // A vote that was never renewed delays no election.
         let age = renewed.map_or(Duration::MAX, |at| at.elapsed());
         let _ = sender.send(now + election_timeout_min.saturating_sub(age));
     });

@@ -1,6 +1,9 @@
 //! Linearizable reads with ReadIndex, and cheaper reads with the leader's lease for callers that
 //! can detect missing data.
 //!
+//! The *lease* is the time after a majority's answer in which those replicas vote for no other
+//! leader.
+//!
 //! A task runs the rounds, and callers wait in a list. A round asks a majority whether this replica
 //! is still the leader, then waits until everything committed before is applied. Callers that
 //! arrive during a round share the next one. Invariant: every successful read was requested before
@@ -106,6 +109,8 @@ impl Group {
             waiting.readers.push(sender);
         }
         self.inner.reads.wake.notify_one();
+
+        // The caller may wait for the end of the running round, and then for its own.
         let limit = self.inner.options.read_timeout * 2;
         match tokio::time::timeout(limit, receiver).await {
             Ok(Ok(answer)) => answer,
@@ -125,6 +130,9 @@ impl Group {
     pub async fn read_by_lease(&self) -> Result<(), ReadError> {
         let inner = &self.inner;
         let mut applied = inner.progress.applied.subscribe();
+
+        // `None` accepts an answer within the whole lease. `true` sends heartbeats at once if the
+        // last answer is older.
         let option = LinearizerOption::new(None, true);
         let round = round(inner.me, &inner.raft, &mut applied, option);
         let limit = inner.options.read_timeout;
@@ -133,6 +141,7 @@ impl Group {
     }
 }
 
+/// Starts the task that runs the rounds of [`Group::read_index`].
 pub(super) fn run(
     me: RaftReplica,
     raft: Raft,
@@ -157,6 +166,8 @@ pub(super) fn run(
     task.abort_handle()
 }
 
+/// Confirms the leadership as `option` says, and waits until the commit index of that time is
+/// applied.
 async fn round(
     me: RaftReplica,
     raft: &Raft,

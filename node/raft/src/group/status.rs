@@ -1,4 +1,7 @@
 //! The status of a group on this node.
+//!
+//! It translates openraft's metrics into this crate's types. The *machine* is the shard's state, to
+//! which committed entries are applied.
 
 use std::time::Duration;
 
@@ -132,12 +135,15 @@ impl Group {
             last_log: metrics.last_log_index,
             committed: position(&metrics.local_committed),
             leader_committed: position(&metrics.cluster_committed),
+            // From the machine, because openraft also counts the entries after a failed one as
+            // applied.
             applied: position(&self.inner.progress.applied.borrow()),
             flushed: position(&self.inner.progress.flushed.borrow().last),
             purged: position(&metrics.purged),
             config: position(metrics.membership_config.log_id()),
             voters: voters(membership),
             learners: learners(membership),
+            // The configuration is a joint one of old and new voters, or is not committed yet.
             changing: membership.get_joint_config().len() > 1
                 || metrics.membership_config != metrics.committed_membership_config,
             followers: followers.collect(),

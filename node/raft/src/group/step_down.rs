@@ -1,5 +1,8 @@
 //! Makes a leader step down when a majority hears it, but answers too late.
 //!
+//! The *lease* is the time for which a majority's answer confirms a leader. In this state the group
+//! would keep a leader that accepts nothing, so the leader hands over to another voter.
+//!
 //! Without an answer within its lease, a leader rejects all proposals. openraft also ignores the
 //! answer to a heartbeat after one heartbeat interval. The followers still get the heartbeats, so
 //! they elect no other leader. openraft's `quorum_loss_probe_interval` would end this, too, but it
@@ -20,7 +23,8 @@ use crate::machine::Raft;
 use crate::types::{RaftReplica, voters};
 
 /// A leader checks its lease once in each lease time. It steps down when the checks without a lease
-/// outnumber those with one by this many.
+/// outnumber those with one by this many. A good check does not reset the count, so a leader that
+/// has its lease only now and then steps down, too.
 const CHECKS_WITHOUT_LEASE_MAX: u32 = 3;
 
 pub(super) fn spawn(
@@ -56,6 +60,7 @@ pub(super) fn spawn(
                      is longer than raft.heartbeat_interval, raise that setting"
                 );
                 // This also ends the heartbeats, so an election follows even if the successor fails.
+                // The call fails only if the Raft core has stopped.
                 let _ = raft.trigger().transfer_leader(successor.replica.0).await;
                 checks = 0;
             }
@@ -84,6 +89,9 @@ fn successor_without_lease(
     let membership = metrics.membership_config.membership();
     let mut others = voters(membership);
     others.retain(|voter| *voter != me && links.link(voter.node).is_up());
+
+    // The others must be able to elect a leader without this one. While the voters change, that
+    // needs a majority of each set.
     let can_elect = membership.get_joint_config().iter().all(|set| {
         let connected = others.iter().filter(|voter| set.contains(&voter.replica.0));
         connected.count() > set.len() / 2

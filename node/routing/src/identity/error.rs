@@ -1,4 +1,7 @@
 //! The reasons for which a node does not start.
+//!
+//! The server asks [`IdentityError::is_damage`] for what to do. A damaged node rebuilds its data
+//! from the others under a new id. All other errors need an operator.
 
 use crate::watermarks::Conflict;
 

@@ -1,5 +1,6 @@
-//! The files of a data directory that tie it to a cluster. They are outside the state store, because
-//! a command writes one while the node runs, and a node with a damaged store needs the other.
+//! The files of a data directory that tie it to a cluster. They are outside the state store:
+//! `carillon-node init` writes `init` while the node runs, and a node with a damaged store needs
+//! `peers` to find its cluster. A start checks `revoked` before it opens the store.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -11,6 +12,7 @@ use carillon_log::directory;
 const INIT: &str = "init";
 /// The peer addresses of other nodes of the cluster, one on each line.
 const PEERS: &str = carillon_proto::PEERS_FILE;
+/// Written first and then renamed, so that a crash leaves no partial `peers`.
 const NEW_PEERS: &str = "peers.new";
 /// An empty file, which says that the cluster was recovered without this node.
 const REVOKED: &str = "revoked";
@@ -58,6 +60,7 @@ pub fn is_creation_requested(data_dir: &Path) -> bool {
 /// # Errors
 /// When the operating system reports an error.
 pub fn write_peers(data_dir: &Path, addresses: &[String]) -> io::Result<()> {
+    // The request is used up. If it stayed, the node could later create a second cluster.
     match fs::remove_file(data_dir.join(INIT)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}

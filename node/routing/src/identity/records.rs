@@ -1,4 +1,9 @@
 //! The node's meta records in the state store.
+//!
+//! They say which node and cluster a data directory belongs to, and are not replicated. The
+//! *identity* is a random id of the directory, by which the cluster notices that a node has lost
+//! its disk. A node with damaged data rebuilds it under a new node id, while its configuration
+//! keeps the old one.
 
 use carillon_control::map::{NodeInfo, ShardMap};
 use carillon_control::placement::Zone;
@@ -13,6 +18,7 @@ pub(super) const CLUSTER_RECORD: &[u8] = b"cluster";
 pub(super) const NODE_RECORD: &[u8] = b"node";
 /// The id in the configuration, after the node has rebuilt its data under a new one.
 const CONFIGURED_NODE_RECORD: &[u8] = b"configured_node";
+/// The nodes that the cluster began with. Only the node that created it has this record.
 pub(super) const BOOTSTRAP_NODES_RECORD: &[u8] = b"bootstrap_nodes";
 /// The newest version that all bootstrap nodes support, as a number.
 pub(super) const INITIAL_VERSION_RECORD: &[u8] = b"initial_version";
@@ -68,6 +74,7 @@ pub fn contact(node_id: NodeId, client_address: String, peer_address: String) ->
         client_address,
         peer_address,
         zone: Zone::default(),
+        // Placeholders: only the id and the addresses of a contact are known.
         weight: 1,
         capacity_bytes: u64::MAX,
     }
@@ -87,6 +94,7 @@ pub fn store_join_result(
     Ok(())
 }
 
+/// Reads a record with text. `name` is for the error.
 pub(super) fn text(
     store: &Store,
     key: &'static [u8],
@@ -111,6 +119,7 @@ pub(super) fn nodes(
     Ok(map.nodes)
 }
 
+/// Encodes nodes as a shard map without shards, which already has a stored form.
 pub(super) fn encode_nodes(nodes: Vec<NodeInfo>) -> bytes::Bytes {
     let map = ShardMap {
         nodes,

@@ -2,6 +2,11 @@
 //! The node adds them to its status, where the diagnosis of the cluster finds them. One node also exports
 //! that diagnosis as metrics.
 //!
+//! A `FailureStreak` has the last error of an activity that has failed since its last success. A
+//! *standby* is a read-only cluster that replays the log archive of a primary, its *source*. When
+//! it takes over, it writes a *claim* into the archive's store, which tells the source to stop
+//! writing.
+//!
 //! Owner of the state: [`ProblemState`]. Other components, such as the log archive, keep their own errors.
 
 use std::collections::BTreeMap;
@@ -68,13 +73,14 @@ pub(super) struct ProblemState {
     pub passes: Mutex<BTreeMap<Pass, Progress>>,
     /// The fetching of the backup that the cluster starts from.
     pub restore: FailureStreak,
-    /// The uploads to the ledger.
+    /// The uploads to the ledger: the erasures and bans that a restore must apply again.
     pub ledger_uploads: FailureStreak,
     /// The steps of a restore with the ledger.
     pub ledger_steps: FailureStreak,
     /// The stores of this node that are not those of the cluster.
     pub stores: Mutex<BTreeMap<StoreKind, Problem>>,
-    /// What the rounds of markers have found, while this node leads the meta group.
+    /// What the tests of the object stores with marker objects have found, while this node leads
+    /// the meta group.
     pub store_tests: Mutex<super::markers::StoreTests>,
     /// Fails while the state store stops all writes.
     state_writes: FailureStreak,
@@ -139,6 +145,7 @@ impl Node {
                 (&state.admissions, self.gateway.overload().is_shedding()),
                 (&state.streams, self.gateway.sessions().is_full()),
             ] {
+                // The error has no text, because `node_problems` has a fixed message for each.
                 streak.record(&if is_failing { Err("") } else { Ok(()) });
             }
 
@@ -170,6 +177,7 @@ impl Node {
         loop {
             grid::sleep(DIAGNOSIS_INTERVAL).await;
             let is_first = self.cluster().reachable_nodes().first() == Some(&self.config.node());
+            // On other nodes the empty diagnosis removes the series from an earlier turn.
             let (diagnosis, nodes) = if is_first {
                 admin.diagnose().await
             } else {
@@ -288,6 +296,8 @@ impl Node {
         ]
     }
 
+    /// The problem of a node with damaged data. It names what delays the rebuild: the disk must
+    /// hold a second copy, because the damaged one stays until the end.
     fn damaged_data(&self) -> Option<Problem> {
         let (node, damage) = (self.config.node_id, self.damage()?);
         let (when, action) = match self.missing_bytes_for_copy(self.store.stats().table_bytes) {
@@ -307,6 +317,7 @@ impl Node {
     /// The problem of a rebuilt node whose old data takes the space that its replicas need.
     fn replaced_data(&self) -> Option<Problem> {
         let bytes = (*self.problems.replaced_bytes.lock())?;
+        // The new copy will be about as large as the old one, and the store has a part of it.
         let remaining_bytes = bytes.saturating_sub(self.store.stats().table_bytes);
         let message = format!(
             "node {} keeps {} MiB of damaged data until its replicas are rebuilt, and may lack the space for them",
@@ -379,6 +390,7 @@ impl Node {
                 lag.as_secs()
             )
         });
+        // An outage is the cause of a lag, so it is reported instead.
         let webhooks = self.gateway.webhook_outage().or(webhooks);
 
         let hooks = self.config.webhooks.as_ref();
@@ -434,6 +446,7 @@ impl Node {
     fn role_problem(&self) -> Option<Problem> {
         let node = self.config.node_id;
         let role = self.archive.role_error().map(|error| {
+            // Only a demotion and a standby have such errors.
             let (kind, what) = match self.cluster().meta().demotion {
                 Some(_) => (Kind::ArchiveLagging, "the demotion cannot continue"),
                 None => (Kind::StandbyLagging, "the standby cannot continue"),
@@ -461,12 +474,15 @@ impl Node {
         });
 
         let registration = self.archive.registration_error().and_then(|error| {
+            // This cluster cannot write to its source's store. A standby registers there, and
+            // writes its claim there at its promotion.
             let (what, action) = match &self.cluster().meta().promotion {
                 None => (
                     "a failover could not stop the source",
                     "give the standby write access to the archive's store",
                 ),
-                // After a switchover, the claim of its demotion stops the source.
+                // Only a switchover, which loses nothing, keeps the source's history generation.
+                // Its source has demoted itself, and the claim of that demotion stops it.
                 Some(promotion) if promotion.history_generation.is_some() => return None,
                 Some(_) => (
                     "the former primary may accept writes too, because its store lacks the claim",
@@ -476,9 +492,11 @@ impl Node {
             Some(warning(Kind::StandbyLagging, action)(format!("{what}: {error}")))
         });
 
+        // The first two keep the cluster from starting, so they come first.
         source.or(claim).or(role).or(registration)
     }
 
+    /// The progress of indexing old messages after a change of the search configuration.
     fn reindexing(&self) -> Option<Problem> {
         let progress = self.services.search.as_ref()?.reindexing()?;
         let message = format!(

@@ -1,6 +1,10 @@
 //! The damaged log and state of the node that this one has replaced. Most of that data is intact,
 //! and a second fault may make it the last copy. So it stays until the replicas are rebuilt.
 //!
+//! A node that finds damage restarts with a new id at the same address. Its old id is then *lost*,
+//! and the cluster copies the replicas of that id to the new one. `set_aside` runs before the new
+//! node opens its data, and `delete_replaced_data` runs in the background after each start.
+//!
 //! Owner of the state: the directory `replaced/` in each directory of the log and the state. It is on
 //! the same file system there, even if such a directory is a link or a mount point.
 
@@ -31,6 +35,7 @@ fn kept_directories(config: &Config) -> Vec<PathBuf> {
 /// Moves the log and the state aside, for the new node `successor`.
 pub(super) fn set_aside(config: &Config, successor: NodeId) -> anyhow::Result<()> {
     for from in kept_directories(config).iter().filter(|from| from.exists()) {
+        // Each rebuild has its own directory, so a second one keeps the data of the first.
         let to = from.join(REPLACED).join(successor.to_string());
         let move_all = || -> io::Result<()> {
             directory::create(&to)?;
@@ -58,9 +63,12 @@ fn size_bytes(path: &Path) -> u64 {
 /// Whether the cluster needs nothing of the nodes that were lost before this one joined. A move ends
 /// only when its replica has a verified snapshot and all later entries.
 fn is_rebuilt(meta: &MetaState, me: NodeId) -> bool {
+    // A node is in `left_out` if a recovery went on without it. Its data may then be the only copy
+    // of acknowledged writes.
     let is_needed = |(node, state): (&NodeId, &NodeState)| {
         *state == NodeState::Lost && (meta.replicas_on(*node) > 0 || meta.left_out.contains(node))
     };
+    // A map without this node is too old to judge. Node ids grow, so `..me` has the older nodes.
     meta.map.node(me).is_some() && !meta.node_states.range(..me).any(is_needed)
 }
 
@@ -74,6 +82,7 @@ impl Node {
             let bytes: u64 = found.iter().map(|one| size_bytes(one)).sum();
             (found, bytes)
         };
+        // If the task fails, the data stays until the next start.
         let (found, bytes) = task::run_blocking(measure).await.unwrap_or_default();
         if found.is_empty() {
             return;
@@ -98,6 +107,7 @@ impl Node {
             Ok(Err(error)) => {
                 tracing::warn!(%error, "cannot delete the damaged data; the next start will retry");
             }
+            // The task has panicked, or the node stops. The next start will retry.
             Err(_) => {}
         }
     }

@@ -1,5 +1,10 @@
 //! Starts and deletes the replicas of a node.
 //!
+//! The *map* assigns ranges of *slots*, the hash values of ids, to shards, and names their
+//! replicas. Its *epoch* grows with each change. A *move* adds or removes a replica. A *standby* is
+//! a read-only cluster that follows another one. If it takes over, it leaves a *claim* in the store
+//! of that cluster's log archive.
+//!
 //! The meta group starts first, because it has the shard map. Then the node compares the map with its disk,
 //! and derives a [`Duty`] for each shard. It runs the replicas that the map or a move places here, and
 //! deletes the others with their logs. If an operator recovers a shard from a replica here, that replica
@@ -68,6 +73,7 @@ fn meta_voters(bootstrap_nodes: &[NodeInfo]) -> Vec<RaftReplica> {
 }
 
 impl Node {
+    /// Starts the meta group's replica. During a recovery of that group, it becomes the only voter.
     pub(super) async fn start_meta(self: &Arc<Self>) -> anyhow::Result<()> {
         let state = self.store.shard(META_SHARD, META_SLOTS)?;
         let me = meta_member(self.config.node());
@@ -134,6 +140,7 @@ impl Node {
             }
             _ => (None, Vec::new()),
         };
+        // Without a source, the configuration decides the number of shards.
         let shards = match slots.len() {
             0 => self.config.initial_shards(nodes.len()),
             shards => shards as u32,
@@ -166,6 +173,8 @@ impl Node {
             }
         };
 
+        // The ledger has the erasures and bans since the backup. Version 1 cannot apply it, so
+        // `take` removes it, also for a standby, which needs no warning.
         if version < ClusterVersion::V2
             && let Some(from) = &mut restored_from
             && from.ledger.take().is_some()
@@ -205,10 +214,13 @@ impl Node {
     /// Starts and deletes replicas whenever the map or the moves change.
     pub(super) async fn watch_shard_map(self: Arc<Self>) {
         self.confirm_map_and_role().await;
+        // A replica must know the log entries that operators have skipped before it applies any.
         self.learn_skips().await;
         let mut changes = self.cluster().watch_meta();
         loop {
             let meta = changes.borrow_and_update().clone();
+            // Splits and merges change the disk before the map shows them. Record those changes
+            // first, because the duties derive from the record.
             if let Err(error) = self.record_split_replicas(&meta).await {
                 die(&format!(
                     "cannot record the replicas created by a split: {error:#}"
@@ -282,6 +294,8 @@ impl Node {
         };
         let duties = duties(meta, self.config.node(), &self.local.all(), &retained);
 
+        // Record each replica before it starts, so that its data is not taken for another replica's
+        // after a crash.
         let begun = duties.iter().filter_map(|(shard, duty)| match duty {
             Duty::Run(local) | Duty::Rebuild(local) => Some((*shard, *local)),
             Duty::Retain(_) | Duty::Delete(_) => None,
@@ -389,6 +403,8 @@ impl Node {
         }
         self.start_replica(group.clone(), reader, shared, Some(ended));
 
+        // The first replicas of a new cluster initialize their group. The group of a split gets its
+        // voters with its state, and only needs an election.
         if let Some(descriptor) = meta.map.shard(shard)
             && let Some(voters) = bootstrap_voters(meta, descriptor)
             // A restored state already contains the voters. A replica without it must not
@@ -440,6 +456,7 @@ impl Node {
         local: LocalReplica,
     ) -> anyhow::Result<()> {
         let state = |state| LocalReplica { state, ..local };
+        // A shard without an applied record was absorbed by its neighbour, or never had a state.
         if !self.store.applied()?.contains_key(&shard) {
             self.release_to_neighbour(shard).await?;
         }
@@ -477,6 +494,7 @@ impl Node {
         };
         let deleted = task::run_blocking(delete);
         watched(shard, "its log and state", deleted).await??;
+        // A later replica of this shard must not get the deleted one's result of a recent flush.
         self.flusher.expire();
 
         self.record(vec![(shard, state(LocalReplicaState::Gone))])
@@ -534,6 +552,7 @@ impl Node {
         Ok(())
     }
 
+    /// Starts the Raft group of a replica on its log.
     async fn start_group(
         &self,
         shard: ShardId,
@@ -558,6 +577,7 @@ impl Node {
         Ok(Group::start(shard, me, options, log, machine, self.links.clone(), sender).await?)
     }
 
+    /// Makes a started group available to the node as a [`Replica`], and runs its tasks.
     fn start_replica(
         self: &Arc<Self>,
         group: Group,
@@ -623,6 +643,8 @@ fn awaiting_merge(
                 && desired.is_some_and(|desired| desired.replica_id == here.replica_id)
         })
     };
+    // A shard is prepared for a merge when it has stopped changing. Its left neighbour takes the
+    // data from this disk when it applies the merge, so the data must stay until then.
     let prepared = stored.iter().filter_map(|(shard, (slots, merges))| {
         let merge_id = merges.prepared_by?;
         Some((*shard, *slots, merge_id))
@@ -653,6 +675,7 @@ fn duties(
         // A map that is not newer than the replica cannot order its deletion.
         let stays = named || epoch <= local.since;
         let recovery = meta.recoveries.get(shard);
+        // The survivor is the replica from which an operator recovers a shard without a majority.
         let survivor = recovery.filter(|recovery| recovery.from.replica_id == local.replica_id);
         let duty = match (local.state, survivor) {
             (LocalReplicaState::Live, Some(recovery)) => Duty::Rebuild(LocalReplica {
@@ -663,11 +686,13 @@ fn duties(
             }),
             (LocalReplicaState::Live, None) if stays => Duty::Run(*local),
             (LocalReplicaState::Live, None) if retained.contains(shard) => AWAIT_MERGE,
+            // A recovery went on without this node, which may have the only copy of some writes.
             (LocalReplicaState::Live | LocalReplicaState::Rebuilding, None)
                 if !stays && meta.left_out.contains(&me) =>
             {
                 Duty::Retain("a recovery has left it out")
             }
+            // A crash has interrupted the rebuild.
             (LocalReplicaState::Rebuilding, _) if stays => Duty::Rebuild(*local),
             (
                 LocalReplicaState::Live

@@ -1,6 +1,10 @@
 //! Restores a new cluster from a backup: each initial replica of a shard gets the state of its
 //! slots before its Raft group starts.
 //!
+//! The node calls `restore` whenever it starts a replica. Slots are the hash values of ids, and
+//! each shard has a range of them. All initial replicas install the same state and voters, so their
+//! group needs no further initialization.
+//!
 //! Has no state: the meta group's state names the backup. Invariant: no Raft group of such a
 //! cluster starts without that state. A replica that cannot fetch it waits until another replica
 //! leads the shard and sends a snapshot.
@@ -33,6 +37,8 @@ impl Node {
     ) -> anyhow::Result<ShardStore> {
         let descriptor = meta.map.shard(shard);
         let voters = descriptor.and_then(|descriptor| bootstrap_voters(meta, descriptor));
+        // Only initial replicas have `voters`: one that was added later gets a snapshot instead. A
+        // state with an applied log position is restored already.
         match (&meta.restored_from, voters) {
             (Some(from), Some(voters)) if state.applied().is_none() => {
                 self.install_backup(from, voters, state).await
@@ -54,6 +60,8 @@ impl Node {
         let me = voters
             .iter()
             .position(|voter| voter.node == self.config.node());
+        // Old messages are in segments of the cold tier, an object store. The replicas divide the
+        // copying of these segments: `share` is this one's index and their number.
         let share = (me.unwrap_or(0), voters.len());
         let cold = self.services.cold.as_deref();
         tracing::info!(
@@ -91,6 +99,7 @@ impl Node {
         failpoint::hit("restore.fetched");
 
         let bytes: u64 = files.iter().map(|file| file.size_bytes).sum();
+        // This record gives the state its first log position, and names the group's voters.
         let applied = AppliedRecord::beginning(&voters).encode();
         let install = move || {
             state.install(&files, &applied, clock, slots, MergeState::default())?;

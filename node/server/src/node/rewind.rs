@@ -2,6 +2,11 @@
 //! recovery of the meta group, and a start with `--accept-data-loss`. The meta group must learn of them, so
 //! that devices read everything again.
 //!
+//! The meta group is the Raft group with the cluster's nodes and shards. If it has lost its
+//! majority, an operator *recovers* it from one survivor, which becomes its only voter. The
+//! recovery *revokes* the identities of the other, *lost* nodes, so that they cannot continue as a
+//! second cluster.
+//!
 //! Owner of the state: one record in the state store. Invariant: it is durable before the event,
 //! and stays until the meta group has recorded the event. So both continue after a crash.
 
@@ -44,6 +49,7 @@ impl Node {
             .await
     }
 
+    /// Replaces the record durably. `None` is stored as an empty record, which `read` ignores.
     async fn store_rewind(&self, rewind: Option<RecordRewind>) -> anyhow::Result<()> {
         let record = rewind.as_ref().map(|rewind| rewind.encoded());
         let store = self.store.clone();
@@ -53,6 +59,8 @@ impl Node {
         Ok(())
     }
 
+    /// Whether the pending rewind is a recovery. A start with `--accept-data-loss` has no lost
+    /// nodes.
     pub(super) fn is_recovering_meta(&self) -> bool {
         let rewind = self.rewind.borrow();
         rewind
@@ -83,11 +91,13 @@ impl Node {
         let mut voters = voters.into_iter().flatten();
         if voters.any(|voter| rewind.lost.contains(&voter.node)) {
             tracing::warn!("recovering the meta group from the local replica");
+            // `start_meta` sees the pending rewind, and makes this node the only voter.
             self.restart_meta().await?;
         }
         let deadline = Instant::now() + TRY_TIMEOUT;
         match self.services.router.meta(rewind, deadline).await {
             Ok(Ok(_)) => self.store_rewind(None).await,
+            // The record stays, so the caller retries.
             _ => Ok(()),
         }
     }
@@ -97,7 +107,8 @@ impl Node {
     pub(super) async fn exit_when_revoked(self: Arc<Self>) {
         loop {
             grid::sleep(REVOCATION_CHECK_INTERVAL).await;
-            // The survivors have no link to a revoked node.
+            // The survivors have no link to a revoked node. So this node need not ask while it
+            // reaches all others, except those that are replaced or revoked.
             let (cluster, meta) = (self.cluster(), self.cluster().meta());
             let mut nodes = meta.map.nodes.iter().map(|node| node.node_id);
             if nodes.all(|node| cluster.is_up(node) || meta.is_superseded(node)) {
@@ -113,6 +124,7 @@ impl Node {
             match checked.await {
                 Err(error @ IdentityError::Revoked { .. }) => die_of(&error.into()),
                 Err(error @ IdentityError::Removed { .. }) if stays => die_of(&error.into()),
+                // Other errors do not prove that the cluster has excluded this node.
                 _ => {}
             }
         }

@@ -2,6 +2,10 @@
 //! would otherwise show only when this copy is the last one. The meta group's leader also compares
 //! the replicas of each shard.
 //!
+//! One such reading is a *pass*. A *bad block* is damage that an ordinary read of the state has
+//! met. After damage, the node writes a note into its data directory and restarts. It then joins as
+//! a new node, and copies its replicas from the others: a *rebuild*.
+//!
 //! Has no state: `findings` keeps the progress, so a pass continues after a restart.
 //! Invariant: a damaged node stops only while the cluster can do without it, and one at a time.
 
@@ -132,6 +136,7 @@ impl Node {
                     }
                 },
             }
+            // After an error that is no damage, the retry is the next regular pass.
             self.end_pass(Pass::OwnData, interval);
         }
     }
@@ -140,6 +145,7 @@ impl Node {
     async fn scrub(&self, position: Vec<u8>) -> anyhow::Result<()> {
         let rate = self.config.store.scrub_bytes_per_s.get();
         let pause = Duration::from_secs_f64(STEP_BYTES as f64 / rate as f64);
+        // The log comes first and has no saved position. A pass with a position has finished it.
         let mut rest = self.log.start_scrub().filter(|_| position.is_empty());
         while let Some(scrub) = rest {
             let log = self.log.clone();
@@ -159,6 +165,7 @@ impl Node {
 
     /// Waits until a pass is due. Returns the position that it has reached.
     async fn wait_until_due(&self, pass: Pass, interval: Duration) -> Vec<u8> {
+        // The random time, in the second half of that part, keeps the nodes' passes apart.
         let first = interval.mul_f64(FIRST_PASS_WITHIN * (0.5 + rand::random::<f64>() / 2.0));
         let Progress { due, position } = {
             let mut passes = self.problems.passes.lock();
@@ -204,6 +211,7 @@ impl Node {
                 continue;
             }
             match run(position).await {
+                // The sleep above delays the next pass by up to `step`, so it is due earlier.
                 Ok(()) => self.end_pass(pass, interval - step),
                 Err(error) => {
                     tracing::warn!(error = format!("{error:#}"), "scrub failed; will retry");
@@ -240,6 +248,7 @@ impl Node {
         let nodes = BTreeSet::from_iter(replicas.map(|replica| replica.node_id)).len();
         let rate = self.config.store.scrub_bytes_per_s.get() as f64 * nodes as f64;
         for shard in shards {
+            // Big-endian bytes sort like the ids. The empty position precedes all of them.
             let reached = shard.0.to_be_bytes().to_vec();
             if reached > position {
                 let bytes = self.compare(admin, shard).await;
@@ -280,6 +289,8 @@ impl Node {
         if self.missing_bytes_for_copy(self.store.stats().table_bytes) > 0 {
             return false;
         }
+        // The disk has space for the new copy beside the damaged one. The cluster must also be able
+        // to do without this node.
         let mut statuses = self.calls.statuses().await;
         statuses.insert(self.config.node(), Some(self.status()));
         if !may_rebuild(self.config.node(), &self.cluster().meta(), &statuses) {

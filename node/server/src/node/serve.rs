@@ -1,5 +1,9 @@
 //! The servers of a node: for other nodes, clients, browsers, operators, and programs on the same
 //! machine.
+//!
+//! The node starts each one with a bound listener. A `GuardedListener` adds TLS and the port's
+//! limit of connections. A connection is *anonymous* until it has had an authenticated call; their
+//! separate limit keeps strangers from filling a port. A `CorkedStream` joins small writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,6 +75,7 @@ const CLIENT_CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// Interval of keep-alive pings on client connections.
 const CLIENT_KEEPALIVE: Duration = Duration::from_secs(30);
 
+/// Serves the port for other nodes. `PeerService` dispatches all calls, so there are no routes.
 pub(super) async fn serve_peers(node: Arc<Node>, peers: Arc<Peers>, listener: TcpListener) {
     let inbox = SnapshotInbox::new(node.snapshots.clone());
     let incoming = GuardedListener::new(
@@ -145,6 +150,7 @@ pub(super) async fn serve_clients(
     .with_short_queue(node.gateway.overload())
     .under(overload);
 
+    // Without a port of their own, operators use this one.
     let mut services = vec![CHAT, BACKEND, MODERATION];
     if node.config.listen.admin.is_none() {
         services.push(ADMIN);
@@ -168,6 +174,7 @@ async fn serve_pages(node: Arc<Node>, listener: TcpListener, connections: Arc<Co
     .encrypted(node.security.tls(), ClientCertPolicy::Web)
     .with_short_queue(gateway.overload())
     .under(Some(gateway.overload()));
+    // A node without TLS runs in development mode.
     let is_open = node.security.tls().is_none();
     let origins = Origins::new(&node.config.web.origins, is_open);
     if let Err(error) = web::serve(listener, gateway.clone(), origins, node.ready.subscribe()).await

@@ -1,5 +1,8 @@
 //! Stops a node gracefully. It transfers its leaderships, moves its clients to other nodes, waits for the
 //! operations in flight, and flushes its state.
+//!
+//! Each acknowledged write is in the Raft log, so a step that times out loses nothing. The steps
+//! only spare clients an election or a retry, and the next start a long replay of the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,6 +41,7 @@ impl Node {
         let sessions = self.gateway.sessions();
         let spread = sessions.begin_stop();
         let streams = u32::try_from(sessions.count()).unwrap_or(u32::MAX);
+        // Clients leave at a limited rate, so their time comes on top of the configured one.
         let moving = Duration::from_secs(1) * streams / DRAIN_STREAMS_PER_S_MIN;
         let limit = self.config.shutdown_timeout + moving;
         if timeout(limit, self.shut_down_in_order(spread))
@@ -53,7 +57,9 @@ impl Node {
 
     /// Runs the steps of the stop. `spread` is the time over which the clients leave.
     async fn shut_down_in_order(self: &Arc<Self>, spread: Duration) {
-        // Leaders go first: the other nodes resume their subscriptions before they get more devices.
+        // Leaders go first: the other nodes resume their subscriptions before they get more
+        // devices. Each wait gets a quarter of the timeout, so that a stuck one leaves time for the
+        // flush. Followers elect a leader for a shard whose transfer has not ended.
         let quarter = self.config.shutdown_timeout / 4;
         let _ = timeout(quarter, self.transfer_all_leaders()).await;
         let began = Instant::now();
@@ -70,6 +76,8 @@ impl Node {
         let closed = self.gateway.sessions().close(quarter);
         tokio::join!(new_leaders, closed, self.gateway.audit().flush());
 
+        // The router has the operations that this node has accepted and not yet answered. They may
+        // need the local replicas, so those stop afterwards.
         let outstanding = async {
             while self.services.router.outstanding() > 0 {
                 sleep(Duration::from_millis(10)).await;
@@ -94,6 +102,7 @@ impl Node {
             replica.group().shutdown().await;
         }
 
+        // The groups have ended, so this flush has everything that they have applied.
         let (flusher, log) = (self.flusher.clone(), self.log.clone());
         let flushed = task::run_blocking(move || -> anyhow::Result<()> {
             flusher.flush_now()?;

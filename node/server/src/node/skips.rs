@@ -1,5 +1,10 @@
 //! The log entries that operators have skipped, because no replica could apply them.
 //!
+//! A replica *stops* at a committed entry that it cannot apply, for example because of a bug. An
+//! operator then skips that entry. All replicas must skip it, or their states would differ, so the
+//! nodes copy the skips from each other's status. A Raft group gets its skips when it starts, so a
+//! new skip needs a restart of the replica.
+//!
 //! Owner of the state: a record of the node in its state store, with a copy in memory. The meta group
 //! cannot hold it, because its own entries may fail, too.
 
@@ -31,6 +36,7 @@ const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// Serializes the changes of the record.
 static RECORDING: Mutex<()> = Mutex::new(());
 
+/// Reads the record when the node starts. A node without one has skipped nothing.
 pub(super) fn read(store: &Store) -> anyhow::Result<SkippedEntries> {
     let record = store.meta_get(RECORD_KEY)?.unwrap_or_default();
     Ok(SkippedEntries::decode(record)?)
@@ -78,7 +84,8 @@ impl Node {
             stored.map(|()| drop(skipped.send_replace(next)))
         })
         .await??;
-        // The task that starts the replicas of data shards also restarts them.
+        // The task that starts the replicas of data shards also restarts them. It waits for this
+        // notification, although no slot has changed.
         self.slots_changed.notify_one();
         Ok(())
     }
@@ -90,7 +97,9 @@ impl Node {
         carillon_raft::SkippedEntries(own.map(|one| (one.term, one.index)).collect())
     }
 
-    /// The hashes of the commands that have failed in this release. Their senders repeat them.
+    /// The hashes of the commands that have failed in this release. Their senders repeat them. So
+    /// leaders reject them, before they stop a shard again. Another release may have fixed the bug,
+    /// and so accepts them.
     pub(super) fn failed_commands(&self) -> Arc<[u64]> {
         let skipped = self.skipped.borrow();
         let own = skipped.entries.iter().filter(|one| one.release == RELEASE);
@@ -153,7 +162,8 @@ impl Node {
                     .iter()
                     .any(|other| meta_applied_index(other) >= failed.index)
             {
-                // This node would serve with an old map, and never see a demotion.
+                // Another node has applied the entry, so no skip will come. This node would serve
+                // with an old map, and never learn that its cluster must stop writing.
                 die(&format!(
                     "only this node cannot apply entry {} of the meta group: {}; give it the release of the others",
                     failed.index, failed.reason
@@ -163,6 +173,7 @@ impl Node {
     }
 }
 
+/// The last entry of the meta group that a node has applied; 0 if it reports none.
 fn meta_applied_index(status: &StatusResponse) -> u64 {
     let meta = status
         .replicas

@@ -3,6 +3,10 @@
 //! state, and reroutes operations to it. It also reroutes operations after a merge; `merge_cleanup`
 //! removes the merged shard.
 //!
+//! Slots are the hash values of ids, and each shard has a range of them. A split gives the upper
+//! part to a new shard on the same nodes. Each replica applies it on its own, so this disk may be
+//! ahead of the local copy of the shard map, or behind it.
+//!
 //! Has no state: the store has the state that a split leaves, and
 //! [`LocalReplicas`](crate::node::local_replicas::LocalReplicas) the record of replicas.
 //!
@@ -56,9 +60,12 @@ impl Node {
                     adopted.push((shard, LocalReplica { slots, ..*local }));
                     if let Some(replica) = self.replicas().get(shard) {
                         replica.on_split();
+                        // Tell the node's routing what this replica has applied, before the map
+                        // shows it.
                         let merged = replica.merges().absorbed;
                         self.cluster().merge_is_done(shard, merged);
                     }
+                    // Only a split lowers the last slot; a merge raises it.
                     if slots.last < local.slots.last {
                         self.cluster().split_is_done(shard);
                     }
@@ -80,12 +87,15 @@ impl Node {
                 continue;
             };
 
+            // The cluster assigns replica ids in order. So an id that it does not name is either
+            // newer than this map, or belongs to a replica that was removed.
             let named = meta.names_replica(shard, replica_id);
             if !named && replica_id >= meta.next_replica_id {
                 // The replica belongs to a split that the outdated map here does not show yet.
                 continue;
             }
-            // A replica that the map no longer names gets epoch 0, so that `duties` deletes it.
+            // `since` is the map's version, its epoch, at the replica's start. Only a later map
+            // deletes a replica, so one that is no longer named gets epoch 0.
             let since = if named { meta.map.epoch } else { Epoch(0) };
             let replica = LocalReplica {
                 replica_id,
@@ -153,6 +163,8 @@ impl Node {
     pub(super) async fn run_rerouting(self: Arc<Self>) {
         loop {
             self.cluster().reroute_due().await;
+            // These are the shards that have got slots. Their new operations and subscriptions need
+            // a route, as after a change of the leader.
             let gained = self.services.router.reroute();
             if gained.is_empty() {
                 continue;

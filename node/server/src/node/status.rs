@@ -1,5 +1,10 @@
 //! Readiness, metrics and status of a node.
 //!
+//! Probes, load balancers and rolling restarts use the readiness. A starting node is judged
+//! strictly, so that a rollout waits until its replicas have caught up. Once it has served, it
+//! stays ready through most faults of other nodes. Otherwise one fault would take all nodes out of
+//! service.
+//!
 //! Has no state except the readiness that probes and health checks report.
 
 use std::collections::BTreeSet;
@@ -71,6 +76,8 @@ impl Node {
         if meta.lacks_filters() && !meta.is_read_only() {
             return Some("waiting for the restored filters in the shard of slot 0".to_owned());
         }
+        // The ledger has the erasures and bans since the backup. Clients must not see the data
+        // without them.
         if meta.awaits_ledger() {
             return Some("waiting for the restore to apply the ledger".to_owned());
         }
@@ -83,6 +90,7 @@ impl Node {
             return Some("waiting for the meta group to confirm the shard map".to_owned());
         }
 
+        // A leader proposes nothing until its clock is compared with those of other nodes.
         if !self.has_served.load(Ordering::Acquire) && clock::trusted_now().is_none() {
             return Some("waiting for the clocks of other nodes".to_owned());
         }
@@ -187,6 +195,8 @@ impl Node {
         loop {
             interval.tick().await;
 
+            // The gateway ends the streams that need these shards, so that their clients try
+            // another node. It learns of them only after an uninterrupted `CUT_OFF_DELAY`.
             let mut shards = self.cut_off_shards();
             cut_off_at = (!shards.is_empty()).then(|| cut_off_at.unwrap_or_else(Instant::now));
             if cut_off_at.is_some_and(|at: Instant| at.elapsed() < CUT_OFF_DELAY) {
@@ -398,6 +408,7 @@ impl Node {
         nodes.collect()
     }
 
+    /// The measured round trips to the linked nodes.
     fn round_trips(&self) -> Vec<RoundTrip> {
         let cluster = self.cluster();
         let measured = cluster.linked_peers().into_iter().filter_map(|node| {
@@ -455,6 +466,8 @@ fn is_being_merged(meta: &MetaState, shard: ShardId) -> bool {
     merges.any(|merge| merge.absorbed_shard_id == shard && merge.step == MergeStep::Committing)
 }
 
+/// What only a leader knows of its group. `stalled` is the time for which it has applied nothing,
+/// although entries wait.
 fn group_status(status: &carillon_raft::GroupStatus, stalled: Duration) -> GroupStatus {
     let replicas = |list: &[RaftReplica]| list.iter().copied().map(replica_to_proto).collect();
     let followers = status.followers.iter().map(|follower| FollowerStatus {

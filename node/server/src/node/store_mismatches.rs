@@ -1,6 +1,9 @@
 //! Compares the configuration of this node with what the cluster has recorded (decision 0114): the backup
 //! that it began from, and the object stores of its cold tier and its media.
 //!
+//! The cold tier keeps old messages in *segments*, and the media store has uploaded files. The meta
+//! group, the Raft group with the cluster's settings, records the address of both stores.
+//!
 //! For example, an operator changes `cold.store` without copying the segments. The node then reports a
 //! problem, and treats the new store as **foreign**: it only reads there.
 //!
@@ -41,6 +44,8 @@ enum Finding {
     Unrecorded,
 }
 
+/// The address of a configured store. `variables` is the prefix of the environment variables that
+/// may set its endpoint.
 fn address(store: Option<&str>, variables: &str) -> anyhow::Result<Option<StoreAddress>> {
     let Some(store) = store else { return Ok(None) };
     Ok(Some(StoreAddress {
@@ -80,6 +85,7 @@ impl Node {
         Ok(())
     }
 
+    /// Compares this node's store with the recorded one, and starts again when the record changes.
     async fn watch_store(self: Arc<Self>, kind: StoreKind, own: Option<StoreAddress>) {
         let mut changes = self.cluster().watch_meta();
         // A wait fails only without a sender, and the cluster has it.
@@ -114,10 +120,12 @@ impl Node {
         recorded: Option<&StoreAddress>,
     ) {
         self.set_store_problem(kind, None);
+        // Unless this node has a store and the cluster has none, nothing is left to record.
         let Some(own) = own.filter(|_| recorded.is_none()) else {
             return pending().await;
         };
         loop {
+            // A success changes the record, so `watch_store` ends this loop.
             self.record_store(kind, own, None).await;
             grid::sleep(RETRY_INTERVAL).await;
         }
@@ -181,6 +189,7 @@ impl Node {
 
     /// Whether the shards refer to data that this node's store does not have.
     async fn lacks_data(&self, kind: StoreKind, recorded: &StoreAddress) -> anyhow::Result<bool> {
+        // The operator has accepted the loss of the recorded store's data.
         if self.config.abandoned_stores.contains(&recorded.to_string()) {
             return Ok(false);
         }
@@ -200,6 +209,7 @@ impl Node {
         self.propose_meta(command).await;
     }
 
+    /// Sets or clears the problem of a store. The store is foreign exactly while it has one.
     fn set_store_problem(&self, kind: StoreKind, problem: Option<Problem>) {
         self.set_foreign(kind, problem.is_some());
         let mut problems = self.problems.stores.lock();

@@ -1,5 +1,9 @@
 //! Fetches the keys of identity providers, and keeps them on disk for a start during an outage.
 //!
+//! An *issuer* signs the tokens with which users log in. An identity provider publishes its public
+//! keys as a key set (JWKS). The URL of that set is configured, or comes from the provider's OpenID
+//! discovery document. The `Issuer` has the keys in memory and verifies the tokens.
+//!
 //! Owner of the state: one task for each issuer, so that none delays another. Invariants: a task
 //! has one request in flight, and pauses for [`FETCH_INTERVAL_MIN`] between fetches. A fetch that
 //! fails changes no key. No URL comes from a token.
@@ -59,6 +63,7 @@ impl Metrics {
                 }
                 *logged = found;
             }
+            // A change and the timeout both start the next export.
             let _ = timeout(EXPORT_INTERVAL_MAX, changes.changed()).await;
         }
     }
@@ -113,6 +118,7 @@ impl KeyFetchers {
         }
     }
 
+    /// The failing fetches, and the key sets with unusable keys.
     pub fn problems(&self) -> Vec<Problem> {
         let failed = self.all.iter().filter_map(|fetcher| fetcher.problem());
         let issuers = self.security.issuers().iter();
@@ -166,6 +172,7 @@ impl KeyFetcher {
                 self.failures.inc();
                 // The provider may have moved its keys.
                 discovered = None;
+                // Log only the first failure after a success.
                 if !self.streak.has_begun() {
                     let (issuer, error) = (self.issuer.name(), format!("{error:#}"));
                     tracing::warn!(issuer, error, "cannot refresh token keys; will retry");
@@ -173,6 +180,8 @@ impl KeyFetcher {
             }
             self.streak.record(&fetched);
 
+            // A token with an unknown key demands an early fetch. Any caller can send one, so the
+            // minimum pause comes first. A failed fetch is retried directly after that pause.
             sleep(FETCH_INTERVAL_MIN).await;
             if fetched.is_ok() {
                 let rest = self
@@ -192,6 +201,7 @@ impl KeyFetcher {
         let fetcher = self.clone();
         let client = task::run_blocking(move || client(&fetcher.remote)).await??;
         let url = self.jwks_url(&client, discovered).await?;
+        // The set may lack a key that was published during the request, so its start counts.
         let began_at_s = u64::try_from(clock::now().0 / 1_000).unwrap_or(0);
         let text = client.get(&url).await?;
         let is_changed = self.issuer.set_keys(&text, Some(began_at_s));
@@ -201,11 +211,13 @@ impl KeyFetcher {
             security.announce_change();
         }
 
+        // The keys are in use now, even if they cannot be stored. An invalid set is never stored.
         let fetcher = self.clone();
         let stored = task::run_blocking(move || fetcher.store(&text)).await?;
         stored.with_context(|| format!("cannot write {}", self.cache.display()))
     }
 
+    /// The URL of the key set: the configured one, or that of a recent discovery document.
     async fn jwks_url(
         &self,
         client: &HttpClient,
@@ -229,6 +241,7 @@ impl KeyFetcher {
         Ok(url)
     }
 
+    /// Gives the issuer the stored keys, if there are any.
     fn load_cache(&self) -> anyhow::Result<()> {
         match fs::read(&self.cache) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}

@@ -1,5 +1,10 @@
 //! The encoding of a delivery batch for one shard, and its combined result.
 //!
+//! The fan-out sends such a batch to the shard with the recipients' inboxes. Each *item* delivers
+//! one entry of a conversation to some users. That shard may keep items in its in-memory *delivery
+//! buffer*, joined into *runs*, and answer before they are applied. A *live message* is a copy that
+//! a user's stream has got directly, so that this user need not wait for the delivery.
+//!
 //! Encoding, little-endian: number of items (u32); the [`BatchHeader`] as two flags (u8) and a buffer's
 //! id (u64); then three parts for each item, each after its length (u32): the core `Deliver` command,
 //! the `v1.Message` for pushes, and the [`LiveRecipients`].
@@ -98,6 +103,7 @@ impl BatchWriter {
             self.buffer.reserve(self.expected_bytes);
         }
         self.reserve_header();
+        // The command's length is known only after it is written, so it replaces a placeholder.
         let start = self.buffer.len();
         self.buffer.put_u32_le(0);
         command(&mut self.buffer);
@@ -114,6 +120,7 @@ impl BatchWriter {
     pub fn add_batch(&mut self, mut batch: &[u8]) {
         self.reserve_header();
         self.buffer.put_slice(&batch[HEADER_BYTES..]);
+        // A batch begins with the number of its items.
         self.items += batch.get_u32_le();
     }
 
@@ -148,6 +155,8 @@ impl BatchWriter {
         start.put_u8(header.follows.is_some().into());
         start.put_u64_le(header.follows.map_or(0, |buffer| buffer.0));
         self.items = 0;
+        // The estimate falls by an eighth with each batch, so one large batch does not keep it
+        // high.
         let smaller = self.expected_bytes - self.expected_bytes / 8;
         self.expected_bytes = smaller.max(batch.len());
         batch.freeze()
@@ -187,6 +196,7 @@ pub fn read_batch(mut bytes: Bytes) -> Option<ReceivedBatch> {
     let count = bytes.get_u32_le();
     let header = BatchHeader {
         may_buffer: bytes.get_u8() != 0,
+        // `then_some` always reads the id, which is present also if the flag is 0.
         follows: (bytes.get_u8() != 0).then_some(BufferId(bytes.get_u64_le())),
     };
     if count > RECEIVED_ITEMS_MAX {
@@ -255,6 +265,7 @@ impl DeliverBatch {
         if outcome != DeliveryOutcome::Applied {
             self.outcome.fetch_max(outcome as u8, Ordering::AcqRel);
         }
+        // The last count can only end after `close`, which has set the answer.
         if self.remaining.fetch_sub(1, Ordering::AcqRel) == 1
             && let Some(answer) = self.answer.get()
         {

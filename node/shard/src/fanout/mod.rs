@@ -1,6 +1,9 @@
 //! The fan-out: delivers entries of conversations led by this node to the inboxes of the members,
 //! on any node.
 //!
+//! An *inbox* is a user's ordered list of everything new, in the user's shard. A *live message* is
+//! a copy of an entry that an open conversation gets directly, before its inbox entry.
+//!
 //! The *outbox* in a shard's state lists the conversations with undelivered entries, and survives a
 //! crash. This worker empties it, in *rounds* that send one batch to each shard of recipients. Shards led
 //! here notify it about new entries, and it reads the outbox once when this node becomes leader.
@@ -159,6 +162,7 @@ impl Fanout {
         }
     }
 
+    /// Wakes the loop that detects an overload, if deliveries queue. Unlocks the state.
     fn request_ticks(&self, state: MutexGuard<'_, FanoutState>) {
         if state.needs_ticks() {
             drop(state);
@@ -167,7 +171,8 @@ impl Fanout {
     }
 
     /// Called when this node starts or stops leading a shard, after everything committed before is
-    /// applied. Reads the outbox on a separate thread, because it may be long.
+    /// applied. Reads the outbox on a separate thread, because it may be long. A second call with
+    /// `true` starts again from the outbox.
     pub fn on_leadership_change(&self, shard: ShardId, is_leader: bool) {
         if let Some(observer) = &self.observer {
             observer.on_leadership_change(shard, is_leader);
@@ -210,6 +215,8 @@ impl Fanout {
         }
     }
 
+    /// Reads the outbox of a shard on a blocking thread. `generation` identifies this reading, so
+    /// that the state ignores its result if a later one has begun.
     fn read_outbox(&self, shard: ShardId, generation: u64) {
         let (Some(replica), Some(me)) = (self.replicas.get(shard), self.me.upgrade()) else {
             return self.state.lock().stop_leading(shard);
@@ -254,6 +261,7 @@ impl Fanout {
     pub async fn run(self: Arc<Self>) {
         // Sends the collected batches: at once on a quiet node, and at intervals under load.
         let rounds = async {
+            // With live messages, no screen waits for a delivery, so rounds can be rarer.
             let mut long = Deferral::new(self.deferral_interval);
             let mut short = Deferral::new(self.deferral_interval / SHORT_INTERVAL_DIVISOR);
             loop {
@@ -314,7 +322,8 @@ impl Fanout {
         tokio::join!(rounds, overdue, advances, ticks);
     }
 
-    /// Asks for buffered deliveries if no other batch does. A sent round schedules the next check.
+    /// Asks whether deliveries that a shard has accepted into its memory are applied, if no other
+    /// batch does. `send_batches` schedules the next check.
     fn check_buffered(&self) {
         // Looking up a leader locks its queue, so the state must not be locked meanwhile.
         let shards = self.state.lock().buffering_shards();
@@ -332,6 +341,7 @@ impl Fanout {
         leader.is_some_and(|route| self.cluster.is_up(route.node))
     }
 
+    /// Judges the time that a batch took, without the share of the network.
     fn batch_latency(&self, sent_at: Instant) -> BatchLatency {
         let target = self
             .router
@@ -354,6 +364,7 @@ impl Fanout {
         routing.clone()
     }
 
+    /// Sends the batches that `take` selects. That frees space for the conversations that wait.
     fn send_batches(&self, take: fn(&mut FanoutState) -> Vec<(ShardId, Bytes)>) {
         let mut state = self.state.lock();
         let batches = take(&mut state);
@@ -407,6 +418,7 @@ impl Source for Fanout {
     ) -> Option<Recipients> {
         let replica = self.replicas.get(shard)?;
         let routing = self.routing();
+        // Each part has a shard, its users, and those of them whom the entry removes.
         let mut shards: Vec<(ShardId, Vec<UserId>, Vec<UserId>)> = Vec::new();
         for (user, leaving) in replica.recipients(conversation, seq) {
             let to = routing[usize::from(user.slot().0)];
@@ -434,6 +446,8 @@ impl Source for Fanout {
         conversation: &ConversationId,
         record: &MessageRecord,
     ) -> Option<DeliveryInfo> {
+        // An ordinary message has all of it in its record. System messages, which are not
+        // countable, and posts need the state.
         if record.countable && !conversation.is_posts() {
             return Some(DeliveryInfo::of(record));
         }
@@ -486,6 +500,7 @@ impl DeliverSink for Sink {
             Ok(answer) => {
                 let latency = fanout.batch_latency(self.sent_at);
                 let mut state = fanout.state.lock();
+                // The shard has lost deliveries from its memory. This batch repeats them first.
                 if let Some(batch) = state.answered(self.to, answer, latency) {
                     drop(state);
                     return Sink {
@@ -504,12 +519,15 @@ impl DeliverSink for Sink {
                     fanout.wake.notify_one();
                 }
             }
+            // The outbox still has the entries, so the next leader delivers them.
             Err(OperationError::ShuttingDown) => {}
+            // Some users are in another shard now. `reroute` groups the entries again.
             Err(OperationError::Moved) => {
                 fanout.state.lock().moved(self.to);
                 fanout.wake.notify_one();
             }
-            // The batch waits here, since it would block the reads in its lane.
+            // The cluster is demoted, and accepts no writes. The batch waits here, since it would
+            // block the reads behind it in the router's queue for that shard.
             Err(OperationError::ReadOnly) => {
                 let again = self.clone();
                 tokio::spawn(async move {

@@ -1,5 +1,10 @@
 //! The decisions of the fan-out, without I/O: which entries are sent next to which inbox shards.
 //!
+//! The *outbox* in a shard's state has each conversation's last delivered entry. A new leader
+//! *recovers* by reading it. A *generation* is a unique number of a recovery or of a conversation's
+//! state, by which late reads and answers for an earlier one are ignored. A *round* sends the
+//! collected batches.
+//!
 //! Each destination collects one batch while another is in flight. Beyond that, conversations lag,
 //! and their entries are read from the store later. So is an entry whose recipients are not cached.
 //! A [`Read`] runs without the mutex, and each conversation has at most one. Heavy conversations
@@ -66,6 +71,7 @@ impl Progress {
         }
     }
 
+    /// Counts one delivery of an entry as passed.
     fn count_item(&mut self, seq: Seq) {
         let index = seq.0.checked_sub(self.through.0 + 1);
         if let Some(remaining) = index.and_then(|index| self.outstanding.get_mut(index as usize)) {
@@ -123,9 +129,12 @@ impl Conversation {
         }
     }
 
+    /// Makes a new entry the head. `live` has the streams that got it directly, as a live message.
+    /// Their users need not wait for the delivery, so its shard may buffer it.
     fn add_entry(&mut self, seq: Seq, at: TimestampMs, live: &LiveRecipients) {
         if self.live.1 != *live {
-            // A device drops a live message while it lacks the entry before it.
+            // A device drops a live message while it lacks the entry before it. Unless that entry
+            // has arrived by its delivery, only the streams that got both entries live count.
             let has_arrived =
                 self.accepted.through == self.head && at > self.used_at.later(ARRIVAL_MS);
             let shown = if has_arrived {
@@ -207,8 +216,11 @@ pub struct FanoutState {
     lagging_since: HashMap<ConversationId, u64>,
     overload: Overload,
     readers: usize,
+    /// The last read was for a heavy conversation, so a light one comes next.
     last_read_had_turn: bool,
+    /// The last delivered entries that the outboxes do not have yet.
     advanced: BTreeMap<ShardId, HashMap<ConversationId, Seq>>,
+    /// The last generation that was assigned.
     generation: u64,
     /// Shards that were merged into their neighbours, together with their outboxes.
     merged_away: HashSet<ShardId>,
@@ -272,6 +284,7 @@ impl FanoutState {
         // No round may follow: a reroute has dropped the full batches that blocked them.
         self.unblock();
 
+        // Entries that were stored during the read may be later than the head that it found.
         let mut all: Vec<(ConversationId, Seq, Seq)> = undelivered
             .into_iter()
             .map(|(conversation, delivered, head)| {
@@ -423,7 +436,8 @@ impl FanoutState {
         if conversation.recipients.is_none() {
             self.cached_bytes += recipients.cached_bytes();
         }
-        // The recipients of a thread depend on its parent, and replies add members.
+        // Keep the recipients only if the next message has the same. A system message may change
+        // them. Those of a thread depend on its parent, and replies add members.
         let is_cached = is_for_all(record) && !id.is_thread();
         conversation.recipients = is_cached.then(|| recipients.clone());
         conversation.used_at = record.at;
@@ -478,6 +492,7 @@ impl FanoutState {
                 destination.collected.heavy_deliveries += users.len();
             }
             let mut add = |message: &[u8], users: &[UserId], leaving: &[UserId]| {
+                // Details about single users, such as mentions, are cut to those of this delivery.
                 let here = traits.among(users);
                 let entry = DeliverRef {
                     conversation: &item.conversation,
@@ -542,6 +557,7 @@ impl FanoutState {
             if let Some(conversation) = self.readable(&id) {
                 return Some(conversation.next_read(id, turn));
             }
+            // The conversation has caught up, is gone, or waits for a full batch.
             self.window.end_turn(turn);
             self.enqueue(id);
         }
@@ -629,6 +645,7 @@ impl FanoutState {
     ) -> Option<Bytes> {
         let used = self.heavy_deliveries();
         let destination = self.destinations.get_mut(&to)?;
+        // The only other answer says that the shard has lost its delivery buffer.
         let BatchAnswer::Accepted {
             buffer,
             last_run,
@@ -638,11 +655,14 @@ impl FanoutState {
             return destination.repeat(&self.overload);
         };
         let batch = destination.in_flight.take()?;
+        // More waits than the next batch can take: the batch is full, or the window is the limit.
         self.overload.is_busy |=
             self.is_full(&to) || (batch.heavy_deliveries > 0 && self.window.is_limiting(used));
+        // The latency of a batch that has waited for an unavailable shard says nothing about load.
         if !batch.is_stuck {
             self.window.adapt(batch.heavy_deliveries, latency, used);
         }
+        // Repeated items were counted as accepted the first time.
         self.count_items(&batch.items[batch.repeated..], |of| &mut of.accepted);
         let destination = self.destinations.get_mut(&to)?;
         for applied in destination.accepted(batch, buffer, last_run, first_pending) {
@@ -689,7 +709,7 @@ impl FanoutState {
     }
 
     /// The conversations whose outbox can be advanced, by shard. Fully delivered conversations are
-    /// removed from memory.
+    /// removed from memory, unless they have cached recipients.
     pub fn take_advanced(&mut self) -> BTreeMap<ShardId, HashMap<ConversationId, Seq>> {
         let advanced = std::mem::take(&mut self.advanced);
         for id in advanced.values().flat_map(HashMap::keys) {
@@ -713,6 +733,7 @@ impl FanoutState {
             |one: &Conversation| Some((one.used_at, one.recipients.as_ref()?.cached_bytes()));
         let mut sizes = Vec::from_iter(self.conversations.values().filter_map(size));
         sizes.sort_unstable();
+        // Keep the newest ones up to a little below the limit, so that the next call need not sort.
         self.cached_bytes = 0;
         let mut last_evicted = TimestampMs(0);
         for (used_at, bytes) in sizes.into_iter().rev() {
@@ -755,6 +776,7 @@ impl FanoutState {
             })
     }
 
+    /// Queues a conversation for a read, unless it is queued or being read already.
     fn mark_lagging(&mut self, id: &ConversationId) {
         // The caller's id may be a slice of a log entry.
         if let Some((id, _)) = self.conversations.get_key_value(id)

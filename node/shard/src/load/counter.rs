@@ -1,5 +1,10 @@
 //! Counts the commands of a shard by slot, conversation and sender. Pure.
 //!
+//! Operators use the counts to find what makes a shard busy. A slot is a hash value of ids, and a
+//! shard has a range of slots. Conversations and senders are too many to count, so a `Sketch` keeps
+//! only the most frequent ones. The node rotates the periods at a fixed interval, and reports the
+//! last two.
+//!
 //! Invariant: an id stays for at most two calls of [`LoadCounter::rotate`].
 
 use std::collections::BTreeMap;
@@ -76,8 +81,9 @@ impl LoadCounter {
                 // Each delivery counts for the slot of one recipient, in turn. Otherwise a large group
                 // would need a hash for each member.
                 let turn = (seq.0 as usize).checked_rem(users.len());
-                // A split can divide deliveries, so they must not count with the commands that it
-                // cannot divide.
+                // A delivery writes a message to the recipients' inboxes. A split can divide those,
+                // but not the commands of one conversation. So a delivery counts for its
+                // conversation only if that is in another shard, where it adds to no such commands.
                 let is_foreign = !slots.contains(conversation.slot());
                 (
                     turn.map(|turn| users[turn].slot()),
@@ -111,6 +117,8 @@ impl LoadCounter {
     /// The parts of the shard's load, for [`combine`]. Empty if there was no command.
     pub fn parts(&self, shard: ShardId, now: Instant) -> Vec<ShardLoad> {
         let window = now.saturating_duration_since(self.previous.began);
+        // Both periods are divided by the whole window, so that their parts add up. The minimum of
+        // a second avoids huge rates directly after a start.
         let rate = |count: u64| count as f64 / window.as_secs_f64().max(1.0);
         let conversation = |(conversation_id, counts): (String, Counts)| ConversationLoad {
             conversation_id,
@@ -131,6 +139,7 @@ impl LoadCounter {
                 bytes_per_s: rate(period.all.bytes),
                 conversations: period.conversations.ids().map(conversation).collect(),
                 senders: period.senders.ids().map(sender).collect(),
+                // The admin service sets this from the combined load.
                 split_cannot_help: false,
             })
             .collect()
@@ -183,6 +192,7 @@ pub fn combine(parts: Vec<ShardLoad>) -> Vec<ShardLoad> {
 /// An id with its commands and bytes per second.
 type Rates = (String, (f64, f64));
 
+/// Adds up the rates of each id, and returns those with the most commands, in that order.
 fn busiest(parts: impl Iterator<Item = Rates>) -> Vec<Rates> {
     let mut sums: BTreeMap<String, (f64, f64)> = BTreeMap::new();
     for (id, (commands, bytes)) in parts {

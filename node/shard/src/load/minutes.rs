@@ -1,4 +1,8 @@
 //! The commands of each slot and minute, for one hour. Pure.
+//!
+//! The node adds the counts of the shards that it leads, and operators see them as a map of the
+//! load over time. A slot is one of the 4,096 hash values of ids. A *cell* adds up consecutive
+//! slots for a coarser map, and is named by its first slot.
 
 use std::collections::BTreeMap;
 

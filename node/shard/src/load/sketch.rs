@@ -1,5 +1,9 @@
 //! Finds the most frequent ids in a stream with constant memory (Misra and Gries, 1982). Pure.
 //!
+//! A shard uses it to name its busiest conversations and senders. Each command raises the weight of
+//! its id. If the id is new and the table is full, all weights fall by one instead. So rare ids
+//! lose their places, and frequent ones stay.
+//!
 //! Invariant: the count of an id is never too high, and too low by at most one in `IDS_MAX + 1` of
 //! all counted commands.
 
@@ -58,6 +62,7 @@ impl Sketch {
         entry.counts += command;
     }
 
+    /// Gives an id the first free entry, whose weight is 0. Returns its place.
     fn insert(&mut self, hash: u64, id: &[u8]) -> usize {
         let place = self.hashes.len();
         self.hashes.push(hash);
@@ -73,6 +78,8 @@ impl Sketch {
 
     /// Each decrement undoes an earlier increment, so a command costs one on average at most.
     fn decrement_all(&mut self) {
+        // Backwards, so that a removal moves only an entry that is already done. Both lists make
+        // the same swap, and the freed entry stays behind the tracked ones.
         for place in (0..self.hashes.len()).rev() {
             self.entries[place].weight -= 1;
             if self.entries[place].weight == 0 {

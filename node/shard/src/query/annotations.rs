@@ -1,4 +1,7 @@
 //! Queries for reactions, pins and read positions.
+//!
+//! The shard's leader runs them. A `Reader` decides what the asking user may see of a conversation.
+//! A *receipt* is the last entry that a member has read.
 
 use carillon_api::limits::PAGE_BYTES_MAX;
 use carillon_api::pages::{PageRequest, RECEIPTS};
@@ -21,6 +24,7 @@ impl Answerable for ClientRead<v1::ListReactionsRequest> {
         let conversation = ConversationId::copied(&self.request.conversation_id)?;
         let seq = Seq(self.request.seq);
         let mut reader = Reader::new(view, &conversation, &self.user, now());
+        // Fails unless the user may see the message. The list also reveals members.
         reader.message(seq)?;
         check_may_list_members(&reader)?;
         let reaction =
@@ -31,7 +35,8 @@ impl Answerable for ClientRead<v1::ListReactionsRequest> {
             .map(|(counted, _)| counted)
             .any(|known| *known == reaction)
         {
-            // The records of a deleted message may still exist.
+            // The message does not count this reaction. If it was deleted, the records of its
+            // reactions may still exist, and must not be listed.
             return Ok(v1::ListReactionsResponse::default());
         }
 
@@ -61,6 +66,7 @@ impl Answerable for ClientRead<v1::ListPinsRequest> {
             if seq.0 >= before {
                 continue;
             }
+            // Leave out a pinned message that this user may not see.
             let Some(record) = timeline.entry(seq) else {
                 continue;
             };
@@ -71,6 +77,8 @@ impl Answerable for ClientRead<v1::ListPinsRequest> {
             };
             bytes += pin.encoded_len();
             let is_full = answer.pins.len() == limit || bytes > PAGE_BYTES_MAX as usize;
+            // A view is exhausted when its reads have cost enough for one page. Each page has at
+            // least one pin, so that the client makes progress.
             if (is_full || view.is_exhausted()) && last.is_some() {
                 answer.next_page_token = Self::TOKEN.after(last.as_ref());
                 break;
@@ -101,6 +109,8 @@ impl Answerable for query::Receipts {
         };
 
         let PageRequest { after, limit } = self.page.clone();
+        // A member who blocks the reader seems to have read nothing. The sorted list comes from the
+        // reader's shard. It is `None` if there are too many, and then all members count.
         let blocks_reader = |user: &UserId| {
             self.blockers
                 .as_ref()
@@ -132,6 +142,7 @@ impl Answerable for query::Receipts {
             answer.receipts.push(v1::Receipt {
                 user_id: user.as_str().to_owned(),
                 read_seq: read_seq.0,
+                // Only the member's own shard knows this: see `Delivered` below.
                 delivered_seq: 0,
             });
             last = Some(user);
@@ -142,6 +153,8 @@ impl Answerable for query::Receipts {
     }
 }
 
+/// The last entry of a direct conversation that a device of `user` has acknowledged. It is 0 if
+/// `user` blocks `reader`.
 impl Answerable for query::Delivered {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(

@@ -1,4 +1,8 @@
 //! Queries for the audit log.
+//!
+//! The log records the calls of API keys and operators. One record stands for equal calls within a
+//! short time, and counts their results. Each shard answers for its range of slots, newest first.
+//! The gateway checks the caller's rights, and merges the pages.
 
 use carillon_core::moderation::audit::AuditId;
 use carillon_core::read::{self, AuditQuery};
@@ -13,6 +17,7 @@ impl Answerable for query::AuditRecords {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let query = AuditQuery {
             target: self.target.clone(),
+            // An empty actor selects all of them.
             actor: Some(self.actor.as_str()).filter(|actor| !actor.is_empty()),
             since: self.since,
             before: self.before,

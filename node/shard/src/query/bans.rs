@@ -1,4 +1,8 @@
 //! The bans of a group.
+//!
+//! The list has the users who are no members, and who may not return or must stay muted if they do.
+//! A *room* is a conversation that users enter without joining. A *departure* is a group's record
+//! of a former member. A time of 0 in the answer means that the restriction has no future end.
 
 use carillon_api::pages::PageRequest;
 use carillon_clock::now;
@@ -17,6 +21,7 @@ impl Answerable for ClientRead<v1::ListBansRequest> {
         let group = ConversationId::copied(&self.request.conversation_id)?;
         let (keys, now) = (ConversationKeys::new(&group), now());
         let access = Reader::new(view, &group, &self.user, now).access()?;
+        // The list is for the members who can lift a ban, by adding the removed user again.
         if !access.allows(Action::AddRemoved) {
             return Err(CommandError::InsufficientRole.into());
         }
@@ -34,6 +39,7 @@ impl Answerable for ClientRead<v1::ListBansRequest> {
             let members = keys.members().after(after.as_ref());
             members.page(view, limit, |entry| {
                 let record = entry.record();
+                // Without `left_seq` the user is a member, whom this list leaves out.
                 let muted_until = record.muted_until.filter(|_| record.left_seq.is_some());
                 Some(ban(entry.id(), record.is_ban(), None, muted_until))
             })
@@ -41,6 +47,7 @@ impl Answerable for ClientRead<v1::ListBansRequest> {
             let departures = keys.departures().after(after.as_ref());
             let page = departures.page(view, limit, |entry| Some((entry.id(), entry.record())));
             page.map(|(user, record)| {
+                // The end of a timed ban is stored as the time from which the user may ask again.
                 let request = keys.join_requests().get(view, &user);
                 let until = request.and_then(|request| request.rejected_until);
                 ban(user, record.was_removed, until, record.muted_until)

@@ -1,4 +1,8 @@
 //! The query for a shard's data in the cold tier.
+//!
+//! The cold tier is an object store. Its files, the *segments*, have *ranges* of old messages. The
+//! answer sums up the segments that some slots still use. If the query names a segment, the answer
+//! also lists that segment's ranges.
 
 use carillon_core::read;
 use carillon_core::view::ReadView;
@@ -15,6 +19,7 @@ impl Answerable for query::ColdTier {
             answer.bytes += sums.bytes;
             answer.segments.push((*segment, sums.messages));
         }
+        // The scan below reads all ranges, so it runs only for a segment that these slots use.
         if self
             .segment
             .is_none_or(|segment| !uses.contains_key(&segment))

@@ -1,4 +1,8 @@
 //! Queries for consent, and for the users who block a user.
+//!
+//! *Consent* is a user's choice of who may add them to groups. To add users, the gateway first asks
+//! the group's shard for the `Candidates`: those who are no members and have not asked to join. It
+//! then asks their own shards for `Admissions`: whether each one lets the actor add them.
 
 use carillon_clock::now;
 use carillon_core::groups::permissions::Action;
@@ -39,6 +43,7 @@ impl Answerable for query::Admissions {
     }
 }
 
+/// The number of groups that a user is in besides this one.
 impl Answerable for query::OtherGroups {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(read::other_groups(view, &self.user, &self.group))
@@ -57,6 +62,7 @@ impl Answerable for query::Candidates {
     }
 }
 
+/// The users whose read positions are hidden from this one; `None` if there are too many.
 impl Answerable for query::Blockers {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(read::blockers(view, &self.user, BLOCKERS_MAX))

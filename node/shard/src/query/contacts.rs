@@ -1,4 +1,7 @@
 //! Queries for a user's contacts.
+//!
+//! The user's shard answers, and `self.user` is the authenticated caller, so no access check is
+//! needed.
 
 use carillon_api::convert::contact;
 use carillon_api::pages::PageRequest;

@@ -1,4 +1,9 @@
 //! A user's conversations: pages of their list, and their ids.
+//!
+//! The user's shard has one *row* for each conversation, with its unread count. Messages of *large*
+//! groups do not update the rows, so their counts need a *summary* from each group's shard. An
+//! answer to a query without summaries names these groups. The gateway then fetches the summaries,
+//! and asks again with them.
 
 use carillon_api::convert::conversation_state;
 use carillon_api::limits::SEARCHED_CONVERSATIONS_MAX;
@@ -13,6 +18,7 @@ use crate::query::{Answerable, QueryError, large};
 /// the page.
 const DRAFTS_BYTES_MAX: usize = 256 << 10;
 
+/// Reads one page from the cached rows. The totals and the badge are those of the whole list.
 pub(super) fn page(
     view: &impl ReadView,
     lists: &ConversationListCache,
@@ -53,6 +59,8 @@ pub(super) fn page(
     })
 }
 
+/// The current and former conversations that a search of the user's messages covers. Those beyond
+/// the limit are left out.
 impl Answerable for query::ConversationIds {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(read::row_ids(view, &self.user, SEARCHED_CONVERSATIONS_MAX))

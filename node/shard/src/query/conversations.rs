@@ -1,4 +1,8 @@
 //! One conversation, as a member or an invited user sees it.
+//!
+//! A `Reader` decides the user's access. With `with_invitations`, an invited user who is no member
+//! gets a short description, and a member who may add others gets the invite code. A *thread* has
+//! the replies to one message, its *root*. A *room* is open to all users, its *visitors*.
 
 use carillon_api::convert::{conversation, support};
 use carillon_clock::now;
@@ -30,7 +34,8 @@ impl Answerable for query::Conversation {
         if self.with_invitations
             && let Some(invited) = messages::for_invitee(view, id, &self.user)
         {
-            // A user who is invited to moderate a room sees all of it, as every visitor does.
+            // An invited user normally has no access yet. One who is invited to moderate a room has
+            // it as a visitor, and so sees all of it, together with the inviter.
             if access.is_err() {
                 return Ok(invited);
             }
@@ -59,6 +64,7 @@ impl Answerable for query::Conversation {
     }
 }
 
+/// What the gateway must know of a conversation before it moves a user's read position.
 impl Answerable for query::ReadCheck {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(Reader::new(view, &self.conversation, &self.user, now()).read_check()?)

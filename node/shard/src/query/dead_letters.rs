@@ -1,4 +1,8 @@
 //! Queries for dead letters: webhook events that the application backend rejected.
+//!
+//! A letter stores only the event's id: a timeline, a report or an inbox, and a position in it. So
+//! the event is built again from the current state. `only` selects one letter among the first
+//! `limit`; its caller sets the limit to the most letters that can exist.
 
 use carillon_api::reports;
 use carillon_api::webhook_entry::with_changed_message;
@@ -18,6 +22,7 @@ const EVENTS_BYTES_MAX: usize = 1 << 20;
 
 impl Answerable for query::DeadLetters {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        // The additional letter only tells whether another page follows.
         let letters = read::dead_letters(view, self.slots, self.after.as_ref(), self.limit + 1);
         let mut more = letters.len() > self.limit;
         let mut page = Page::EMPTY;
@@ -27,6 +32,8 @@ impl Answerable for query::DeadLetters {
         for letter in letters.into_iter().take(self.limit).filter(is_wanted) {
             let event = dead_letter(view, &letter);
             bytes += event.encoded_len();
+            // A view is exhausted when its reads have cost enough for one page. Each page has at
+            // least one letter, so that the caller makes progress.
             if (bytes > EVENTS_BYTES_MAX || view.is_exhausted()) && !page.items.is_empty() {
                 more = true;
                 break;
@@ -52,6 +59,8 @@ fn dead_letter(view: &impl ReadView, letter: &DeadLetter) -> v1::DeadLetter {
         }
         TimelineId::Report(report) => Event::ReportCreated(reports::created(view, *report)),
         TimelineId::Inbox(user) => {
+            // A page begins after a position. If the entry has expired, the page has a later one,
+            // and the event gets no message. The gateway reads the message from its shard.
             let before = InboxSeq(seq.saturating_sub(1));
             let page = read::inbox_page(view, user, before, 1);
             let entry = page.entries.into_iter().next();

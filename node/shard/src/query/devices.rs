@@ -1,4 +1,8 @@
 //! Queries for the devices of users.
+//!
+//! *Presence* is what others see of a user: a status, and which devices are online. The state has
+//! only each device's last node. Only the leader's memory knows the connections, so `online` is
+//! false here. A *push target* is where a device's notifications go.
 
 use carillon_api::convert;
 use carillon_core::keys::UserKeys;
@@ -50,7 +54,9 @@ impl Answerable for query::Presences {
                     devices: devices(view, user, &[]),
                 },
                 hides_presence: read::user_settings(view, user).hides_presence,
+                // `None` if the user blocks too many users to name them.
                 blocked: blocked.all().map(<[_]>::to_vec),
+                // The status ends then without a write, so the asking node must read again.
                 valid_until: status.until.filter(|until| *until > self.now),
             }
         };

@@ -1,4 +1,9 @@
 //! Queries for the newest posts, and messages of channels and other large groups.
+//!
+//! A *feed* shows the posts of the authors whom a user follows and the messages of the user's
+//! channels, newest first. The gateway first asks the user's shard for `FeedSources`, the
+//! conversations that a page must read. It then sends `Feed` to their shards, and merges the
+//! answers by message id, which grows with time.
 
 use std::collections::HashMap;
 
@@ -18,6 +23,7 @@ impl Answerable for query::FeedSources {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let mut sources = read::feed_sources(view, &self.user, self.before, self.limit as usize);
         let all = &mut sources.conversations;
+        // Channels are large groups, so the first list includes them.
         if self.all_groups {
             let rows = read::large_rows(view, &self.user)?;
             all.extend(rows.into_iter().map(|(group, _)| group));
@@ -28,6 +34,8 @@ impl Answerable for query::FeedSources {
     }
 }
 
+/// The posts that reposts refer to, in the order of the query. A missing or forbidden post and a
+/// system message, which is not `countable`, all give the same placeholder.
 impl Answerable for query::Originals {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let original = |(id, seq): &MessageRef| {
@@ -54,6 +62,7 @@ impl Answerable for query::Feed {
             now: now(),
         };
         let page = read::feed(view, &self.conversations, &options);
+        // One reader for each conversation, so that its access is read only once.
         let mut readers = HashMap::new();
         let messages = page.messages.iter().map(|(id, seq, record)| {
             let reader = readers

@@ -1,4 +1,9 @@
 //! The queries about uploaded files.
+//!
+//! A *holder* is a conversation or a user whose messages or avatar *use* a file. The holder's shard
+//! records the use, and its *audience*: who may see it. The file's shard has one *reference* for
+//! each holder. A download is allowed if the user sees a use, so the gateway asks for the holders,
+//! and then sends `SeenFiles` to their shards.
 
 use carillon_clock::now;
 use carillon_core::read;
@@ -31,6 +36,8 @@ impl Answerable for query::FileReferences {
     }
 }
 
+/// For a file with too many holders to ask: some of the user's own, and those with the widest
+/// audiences.
 impl Answerable for query::LikelyHolders {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let limit = LIKELY_HOLDERS_MAX;
@@ -52,6 +59,7 @@ impl Answerable for query::FileUse {
     }
 }
 
+/// A page of all references or of all uses in some slots, with their files.
 impl Answerable for query::FileHolders {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(if self.of_references {
@@ -62,12 +70,15 @@ impl Answerable for query::FileHolders {
     }
 }
 
+/// Some or all files of a user whose objects may exist. The list has no further pages;
+/// `UploadCount` has the full number.
 impl Answerable for query::Uploads {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(read::uploads(view, self.slots, &self.user, UPLOADS_MAX))
     }
 }
 
+/// The same, without the files that are marked as deleted.
 impl Answerable for query::StoredUploads {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(read::stored_uploads(

@@ -1,4 +1,9 @@
 //! A user as an author, and the lists of followers and of followed users.
+//!
+//! An author's posts are a conversation in the author's shard. Followers are its members, and
+//! requests to follow are its join requests. A block leaves these records in place, so the lists
+//! leave out blocked users when they are read. A page may then be short, or empty, and still have a
+//! next one.
 
 use carillon_api::pages::PageRequest;
 use carillon_core::groups::settings::JoinRule;
@@ -48,6 +53,7 @@ impl Answerable for query::Author {
                 request_count,
                 state: state.into(),
             },
+            // What the shards of the reader and of the named followers must have of this author.
             follow,
             follows: counts.following + counts.requested,
             follower_records: self.followers.iter().map(follow_of).collect(),

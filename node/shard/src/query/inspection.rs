@@ -1,4 +1,8 @@
 //! Queries that inspect users, conversations and deliveries. No answer has content.
+//!
+//! They serve operators who ask why a user has a count or lacks a message, and the gateway checks
+//! their rights. A *row* is one conversation in a user's list. The *badge* is the count on the
+//! app's icon. The gateway adds what a shard does not know, such as nodes and locations.
 
 use carillon_api::convert;
 use carillon_api::pages::INSPECTED_MEMBERS;
@@ -72,9 +76,11 @@ impl Answerable for query::InspectConversation {
             }
         });
 
+        // Users have written these two fields, so they count as content.
         let mut conversation = convert::conversation(&summary);
         conversation.announcement.clear();
         conversation.attributes.clear();
+        // The marker is the last entry that is in all members' inboxes. Without one, all are.
         let delivered = read::outbox_marker(view, id).unwrap_or(summary.last_seq);
         Ok(Box::new(v1::InspectConversationResponse {
             conversation: Some(conversation),
@@ -88,12 +94,14 @@ impl Answerable for query::InspectConversation {
     }
 }
 
+/// The first steps of a message's delivery, in the conversation's shard.
 impl Answerable for query::ExplainInConversation {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(explain::explain_in_conversation(view, &self.question))
     }
 }
 
+/// Continues that explanation in the recipient's shard.
 impl Answerable for query::ExplainForUser {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(explain::explain_for_user(

@@ -1,4 +1,7 @@
 //! The pending invitations of a group, and the members who let a user in.
+//!
+//! Clients call only the list, so only it checks a right. The gateway uses the other two queries
+//! for its own checks.
 
 use carillon_api::pages::PageRequest;
 use carillon_core::view::ReadView;
@@ -15,6 +18,7 @@ impl Answerable for ClientRead<v1::ListInvitationsRequest> {
         check_may_add(view, &group, &self.user)?;
         let PageRequest { after, limit } = self.page()?;
         let page = read::invitations(view, &group, after.as_ref(), limit);
+        // Several members may have invited a user. The list shows the latest one.
         let invitations = page.items.iter().map(|(user, record)| v1::Invitation {
             user_id: user.as_str().to_owned(),
             inviter_id: record.last().user.as_str().to_owned(),
@@ -27,6 +31,7 @@ impl Answerable for ClientRead<v1::ListInvitationsRequest> {
     }
 }
 
+/// The members on whose right a user would join: the inviters, and the creator of the code.
 impl Answerable for query::Grantors {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(read::grantors(

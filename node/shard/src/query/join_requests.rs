@@ -1,4 +1,7 @@
 //! The requests to join a group.
+//!
+//! The group's shard lists them by user id, for the members who may add users and so accept a
+//! request.
 
 use carillon_api::pages::PageRequest;
 use carillon_core::view::ReadView;

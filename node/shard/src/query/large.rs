@@ -1,5 +1,9 @@
 //! Queries for large groups, whose messages are in no inbox: the groups of a user, and their unread
 //! counts for the user.
+//!
+//! The user's shard has the read positions, but only the group's shard has the messages. So the
+//! gateway asks the first for `LargeGroups`, and sends those positions to the groups' shards as
+//! `Summaries`. A group that was large earlier may still have such messages.
 
 use carillon_api::convert::conversation_state;
 use carillon_core::view::ReadView;
@@ -28,6 +32,7 @@ impl Answerable for query::LargeGroups {
     }
 }
 
+/// Counts the unread messages of each group. Leaves out groups of which the user is no member.
 impl Answerable for query::Summaries {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let summaries = self.refs.iter().filter_map(|(group, read_seq)| {

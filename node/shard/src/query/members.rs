@@ -1,4 +1,7 @@
 //! The members of a conversation.
+//!
+//! The conversation's shard lists them by user id, unless the group hides them from the asking
+//! user.
 
 use carillon_api::convert;
 use carillon_api::pages::PageRequest;
@@ -18,6 +21,7 @@ impl Answerable for ClientRead<v1::ListMembersRequest> {
         let PageRequest { after, limit } = self.page()?;
         let page = read::members_page(view, &conversation, after.as_ref(), limit);
         Ok(v1::ListMembersResponse {
+            // The profiles are in the users' own shards, so this shard cannot add them.
             profiles: Vec::new(),
             members: page
                 .items

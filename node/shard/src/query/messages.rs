@@ -1,4 +1,9 @@
 //! Queries for pages of messages, for their changes, and for the previews of conversation lists.
+//!
+//! A conversation's *timeline* numbers its entries by *seq*. A *revision* numbers the later changes
+//! of its messages: edits, deletions, reactions and pins. A `Reader` decides what one user may see.
+//! A *row* is one conversation in a user's list, and its *preview* is the newest message.
+//! *Watchers* have the conversation on their screen.
 
 use carillon_api::convert;
 use carillon_api::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_MAX};
@@ -33,6 +38,7 @@ impl Answerable for query::Messages {
             Err(CommandError::ConversationNotFound)
                 if conversation.is_posts() || Side::of(conversation, user).is_some() =>
             {
+                // The client knows a revision that does not exist here, so its copy is invalid.
                 let reset = matches!(request.start, Some(Start::ChangedAfterRevision(1..)));
                 let page = v1::ListMessagesResponse {
                     first_seq: 1,
@@ -63,6 +69,7 @@ impl Answerable for query::Messages {
                 min_seq,
                 without_deleted: request.without_deleted,
             });
+            // The client may take this range as complete, although the page omits some entries.
             let (from, to) = found.covered.unwrap_or_default();
             (page.covered_from, page.covered_to) = (from.0, to.0);
             (found.messages, found.next.map(|next| next.seq().0))
@@ -81,6 +88,8 @@ impl Answerable for query::Messages {
                         (changes.messages, changes.more.then_some(page.revision))
                     }
                     None => {
+                        // The changes since that revision are unknown. The client must read its
+                        // messages again.
                         page.reset = true;
                         (Vec::new(), None)
                     }
@@ -89,6 +98,7 @@ impl Answerable for query::Messages {
             Some(Start::Seqs(requested)) => {
                 let seqs = requested.seqs.iter().map(|seq| Seq(*seq));
                 let mut seqs = Vec::from_iter(seqs.filter(|seq| *seq >= min_seq));
+                // `passed` is the number of requested seqs that this page settles.
                 let (records, passed) = timeline.select(&mut seqs, limit);
                 let first_stored = records.first().map(|(seq, _)| *seq);
                 let trimmed = trimmed_messages(conversation, &seqs[..passed], first_stored);
@@ -144,6 +154,7 @@ pub(super) fn previews(
         });
         answer.messages.push(message.unwrap_or_default());
 
+        // Without a timeline the user has no access: they are invited, or a former member.
         let about =
             match timeline {
                 Some(timeline) => timeline
@@ -228,6 +239,7 @@ impl Answerable for query::Changes {
                     })
                     .collect();
             }
+            // The query asks only for the revision, or the changes since `after` are unknown.
             None => (answer.revision, answer.is_gap) = (read::revision(view, conversation).0, true),
         }
 
@@ -241,6 +253,8 @@ impl Answerable for query::Changes {
     }
 }
 
+/// How one watcher's view differs from the common `messages`. The flag asks for the watcher's own
+/// reactions.
 fn watcher_view(
     view: &impl ReadView,
     conversation: &ConversationId,
@@ -250,6 +264,7 @@ fn watcher_view(
     let reader = Reader::new(view, conversation, user, now());
     let Ok(mut timeline) = reader.timeline() else {
         return WatcherView {
+            // Both users of a direct conversation may watch it before it exists.
             is_member: Side::of(conversation, user).is_some(),
             ..WatcherView::default()
         };
@@ -263,6 +278,7 @@ fn watcher_view(
             seen.hidden.push(index);
         }
         if *has_reacted {
+            // Bit n stands for the message's reaction n. A message has at most 20 different ones.
             let own = shown::own_reactions(&reader, message).into_iter();
             seen.own_reactions.push(
                 own.rev()

@@ -1,4 +1,8 @@
 //! The query for all messages of some users.
+//!
+//! The erasure of users calls it for each *slot*, a hash value of conversation ids, that
+//! `UsedSlots` names. It checks no access, because only operators erase users. *Consent records*
+//! say who may write to whom, and *reports* are complaints to moderators.
 
 use carillon_core::read;
 use carillon_core::view::ReadView;
@@ -28,7 +32,8 @@ impl Answerable for query::MessagesBySender {
             ..Default::default()
         };
 
-        // The last page also names the other records about these users.
+        // The last page also names the other records about these users. These lists have no cursor.
+        // The caller erases their items and asks again, so the limits lose nothing.
         if answer.next.is_none() {
             answer.record_owners =
                 read::record_owners(view, self.slot, &self.users, RECORD_OWNERS_MAX);

@@ -2,6 +2,10 @@
 //! the state is fresh enough. Commands may be applied between two reads of a query. Its answer then
 //! matches the state before them, or after some of them.
 //!
+//! The `Replica` of the shard's leader calls `execute`, and fetches old messages from the cold tier
+//! for it. The answer has the number of records that were read, by which the gateway charges the
+//! work to its caller.
+//!
 //! Each row of `queries!` in `carillon-routing` has an implementation of [`Answerable`] here.
 //! A feature's file has the same name as in the gateway.
 

@@ -1,4 +1,8 @@
 //! Queries for reports, and for the messages that moderators read and delete.
+//!
+//! A *report* is a user's complaint about messages, a user or a conversation. Its number grows with
+//! time. Only the gateway sends these queries, after it has checked the caller's rights, so they
+//! check no access.
 
 use carillon_api::limits::PAGE_BYTES_MAX;
 use carillon_api::{convert, reports};
@@ -14,6 +18,8 @@ use crate::query::{Answerable, QueryError};
 /// Maximum number of reports that a query with filters checks. It is more than a page.
 const REPORTS_CHECKED_MAX: usize = 2_000;
 
+/// Those of the reported messages that are in the reporter's inbox; `None` if the conversation is
+/// not in the user's list.
 impl Answerable for query::Received {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(received(
@@ -25,6 +31,9 @@ impl Answerable for query::Received {
     }
 }
 
+/// The oldest matching reports of some slots. `next` is not the end of a full page: the gateway
+/// asks for one more report to detect that. It is the number at which the filters stopped checking,
+/// because the gateway must not merge the shards' results beyond it.
 impl Answerable for query::ReportIds {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let filters = &self.filters;
@@ -33,6 +42,7 @@ impl Answerable for query::ReportIds {
         } else {
             ReportState::Open
         };
+        // Reason 0 is the unset value, and matches all reasons.
         let has_filter = filters.reason != 0
             || !filters.conversation_id.is_empty()
             || !filters.user_id.is_empty();
@@ -61,6 +71,7 @@ fn matches_filters(view: &impl ReadView, query: &v1::ListReportsRequest, id: Rep
     let is = |wanted: &str, id: Option<&str>| wanted.is_empty() || id == Some(wanted);
     read::report(view, id).is_some_and(|report| {
         let (conversation, user) = (report.subject.conversation(), report.subject.user());
+        // The filter for a conversation also matches the reports about its threads.
         let parent = conversation.and_then(|one| Some(one.root()?.0));
         (query.reason == 0 || query.reason() == reports::reason(report.reason))
             && [conversation, parent.as_ref()]
@@ -101,6 +112,8 @@ impl Answerable for query::ModeratedMessages {
     }
 }
 
+/// A *row* is a conversation's entry in a user's list. To delete a user's recent messages, the
+/// gateway needs the conversations with a row, and those in which the user can write without one.
 impl Answerable for query::ConversationsWithoutRow {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let sender = (&self.user, self.since);
@@ -135,6 +148,7 @@ impl Answerable for query::SentSince {
             reacted_seqs: reacted.into_iter().map(Seq::get).collect(),
             messages_before: messages_before.0,
             reactions_before: reactions_before.0,
+            // The caller that reads the cold tier sets this number of unreadable ranges.
             ranges_lost: 0,
         })
     }

@@ -1,4 +1,9 @@
 //! The queries that find users, members and public groups by name.
+//!
+//! The *name index* has keys for the words of names, in the slot of each user or group. So the
+//! gateway sends `Names` to all shards, and merges their pages by key. `exact` is the user whose id
+//! equals the typed text. `NamedUsers` reads that user directly, so `Names` leaves them out. A
+//! *tenant* is one customer of the app, whose users find only each other.
 
 use bytes::Bytes;
 use carillon_api::convert;
@@ -42,6 +47,7 @@ impl Answerable for query::Names {
         };
 
         match &request.index {
+            // Only the application backend searches these, and it sees all accounts in full.
             NameIndex::Accounts => {
                 let matches = read::search_users(view, &search, &[UserList::Accounts], None);
                 Ok(answer(matches, |(id, record)| NameHit {
@@ -64,6 +70,8 @@ impl Answerable for query::Names {
     }
 }
 
+/// Checks given users without the index: the members of a small group, or the `exact` user. No
+/// other profile can be asked for by id.
 impl Answerable for query::NamedUsers {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let searcher = searcher(&self.search)?;
@@ -92,6 +100,8 @@ impl Answerable for query::MembersById {
             let member = read::listed_member(view, &self.conversation, id);
             members.extend(member.map(|member| convert::member(id, &member)));
         }
+        // Tells the gateway to use the index. A group can be large with fewer members, by its own
+        // threshold, and is then still short enough to read.
         let is_indexed = read::conversation(view, &self.conversation).is_some_and(|group| {
             self.conversation.is_group()
                 && group.is_large
@@ -104,6 +114,7 @@ impl Answerable for query::MembersById {
     }
 }
 
+/// The user who searches. Only the search for accounts has none.
 fn searcher(search: &query::NameSearch) -> Result<Searcher<'_>, QueryError> {
     let user = search.user.as_ref().ok_or(QueryError::Malformed)?;
     Ok(Searcher {
@@ -141,7 +152,8 @@ fn public_group(summary: &ConversationSummary) -> v1::Conversation {
     }
 }
 
-/// Converts as many matches as fit into a page.
+/// Converts as many matches as fit into a page. The hit that exceeds the size is still included, so
+/// a page always makes progress. Otherwise the page continues where the scan has stopped.
 fn answer<T>(matches: NameMatches<T>, hit: impl Fn(T) -> NameHit) -> Page<NameHit, Bytes> {
     let (mut hits, mut bytes) = (Vec::new(), 0);
     let mut next = matches.stopped_at.map(Bytes::from);

@@ -1,5 +1,12 @@
 //! The queries that prepare notifications: the members with targets, the message, and the unread
 //! counts of large groups.
+//!
+//! A *target* is where the notifications of one device go. A message is in the conversation's
+//! shard, and the targets are in the user's, so a notification needs queries to both. Messages of
+//! large groups update no unread count of a user, so the badge needs `MemberSummaries`.
+//!
+//! Each query is for many users. A `MemoizingView` prefetches their records together, and answers
+//! the later reads from memory.
 
 use std::collections::BTreeMap;
 
@@ -54,12 +61,14 @@ impl Answerable for query::NotificationSources {
         for query in &self.queries {
             let source = read::notification_source(view, query, now());
             let found = source.map(|source| notification(query, source, &mut previews));
+            // Answers match queries by position. An empty one means that nothing notifies the user.
             answer.push(found.unwrap_or_default());
         }
         Ok(answer)
     }
 }
 
+/// Builds the part of a notification that the conversation's shard knows.
 fn notification(
     query: &SourceQuery,
     source: NotificationSource,
@@ -103,6 +112,7 @@ fn preview(body: Body, expires: bool) -> (String, &'static str) {
     match body {
         Body::Content(content) => {
             let spoiler = Some(Style::Emphasis(v1::Emphasis::Spoiler.into()));
+            // A notification would reveal a spoiler, and would outlast an expiring message.
             let is_secret = expires || content.styles.iter().any(|part| part.style == spoiler);
             let first = content.attachments.first();
             let kind = first.and_then(|first| first.kind.as_ref());

@@ -1,4 +1,9 @@
 //! The messages that references from inboxes and conversation lists point to.
+//!
+//! An inbox and a list are in the user's shard, and store only a conversation and a seq. The
+//! gateway asks the conversation's shard for the messages. The delivery to the inbox has checked
+//! the membership, so a former member still gets them. With `previews`, each reference stands for
+//! the newest visible message through that seq.
 
 use std::collections::{HashMap, HashSet};
 
@@ -38,6 +43,8 @@ impl Answerable for query::MessagesByRef {
                 }),
             };
 
+            // A reference beyond the conversation's end shows the gateway that a recovery has lost
+            // the entry. The empty message keeps the positions of the answer.
             if found.is_none() {
                 answer.ends.push(messages::end_of(view, id));
             }
@@ -64,13 +71,17 @@ impl Answerable for query::MessagesByRef {
     }
 }
 
-/// Whether the answer lacks some of the messages that the query references.
+/// Whether the answer lacks some of the messages that the query references. The leader first
+/// answers without confirming that it is current. If this returns true, it confirms that and reads
+/// again.
 pub fn lacks_messages(query: &Query, answer: &Answer) -> bool {
     let (Query::MessagesByRef(query), Ok(AnswerKind::MessagesByRef(answer))) =
         (query, &answer.result)
     else {
         return false;
     };
+    // A preview may rightly be empty, so the conversation's last seq shows whether the state has
+    // the entry.
     if query.previews {
         return query.refs.iter().any(|(id, seq)| {
             let mut found = answer.conversations.iter();
@@ -79,6 +90,7 @@ pub fn lacks_messages(query: &Query, answer: &Answer) -> bool {
             })
         });
     }
+    // A missing message is empty, so its seq is 0. A reference with seq 0 asks for none.
     let mut found = query.refs.iter().zip(&answer.messages);
     found.any(|((_, seq), message)| seq.0 > 0 && message.seq == 0)
 }

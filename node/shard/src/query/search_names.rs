@@ -1,4 +1,9 @@
 //! The queries that scan groups for names and attributes, and that list users.
+//!
+//! They serve the application backend, which may read everything, so they check no access. A *slot*
+//! is one of 4,096 hash values of ids, and the gateway asks for one after the other. An answer is
+//! sorted by id, and is shorter than the limit only at the end of its slot. No index is used, so
+//! the scan for groups may read the whole slot.
 
 use std::ops::ControlFlow;
 

@@ -1,5 +1,9 @@
 //! Converts stored timeline entries into the messages that one user, the [`Reader`], sees. An entry may
 //! be hidden from the user, or *concealed*: shown without the members whom it names.
+//!
+//! A hidden entry becomes a placeholder with its seq, so the client sees no gap. *Annotations* are
+//! a message's reactions, pin and summary of replies. A *thread* has the replies to one message,
+//! its *root*.
 
 use carillon_api::concealment::ConcealedEntry;
 use carillon_api::convert;
@@ -30,9 +34,12 @@ pub(super) fn delivered(
     let (id, changed) = (entry.message_id, reader.changed_by(&entry));
     let mut shown = with_visibility(reader, seq, entry, visibility);
     invitees::hide_others(&mut shown, reader.user());
+    // These are current, so they would show what has happened since the user left. The access is
+    // read only if there is something to hide.
     shown.annotations.take_if(|all| {
         (all.pinned || !all.reactions.is_empty() || all.thread.is_some()) && !reader.may_read(seq)
     });
+    // An entry about an edit or a deletion carries the changed message.
     if let Some((seq, changed)) = changed {
         convert::embed(&mut shown, message(reader, seq, changed));
     }
@@ -46,6 +53,7 @@ pub(super) fn root(reader: &Reader<'_, impl ReadView>) -> Option<Box<v1::Message
     let entry = reader.timeline().ok()?.entry(seq);
     Some(Box::new(match entry {
         Some(entry) => message(&mut reader, seq, entry),
+        // The thread has outlived its root, which the parent's retention has removed.
         None => convert::removed_message(parent.as_str(), seq, deletion::Reason::Retention),
     }))
 }

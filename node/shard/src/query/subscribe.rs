@@ -1,5 +1,10 @@
 //! Answers subscriptions with the state of their topics. Everything after it is pushed: the shard's
 //! leader registers the node before it reads the state.
+//!
+//! A *topic* is something that a node's streams follow, such as a user's inbox or a group's
+//! timeline. Nodes subscribe to timelines whose messages are not in all readers' inboxes: those of
+//! large groups, rooms, threads, and broadcasts to all users. An empty `members` means that no user
+//! gets pushes.
 
 use carillon_api::convert;
 use carillon_clock::now;
@@ -15,6 +20,7 @@ impl Answerable for query::Subscribe {
         let state = |request: &TopicRequest| match &request.topic {
             Topic::Inbox(user) => inbox(view, user),
             Topic::Timeline(group) => timeline(view, group, &request.users),
+            // Their pushes only say that something has changed, so they have no position.
             Topic::Presence(_) | Topic::Feed(_) => TopicState::default(),
             Topic::Watchers(id) => TopicState {
                 last_entry: read::revision(view, id).0,
@@ -35,6 +41,7 @@ impl Answerable for query::Resume {
 
 fn inbox(view: &impl ReadView, user: &UserId) -> TopicState {
     let (record, now) = (read::user(view, user), now());
+    // The node needs the account only if it may have to end the user's streams.
     let is_restricted =
         record.account.check(now).is_err() || record.tokens_revoked_before.is_some();
     TopicState {
@@ -64,10 +71,12 @@ fn timeline(view: &impl ReadView, group: &ConversationId, users: &[UserId]) -> T
     }
 
     if group.is_thread() {
-        // Read the epoch before the members, so that each later loss of access changes it.
+        // The epoch is a number that changes whenever users may have lost access to the parent.
+        // Read it before the members, so that each later loss changes it.
         state.access_epoch = read::access_epoch(view, group);
         state.last_entry = read::timeline_end(view, group).0;
         for (index, id) in users {
+            // A visitor may read the thread without having joined it, and so gets no inbox entries.
             if let Ok(access) = Reader::new(view, group, id, now()).access() {
                 state.members.push(index);
                 state.visible_from.push(1);
@@ -97,6 +106,7 @@ fn large_groups(view: &impl ReadView, user: &UserId) -> TopicState {
     // An error must not fail the other users in this query. This user gets it from `Sync` and from
     // the conversation list.
     let rows = read::large_rows(view, user).unwrap_or_default().into_iter();
+    // The rows also include groups that were large earlier.
     let large = rows.filter(|(_, row)| row.is_large());
     TopicState {
         large_groups: large.map(|(group, _)| group).collect(),

@@ -1,4 +1,7 @@
 //! Queries for the support conversations of a team.
+//!
+//! A *team* is a group of agents, and has one conversation with each customer. The team's shard
+//! lists them by state; the default is those that wait for an agent.
 
 use carillon_api::convert::support;
 use carillon_api::pages::PageRequest;
@@ -15,6 +18,7 @@ use crate::query::{Answerable, QueryError};
 impl Answerable for ClientRead<v1::ListSupportConversationsRequest> {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let team = ConversationId::copied(&self.request.team_id)?;
+        // Only the team's members may list its customers.
         Reader::new(view, &team, &self.user, now()).access()?;
         let state = twin!(self.request.state(), v1::SupportState => SupportState {
             Waiting, Open, Closed;

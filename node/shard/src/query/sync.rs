@@ -1,4 +1,9 @@
 //! A user's inbox, and the positions of the user's devices in it.
+//!
+//! The *inbox* is an ordered list of everything new for a user, which devices read with `Sync`. A
+//! device's *cursor* is the last entry that it has acknowledged. Entries only refer to data. This
+//! shard has the user's contacts and conversation states, and returns their current values. The
+//! gateway fetches the messages from their conversations' shards.
 
 use carillon_api::convert::{contact, conversation_state};
 use carillon_core::read;
@@ -20,6 +25,7 @@ impl Answerable for query::Inbox {
                 InboxEntry::Message(record) => {
                     shown.message = Some((record.conversation, record.seq));
                 }
+                // The user has deleted the message for themselves, so it resolves to a placeholder.
                 InboxEntry::Hidden(conversation, seq) => {
                     shown.message = Some((conversation, seq));
                 }

@@ -1,4 +1,7 @@
 //! Queries for user accounts and profiles.
+//!
+//! The answer has one user for each id, in the same order. `is_brief` asks only for names and
+//! pictures. A user who blocks the reader appears without a status.
 
 use carillon_api::convert::user;
 use carillon_core::read;
@@ -26,6 +29,8 @@ impl Answerable for query::Users {
     }
 }
 
+/// The time of the last entry of the ledger that a user's state has. The ledger lists erasures and
+/// bans outside the cluster, so that a restore can apply them again.
 impl Answerable for query::LedgerPosition {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         Ok(read::ledger_position(view, &self.user))

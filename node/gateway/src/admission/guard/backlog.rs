@@ -36,6 +36,8 @@ struct Backlog {
 }
 
 impl Backlog {
+    /// Copies bytes, and charges them by capacity. If they exceed the budget, drops all parts, and
+    /// fails the stream.
     fn push(&mut self, data: &[u8]) {
         match self.parts.back_mut() {
             Some(last) if last.len() + data.len() <= PART_BYTES_MAX => {
@@ -120,6 +122,7 @@ impl http_body::Body for BacklogBody {
             return Poll::Ready(Some(Ok(Frame::data(part.into()))));
         }
         match &mut backlog.end {
+            // An error is returned once. Later polls see an ordinary end.
             Some(end) => Poll::Ready(std::mem::replace(end, Ok(())).err().map(Err)),
             None => {
                 backlog.reader = Some(cx.waker().clone());

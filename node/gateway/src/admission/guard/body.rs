@@ -2,6 +2,10 @@
 //!
 //! [`LimitedBody`] limits the size and the time of a unary request. [`PacedBody`] limits how fast a
 //! stream is read.
+//!
+//! The guard is the layer in front of all services. A client must not hold the node's memory with a
+//! request that is huge or never ends. A stream has no end, so it is slowed down instead: a user
+//! who has sent too much is in *debt*, and is not read until time has paid it.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -56,6 +60,8 @@ impl LimitedBody {
         }
     }
 
+    /// Counts bytes that have arrived against the size limit and the budget, and extends the
+    /// deadline.
     fn receive(&mut self, bytes: usize) -> Result<(), Failure> {
         self.received_bytes += bytes;
         let (max, framing) = (self.limit.bytes_max, self.limit.framing_bytes);
@@ -65,6 +71,7 @@ impl LimitedBody {
             return Err(Failure::argument_limit(limit, max as u64, actual as u64));
         }
         if let Some(deadline) = &mut self.deadline {
+            // The cap keeps a fast start from paying for a pause longer than the timeout.
             let earned = Duration::from_secs(bytes as u64) / BODY_BYTES_PER_S_MIN;
             let later = (deadline.deadline() + earned).min(Instant::now() + self.limit.timeout);
             deadline.as_mut().reset(later);

@@ -1,5 +1,9 @@
 //! Serves the ports with HTTP/1.1, and limits the bytes that a request spends on framing. A
 //! connection to the web port that begins with HTTP/2 goes to [`http2`] instead.
+//!
+//! hyper skips the framing of chunks without reporting it, so the limit of a body does not see it.
+//! A client could send any amount of framing for one byte of body. So each byte from the socket is
+//! taken from an [`Allowance`], and the bytes that arrive as body are given back.
 
 use std::convert::Infallible;
 use std::io;
@@ -95,7 +99,8 @@ impl http_body::Body for RequestBody {
 }
 
 impl Drop for RequestBody {
-    /// Discards the part that has arrived, so that most rejections keep their connection.
+    /// Polls once without waiting, which discards the part that has arrived. If that was the whole
+    /// body, the connection can stay open, although the handler has rejected the request unread.
     fn drop(&mut self) {
         if !self.has_ended.load(Ordering::Relaxed) {
             let _ = Pin::new(self).poll_frame(&mut Context::from_waker(Waker::noop()));
@@ -129,6 +134,7 @@ fn spawn(stream: GuardedStream, app: Guard<Router>) {
         let (mut connection, mut app) = (connection.clone(), app.clone());
         async move {
             connection.read_forwarded_for(request.headers());
+            // A client whose calls keep failing runs out of read credit, and waits here.
             connection.pay_for_call().await;
             request.extensions_mut().insert(connection);
             app.call(request).await

@@ -1,4 +1,8 @@
 //! The server of the web port's connections with HTTP/2. They carry calls, but no WebSockets.
+//!
+//! The web port serves browsers and other HTTP clients. Its listener hands a connection to this
+//! file when it begins with HTTP/2. Each request then passes the `Guard`, which applies the
+//! caller's limits.
 
 use std::time::Duration;
 

@@ -4,6 +4,9 @@
 //! the caller's budget. It limits the size and the time of the request's body, and charges the
 //! response until it is written. A service that is added to a port is covered without further code.
 //!
+//! A *budget* is the number of calls, streams and bytes that one caller may hold on this node. A
+//! *pacer* slows down the reading of a user's stream.
+//!
 //! Owner of no state.
 
 mod backlog;
@@ -165,6 +168,7 @@ fn admit(
     request: &mut Request<Body>,
 ) -> Result<Arc<Permit>, Failure> {
     let kind = RequestKind::of(port, method, request);
+    // hyper limits the number of headers only for HTTP/1.1.
     if kind.is_http2 {
         check_headers(request.headers())?;
     }
@@ -251,6 +255,8 @@ fn limit_body(
 ) -> Body {
     match known {
         Some(caller) if kind.is_stream => match admission.pacer(caller) {
+            // While the pacer pauses, unread HTTP/2 frames would hold whole read buffers. The
+            // backlog copies and charges them.
             Some(pacer) if kind.is_http2 => {
                 let body = Body::new(BacklogBody::new(body, permit.clone()));
                 Body::new(PacedBody::new(body, pacer))
@@ -259,6 +265,7 @@ fn limit_body(
             None => body,
         },
         _ => {
+            // A stream without a valid credential gets here, too, and so has the small limit.
             let (bytes_max, framing_bytes) = match (kind.port, known) {
                 (PortKind::Probes, _) => (usize::MAX, 0),
                 (_, None) => (SMALL_REQUEST_BYTES_MAX, GRPC_PREFIX_BYTES),
@@ -279,6 +286,7 @@ fn limit_body(
 
 /// The response to a request that is not admitted. It has no body.
 fn rejection(port: PortKind, failure: Failure) -> Response<Body> {
+    // gRPC reports its errors in headers, with the HTTP status 200.
     let status = match (port, failure.reason.code()) {
         (PortKind::Grpc | PortKind::WebSocket, _) => StatusCode::OK,
         (_, Code::ResourceExhausted) => StatusCode::TOO_MANY_REQUESTS,
@@ -327,7 +335,8 @@ where
 
         let mut request = Request::from_parts(head, Body::new(body));
         let method = Method::at(request.uri().path());
-        // Only HTTP/2 has many responses on a connection at a time.
+        // Only HTTP/2 has many responses on a connection at a time, so only its connections count
+        // the errors that their client has not read.
         let info = request.extensions().get::<ConnectionInfo>();
         let info = info.filter(|_| is_http2);
         let connection = info.map(|info| info.connection().clone());

@@ -2,6 +2,10 @@
 //!
 //! A client that reads nothing makes the node hold its responses. So each part of a response owns
 //! its charge, which ends when the transport drops the bytes. Errors are counted in the same way.
+//!
+//! A gRPC error has no body, only headers. So the value of its header `grpc-status` owns the count.
+//! A successful response gives its connection *read credit*: the right to send further frames and
+//! calls.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -29,7 +33,8 @@ pub(super) fn count_error(headers: &mut HeaderMap, connection: Option<&Connectio
             _charge: error,
         }))
     {
-        // Otherwise the table of the header compression would keep it.
+        // Otherwise the table of the header compression would keep the value, and with it the
+        // count.
         counted.set_sensitive(true);
         *code = counted;
     }
@@ -85,8 +90,11 @@ impl ResponseBody {
         })
     }
 
+    /// Attaches a charge to a part. If it does not fit and `may_reject` is set, ends the response
+    /// with an error instead.
     fn charged(&mut self, bytes: Bytes) -> Result<Frame<Bytes>, Status> {
         let mut charge = Charge::new(self.permit.clone());
+        // The caller must get the result of a change, also beyond its budget.
         if !self.may_reject {
             charge.resize(bytes.len());
         } else if let Err(failure) = charge.try_resize(bytes.len()) {

@@ -1,5 +1,10 @@
 //! The parts of a `Content` that clients may send, with their limits. They mirror chat.proto;
 //! `tests.rs` checks each of them against the generated types.
+//!
+//! The parent module walks an encoded content along these tables, starting at [`CONTENT`], and
+//! rejects each field that they lack. So a new field of chat.proto needs a row here before a client
+//! can send it. The first argument of `field` is the protobuf number. A `Number` with the maximum 1
+//! is a `bool`, and a map is a list of parts with a name and a value.
 
 use carillon_api::limits::{
     ATTACHMENTS_MAX, ATTRIBUTES_MAX, CONTENT_BYTES_MAX, CUSTOM_TYPE_BYTES_MAX,
@@ -12,7 +17,8 @@ use prost::encoding::WireType;
 /// Maximum depth of forwarded messages that contain forwarded messages.
 pub const FORWARDS_DEPTH_MAX: u32 = 3;
 
-/// Maximum number of fields in a part.
+/// Maximum number of fields in a part: those of `ATTACHMENT`. It is the size of the walk's array of
+/// counters, so it must grow with the largest part.
 pub const FIELDS_MAX: usize = 13;
 
 /// A message type of the contract.
@@ -170,6 +176,7 @@ static STYLE: Part = part(
             "emphasis",
             OneOf,
             Kind::Number {
+                // The highest value of the enum.
                 max: Emphasis::Quote as u64,
             },
         ),
@@ -210,7 +217,8 @@ static REPOST: Part = part(
     &[
         field(1, "conversation id", Required, DESCRIPTION),
         field(2, "seq", Required, U64),
-        // An edit may send it back. The intake removes it.
+        // Reads fill in the original, so a client that edits the post may send it back. The intake
+        // removes it.
         field(
             3,
             "original",

@@ -1,4 +1,8 @@
 //! The rules of a `Content` that concern several fields.
+//!
+//! The parent module calls [`check`] after it has checked each field alone. A style formats a range
+//! of the text, counted in UTF-16 code units. A repost is an attachment that points to another
+//! post.
 
 use carillon_api::error::Failure;
 use carillon_proto::errors::Reason;
@@ -31,6 +35,8 @@ fn repost_count(content: &Content) -> usize {
     content.attachments.iter().filter(is_repost).count()
 }
 
+/// Checks the content of a forwarded message. Only a post's own repost is checked against its
+/// original, so a copy must have none.
 fn check_copy(content: &Content) -> Result<(), Failure> {
     if repost_count(content) > 0 {
         return Err(invalid(
@@ -40,6 +46,7 @@ fn check_copy(content: &Content) -> Result<(), Failure> {
     check(content)
 }
 
+/// `units` is the content's text in UTF-16.
 fn check_style(style: &TextStyle, units: &[u16]) -> Result<(), Failure> {
     let is_boundary = |at: usize| match units.get(at) {
         // The second half of a surrogate pair.
@@ -65,6 +72,7 @@ fn check_style(style: &TextStyle, units: &[u16]) -> Result<(), Failure> {
 
 fn check_attachment(attachment: &Attachment) -> Result<(), Failure> {
     match &attachment.kind {
+        // Only these basic kinds need no fallback text.
         Some(Kind::Image(_) | Kind::File(_) | Kind::Audio(_) | Kind::Video(_)) => Ok(()),
         _ if attachment.fallback.is_empty() => Err(invalid(
             "the attachment lacks its fallback: the text for clients that do not know its kind",

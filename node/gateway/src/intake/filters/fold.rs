@@ -3,6 +3,10 @@
 //! The form is NFKC with case folding, without invisible characters, with decoded percent escapes,
 //! and with one space for each run of blanks. The tables are those with which browsers map domains
 //! (Unicode Technical Standard #46). ASCII may keep its case, because the automaton ignores it.
+//!
+//! A filter's word must also match when a user disguises it, with full-width letters or as
+//! `sp%61m`. Folding changes lengths, so [`Folded`] keeps the way back: the matcher masks a match
+//! in the source text.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -77,7 +81,8 @@ impl<'a> Folded<'a> {
         &self.text
     }
 
-    /// The bytes of the source from which a range of the folded text has come. It is not empty.
+    /// The bytes of the source from which a range of the folded text has come. `range` must not be
+    /// empty. A match in a part of a piece covers the whole piece.
     pub fn source_of(&self, range: Range<usize>) -> Range<usize> {
         match (self.piece_at(range.start), self.piece_at(range.end - 1)) {
             (Some(first), Some(last)) => first.source.start..last.source.end,
@@ -102,6 +107,7 @@ impl<'a> Folded<'a> {
             && self.piece_at(at).is_none_or(|piece| piece.is_alphanumeric)
     }
 
+    /// The piece that has this offset of the folded text; `None` if the text is its source.
     fn piece_at(&self, at: usize) -> Option<&Piece> {
         let after = self.pieces.partition_point(|piece| piece.at <= at);
         self.pieces.get(after.checked_sub(1)?)
@@ -138,6 +144,8 @@ fn decoded(text: &str) -> impl Iterator<Item = (Range<usize>, char)> + '_ {
 
 /// The character that the percent escapes at the start of a text encode.
 fn escaped(text: &str) -> Option<char> {
+    // A character has up to four bytes, each with its own escape. They are added until they are
+    // valid UTF-8. Anything else is no escape, and stays as it is.
     let mut utf8 = [0_u8; 4];
     let digit = |digit: &u8| char::from(*digit).to_digit(16);
     for (index, escape) in text.as_bytes().chunks(ESCAPE_BYTES).enumerate() {
@@ -152,6 +160,7 @@ fn escaped(text: &str) -> Option<char> {
     None
 }
 
+/// Appends the folded form of one character with its marks.
 fn push_folded(text: &mut String, piece: &str) {
     if piece.is_ascii() || piece.starts_with(PHRASES) {
         return text.push_str(piece);
@@ -205,6 +214,8 @@ fn is_attached(character: char) -> bool {
 
 /// Whether a folded character is part of a word, in a script with spaces between words.
 fn is_spaced_letter(character: char) -> bool {
+    // The line-break classes of scripts such as Thai, Chinese and Japanese. A filter matches
+    // anywhere in them, because their words have no visible ends.
     const WITHOUT_SPACES: [LineBreak; 4] = [
         LineBreak::ComplexContext,
         LineBreak::ConditionalJapaneseStarter,

@@ -1,4 +1,9 @@
 //! The list of filters: its checks, its changes and its stored form.
+//!
+//! A filter is a word or a domain, with an action for texts that have it: reject, mask or report.
+//! The list is keyed by the normalized pattern, so `Spam` replaces `spam`. It is stored as an
+//! encoded `GetFiltersResponse`, in the order of the keys. So equal lists have equal bytes, by
+//! which the caller sees that a change has changed nothing.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +19,7 @@ use super::fold::Folded;
 /// What a filter matches. Filters with the same key are one filter.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
-    /// A folded word.
+    /// A folded word: without case, invisible characters and other variants of Unicode.
     Word(String),
     /// A domain in ASCII.
     Domain(String),
@@ -30,7 +35,8 @@ impl Key {
             }
             Some(Pattern::Word(word)) => {
                 let folded = Folded::new(word).as_str().trim().to_ascii_lowercase();
-                // All unassigned characters fold to the replacement character.
+                // All unassigned characters fold to the replacement character, so a word with one
+                // would match all others, too.
                 if folded.is_empty() || folded.contains(char::REPLACEMENT_CHARACTER) {
                     return Err(invalid(format!(
                         "the word {word:?} is invisible or has unknown characters; remove it"
@@ -62,6 +68,7 @@ impl FilterList {
     }
 
     /// Applies a change, and returns the stored form of the result, with its number of filters.
+    /// Deletions come first, so a filter in both lists of the change stays.
     ///
     /// # Errors
     /// INVALID_ARGUMENT for a filter; RESOURCE_EXHAUSTED when the result is too large.

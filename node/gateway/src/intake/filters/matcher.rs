@@ -1,4 +1,9 @@
 //! Finds the matches of all filters in one pass over a text, and decides what the text gets.
+//!
+//! A filter is a word or a domain. Both patterns and texts are *folded*: normalized, so that case
+//! and invisible characters hide no word. Only whole words match: `ass` does not match `class`. A
+//! text is prose, which may be masked with `*`, or a label or a link, whose exact value programs
+//! need.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -68,6 +73,7 @@ impl Matcher {
     /// Decides whether the filters reject, mask or report a text. A mask would break a label or a
     /// link, so it rejects those.
     pub fn judge(&self, text: &str, class: TextClass) -> Verdict<'_> {
+        // Browsers ignore these characters in a URL, so they must not hide a domain.
         const SKIPPED_IN_URLS: [char; 3] = ['\t', '\n', '\r'];
         let text = if class == TextClass::Link && text.contains(SKIPPED_IN_URLS) {
             Cow::Owned(text.replace(SKIPPED_IN_URLS, ""))
@@ -75,10 +81,13 @@ impl Matcher {
             Cow::Borrowed(text)
         };
 
+        // `is_masked` has a flag for each byte of the text. It stays empty until the first mask.
         let (mut verdict, mut is_masked) = (Verdict::default(), Vec::new());
         let folded = Folded::new(&text);
         for (index, range) in self.matches(&folded) {
             let filter = &self.filters[index];
+
+            // In a link only domains count, not the words of its path.
             if class == TextClass::Link && !is_domain(filter) {
                 continue;
             }
@@ -88,6 +97,8 @@ impl Matcher {
                     is_masked.resize(text.len(), false);
                     is_masked[range].fill(true);
                 }
+                // An unspecified action is one that this release does not know. Rejecting is the
+                // safe side.
                 Action::Mask | Action::Reject | Action::Unspecified => {
                     verdict.is_rejected = true;
                     return verdict;
@@ -141,6 +152,7 @@ impl Matcher {
         &'a self,
         text: &'a Folded<'a>,
     ) -> impl Iterator<Item = (usize, Range<usize>)> + 'a {
+        // The search has overlaps, because a match that is dropped below must not hide another one.
         let found = self.automaton.find_overlapping_iter(text.as_str());
         found.filter_map(move |found| {
             let (index, range) = (found.pattern().as_usize(), found.range());
@@ -156,7 +168,8 @@ fn is_domain(filter: &v1::Filter) -> bool {
     matches!(filter.pattern, Some(Pattern::Domain(_)))
 }
 
-/// Whether a match is only part of a domain such as `my-example.com` or `example.com.au`.
+/// Whether a match is only part of a domain such as `my-example.com` or `example.com.au`. A
+/// subdomain such as `www.example.com` does match.
 fn is_in_other_domain(text: &Folded<'_>, range: &Range<usize>) -> bool {
     let (before, after) = (&text.as_str()[..range.start], &text.as_str()[range.end..]);
     (before.ends_with('-') && text.has_letter_before(range.start - 1))

@@ -7,6 +7,10 @@
 //!
 //! - [`list`]: checks and changes the list. [`matcher`]: finds matches. [`fold`]: normalizes texts.
 //!
+//! A filter is a word or a domain that moderators reject, mask or report. The meta group is the
+//! Raft group whose state every node has in memory. A *rewind* is a recovery that may have lost
+//! data. While a node does not know the filters, it accepts no text that needs them.
+//!
 //! Owner of the state: [`Filters::run`] writes the compiled copy.
 
 mod fold;
@@ -96,6 +100,9 @@ impl Filters {
         let mut changes = self.cluster.watch_meta();
         loop {
             let meta = changes.borrow_and_update().clone();
+
+            // An absent record means "no filters" only in a known cluster that is not waiting for
+            // the filters of a restore.
             if !meta.lacks_filters() && meta.exists() {
                 self.load(meta.filters.clone().unwrap_or_default()).await;
             }
@@ -108,10 +115,16 @@ impl Filters {
     /// Publishes the filters of the shard after a restore, and after each rewind.
     async fn republish(&self) {
         let mut changes = self.cluster.watch_meta();
+
+        // The last rewind after which this node has compared the shard with the meta group. 0 means
+        // that there was none.
         let mut compared_after = TimestampMs(0);
         loop {
             let meta = changes.borrow_and_update().clone();
             let may_differ = meta.lacks_filters() || meta.rewound_at != compared_after;
+
+            // A read-only cluster, such as a standby, publishes nothing until it becomes the
+            // primary.
             if may_differ && !meta.is_read_only() {
                 if let Err(error) = self.current(Instant::now() + PUBLISH_TIMEOUT).await {
                     tracing::debug!(%error, "cannot publish the stored filters; will retry");
@@ -126,6 +139,8 @@ impl Filters {
         }
     }
 
+    /// Compiles a version, unless this node has it. After an error the previous filters stay in
+    /// use.
     async fn load(&self, FiltersRecord { version, list }: FiltersRecord) {
         let known = self.compiled.borrow().as_ref().map(|(known, _)| *known);
         if known == Some(version) {
@@ -161,6 +176,8 @@ impl Filters {
                 blocking(move || FilterList::decode(known)?.changed(&change)).await?;
 
             let mut version = filters.version;
+
+            // The shard needs a new version if the list changes, or if it is behind the meta group.
             if list != filters.list || replaces != version {
                 // With the time, no version repeats after a recovery has lost changes.
                 version = (version + 1).max(now().0.unsigned_abs());
@@ -208,7 +225,8 @@ impl Filters {
 
     /// Reads the filters, and publishes them if a restore or a failed change has not.
     async fn current(&self, deadline: Instant) -> Result<FiltersRecord, Failure> {
-        // Before the read: a standby may still replay a change after it.
+        // The role is read before the filters. A standby may replay another change after the read
+        // and then be promoted, and must not publish the older filters.
         let is_read_only = self.cluster.meta().is_read_only();
         let (_, filters) = self.read(deadline).await?;
         if !is_read_only {
@@ -227,6 +245,7 @@ impl Filters {
         Ok((stored.version, later.unwrap_or(stored)))
     }
 
+    /// Gives the meta group these filters, unless it has them or later ones.
     async fn publish(&self, filters: &FiltersRecord, deadline: Instant) -> Result<(), Failure> {
         let meta = self.cluster.meta();
         let published = meta.filters.as_ref().map_or(0, |known| known.version);
@@ -257,6 +276,8 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
     let done = task::run_blocking(work).await;
+
+    // The work fails to run only when the node stops.
     done.map_err(|_| Failure::draining())?
 }
 

@@ -3,6 +3,14 @@
 //!
 //! Invariants: a user is listed while a stream watches them. A stream is in `due` at most once, and
 //! a user in `expiries` at most once.
+//!
+//! A read of a user *marks* the watches of that user, and makes their streams *due*. The parent
+//! module then takes a *report* for each due stream: the presences that differ from what it was
+//! sent last. So any changes combine into at most one report a second, except for newly watched
+//! users.
+//!
+//! A *shared* presence is one read from which each reader's view can be derived. Without one, the
+//! parent module reads the user for each stream, and passes the result to `finish_read`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -48,6 +56,9 @@ impl SharedPresence {
             status: status.to_owned(),
             ..Default::default()
         };
+
+        // A blocked reader sees nothing. A user who hides their presence still shows the status
+        // text.
         if self.blocked.contains(&xxh3_64(reader.as_bytes())) {
             offline("")
         } else if self.hides_presence && reader.as_str() != self.unfiltered.user_id {
@@ -99,6 +110,7 @@ struct WatchedUser {
 /// A user as one stream watches them.
 struct Watch {
     user: UserId,
+    /// What the stream has got last; `None` if it needs the presence in any case.
     sent: Option<Digest>,
     /// The next report must look at the user.
     is_marked: bool,
@@ -150,11 +162,12 @@ pub(super) struct Report<S> {
 
 /// The watches of a node. `S` is the handle of a stream's session.
 pub(super) struct PresenceTable<S> {
-    /// By stripe.
+    /// By stripe, a range of slots. So the users of one shard are found without a scan of all.
     users: Vec<HashMap<UserId, WatchedUser>>,
     streams: HashMap<u64, WatchingStream<S>>,
     /// The streams with marked users.
     due: BTreeSet<(Instant, u64)>,
+    /// The users who must be read again at a time.
     expiries: BTreeSet<(Instant, UserId)>,
 }
 
@@ -242,6 +255,8 @@ impl<S: Clone> PresenceTable<S> {
             }
             return changed;
         }
+
+        // Other streams already watch some of the new users, so no read will mark them.
         if has_known_users {
             schedule(
                 &mut self.due,
@@ -293,6 +308,8 @@ impl<S: Clone> PresenceTable<S> {
             let quiet_until = watching.quiet_until;
             let watch = watching.watch_of(user).expect("a watcher has the user");
             watch.is_marked = true;
+
+            // The first presence of a user does not wait for the interval between reports.
             let due_at = match watch.sent {
                 Some(_) => quiet_until.max(now),
                 None => now + FIRST_REPORT_DELAY,
@@ -338,6 +355,7 @@ impl<S: Clone> PresenceTable<S> {
         reports
     }
 
+    /// Builds the report of a stream that was just removed from `due`, and clears its marks.
     fn report(&mut self, stream: u64, now: Instant) -> Report<S> {
         let watching = self
             .streams
@@ -359,6 +377,7 @@ impl<S: Clone> PresenceTable<S> {
             match shared.map(|shared| shared.seen_by(&watching.watcher.reader)) {
                 Some(seen) if watch.is_news(&seen) => news.push((watch.user.clone(), seen)),
                 Some(_) => {}
+                // The user stays marked, and `finish_read` makes the stream due again.
                 None if watching.is_reading => watch.is_marked = true,
                 None => unshared.push(watch.user.clone()),
             }
@@ -420,6 +439,7 @@ fn schedule<S>(
     due.insert((at, stream));
 }
 
+/// Removes the earliest timer, if its time has come.
 fn pop_due<T: Ord>(timers: &mut BTreeSet<(Instant, T)>, now: Instant) -> Option<T> {
     timers.first().filter(|(at, _)| *at <= now)?;
     timers.pop_first().map(|(_, due)| due)

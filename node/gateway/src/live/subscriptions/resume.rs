@@ -7,6 +7,10 @@
 //! The work runs in small batches beside the tasks for marked topics, so new devices do not wait for
 //! it. Inboxes come first, and presence last.
 //!
+//! A topic is what a node subscribes to, such as a user's inbox. To *mark* it makes the parent
+//! module subscribe and read it again. A *position* is a Raft term and a log index. Leaders answer
+//! from memory only from cluster version 2 on; before that, all topics are marked.
+//!
 //! Owner of the state: the mutex around the [`Resumption`]s. A shard has at most one task.
 //!
 //! Invariant: if this node has a position for a shard, each of the shard's topics has got all
@@ -60,6 +64,7 @@ struct Answers {
 impl Subscriptions {
     /// Resumes at a shard whose leader may not know the subscriptions of this node.
     pub fn leader_changed(&self, shard: ShardId) {
+        // Tasks that pause after a failed query retry at once.
         for ((_, other), pending) in self.tasks.lock().iter() {
             if *other == shard {
                 pending.leader_changed.notify_one();
@@ -86,7 +91,8 @@ impl Subscriptions {
         if let Some(resumption) = resumptions.get_mut(&shard)
             && !resumption.is_pending
             && let Some((known, _)) = &mut resumption.position
-            // Another leader does not have all subscriptions yet.
+            // The leader of another term does not have all subscriptions yet, so its pushes may be
+            // incomplete.
             && known.term == pushed.term
         {
             known.index = known.index.max(pushed.index);
@@ -119,6 +125,8 @@ impl Subscriptions {
         }
     }
 
+    /// Retries [`Self::resume`] until it succeeds. If the shard no longer exists, removes its
+    /// entry, unless a later round owns that.
     async fn run_resumption(self: Arc<Self>, shard: ShardId, round: u64) {
         let mut backoff = BACKOFF;
         // The meta group has no slots, and a merged shard no longer has any.
@@ -133,6 +141,8 @@ impl Subscriptions {
         resumptions.retain(|other, resumption| (*other, resumption.round) != (shard, round));
     }
 
+    /// Resumes all topics of a shard. `round` keeps a task that was superseded from storing its
+    /// position.
     async fn resume(
         &self,
         shard: ShardId,
@@ -149,6 +159,8 @@ impl Subscriptions {
         }
         let is_settled = self.resume_presence(slots, since).await?;
 
+        // All topics are subscribed or marked now. The position is that of the first answer,
+        // because only that one holds for all of them.
         if let Some(resumption) = self.resumptions.lock().get_mut(&shard)
             && resumption.round == round
         {
@@ -156,7 +168,9 @@ impl Subscriptions {
             resumption.is_pending = false;
         }
 
-        // The devices of a node that never resumes go offline without a push.
+        // The devices of a node that never resumes go offline without a push. So presence is
+        // resumed once more when the leader knows who is offline. A leader of cluster version 1,
+        // which gives no position, cannot say when that is, so this waits a fixed time.
         if inboxes.position.is_none() {
             tokio::time::sleep(V1_SETTLE_TIME).await;
             return self.resume_presence(slots, None).await.map(drop);
@@ -181,7 +195,8 @@ impl Subscriptions {
         }
     }
 
-    /// The log index through which this node has the changes of all these slots.
+    /// The log index through which this node has the changes of all these slots. `None` if the
+    /// shard has gained slots since, as by a merge: the index says nothing about them.
     fn position_for(&self, shard: ShardId, slots: SlotRange) -> Option<u64> {
         let (position, known) = self.resumptions.lock().get(&shard)?.position?;
         (known.contains(slots.first) && known.contains(slots.last)).then_some(position.index)
@@ -231,6 +246,8 @@ impl Subscriptions {
             self.overload.turn(priority).await;
 
             let changed = if self.router.require(ClusterVersion::V2).is_ok() {
+                // The leader learns which batch has this node's last inboxes, since it waits for
+                // all of them.
                 let has_more_inboxes = matches!(topics.first(), Some(Topic::Inbox(_)));
                 let asked = self.ask_for_changes(slots, since, batch, has_more_inboxes);
                 let (changed, answer) = asked.await?;
@@ -290,6 +307,7 @@ impl Subscriptions {
             Topic::Timeline(id) => Details::Timeline(TimelineRequest::of_count(
                 self.timelines.participant_count(id)?,
             )),
+            // The 0 limits only the users of a timeline, which is handled above.
             topic => self.request(topic, 0)?,
         };
         let locations = match topic {
@@ -324,8 +342,9 @@ impl Subscriptions {
     }
 }
 
-/// Whether each change of a topic writes a key of its own user or conversation. A thread's readers
-/// change with its parent, and a feed with other conversations.
+/// Whether the leader can tell from its recently written keys that a topic is unchanged. That needs
+/// each change to write a key of the topic's own user or conversation. A thread's readers change
+/// with its parent, and a feed with other conversations, so these are always read again.
 fn is_resumable(topic: &Topic) -> bool {
     match topic {
         Topic::Inbox(_) | Topic::Presence(_) | Topic::Watchers(_) => true,

@@ -1,5 +1,10 @@
 //! The batches of this node for one inbox shard, from their first item until all are applied.
 //!
+//! The fan-out adds *items* to the collected batch, each of which delivers one entry to some users'
+//! inboxes. It sends the batches of all shards together in *rounds*, and only one at a time to each
+//! shard, which keeps their order. A *reroute* follows a split or a merge: the fan-out then groups
+//! all undelivered entries again.
+//!
 //! The shard may answer while deliveries are still in its delivery buffer, which is only in its
 //! leader's memory. There they are in numbered *runs*. This node keeps such batches, and
 //! each later batch names the buffer. A leader without that buffer rejects the batch, and gets all
@@ -27,7 +32,7 @@ pub(super) struct Batch {
     pub repeated: usize,
     /// Empty until it is sent.
     encoded: Bytes,
-    /// The number of deliveries that count against the window.
+    /// The number of deliveries that count against the window, the limit for large or busy groups.
     pub heavy_deliveries: usize,
     /// It is in flight to an unavailable shard.
     pub is_stuck: bool,
@@ -45,9 +50,11 @@ struct KeptBatch {
 /// The batch that is being collected for a shard, the one in flight, and the kept ones.
 #[derive(Default)]
 pub(super) struct Destination {
+    /// The encoding of `collected`.
     pub writer: BatchWriter,
     pub collected: Batch,
     pub in_flight: Option<Batch>,
+    /// When the last batch was sent, in the ticks of `Overload`.
     pub sent_at_tick: u64,
     /// The collected batch waits for no round: it has missed one, or follows a full batch.
     pub is_overdue: bool,
@@ -72,6 +79,7 @@ impl Destination {
         if self.in_flight.is_some() {
             return None;
         }
+        // After enough idle checks even an empty batch goes out: its answer settles the kept ones.
         let is_overdue = std::mem::take(&mut self.is_overdue) && self.writer.items() > 0;
         if !is_overdue && self.idle_checks < IDLE_CHECKS_MAX {
             return None;
@@ -86,6 +94,8 @@ impl Destination {
     }
 
     /// The shard may buffer the next batch only while all kept ones would still fit into one batch.
+    /// `repeat` must send them as one. In an overload the window needs the latency of real commits,
+    /// so nothing is buffered.
     fn header(&self, next: &BatchWriter, overload: &Overload) -> BatchHeader {
         let (mut bytes, mut items) = (next.bytes(), next.items() as usize);
         for kept in &self.kept {
@@ -107,12 +117,15 @@ impl Destination {
     /// Makes a batch overdue if the kept ones are probably applied or lost.
     pub fn check_kept(&mut self, leader: Option<Route>) {
         if self.has_kept() && self.in_flight.is_none() {
+            // A new leader lacks the buffer, so it is asked at once.
             let is_same = std::mem::replace(&mut self.leader, leader) == leader;
             self.idle_checks += if is_same { 1 } else { IDLE_CHECKS_MAX };
         }
     }
 
     /// Handles the fields of an answer that accepts `batch`. Returns the batches that are applied.
+    /// `last_run` is the last run with a delivery of `batch`; `None` if nothing was buffered. All
+    /// runs before `first_pending` are applied.
     pub fn accepted(
         &mut self,
         batch: Batch,
@@ -129,7 +142,8 @@ impl Destination {
 
         match last_run {
             None => applied.push(batch),
-            // It must not be repeated without the batches before it.
+            // The reroute has dropped the batches before it, and it must not be repeated without
+            // them. Its entries are sent again in any case.
             Some(_) if batch.is_outdated => {}
             Some(last_run) => self.kept.push_back(KeptBatch {
                 batch,
@@ -157,11 +171,14 @@ impl Destination {
 
     /// Handles a batch that was rejected because some of its users are in another shard.
     pub fn moved(&mut self) {
+        // If the reroute came first, the batch only has to go. Otherwise it stays in flight, so
+        // that no later batch passes it before the reroute.
         self.moved = self.in_flight.take_if(|batch| batch.is_outdated).is_none();
     }
 
     /// Drops all that was grouped by an older routing.
     pub fn reroute(&mut self) {
+        // A batch without an answer stays in flight, so that the next one waits for it.
         let in_flight = self.in_flight.take().filter(|_| !self.moved);
         *self = Self {
             in_flight: in_flight.map(|batch| Batch {

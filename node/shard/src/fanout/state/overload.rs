@@ -1,6 +1,11 @@
 //! Tells an overload of the inbox shards from a burst or an outage, and names the conversations to
 //! throttle.
 //!
+//! All nodes reject the sends of a *throttled* conversation. The *backlog* is the number of
+//! deliveries, each of one entry to one user, that are in no batch yet. A *destination* is a shard
+//! with inboxes. The *window* limits the deliveries of large or busy conversations that are in
+//! batches. A tick is 100 ms.
+//!
 //! An overload is a backlog that grows although its destinations apply batches. Rejecting sends would
 //! not help a destination without a leader, and a backlog that shrinks needs no help.
 //!
@@ -65,6 +70,7 @@ impl FanoutState {
             }
             has_full_batch |= to.writer.is_full() && to.is_available();
         }
+        // A tick without an answer while work still queues counts neither way.
         if std::mem::take(&mut self.overload.is_busy) {
             self.count_busy_tick();
         } else if !has_full_batch && !self.window.is_limiting(self.heavy_deliveries()) {
@@ -72,15 +78,18 @@ impl FanoutState {
         }
     }
 
+    /// Advances `busy_ticks`, and compares the backlog when it reaches the two thresholds.
     fn count_busy_tick(&mut self) {
         let backlog = || self.queued().map(|(_, one, _)| one.backlog()).sum();
         match self.overload.busy_ticks + 1 {
             1 => self.overload.began_at = self.overload.now,
-            // The cause may be an outage that this node does not know of yet.
+            // A batch from before the first busy tick is still unanswered. The cause may be an
+            // outage that this node does not know of yet, so the count waits.
             BURST_TICKS if self.awaits_batch_before(self.overload.began_at) => return,
             BURST_TICKS => self.overload.burst_backlog = backlog(),
             OVERLOAD_TICKS if backlog() <= self.overload.burst_backlog => {
-                // The next comparison follows after as many ticks.
+                // The backlog has not grown. The increment below restores `BURST_TICKS`, so the
+                // next comparison follows after as many ticks, with the same `burst_backlog`.
                 self.overload.busy_ticks = BURST_TICKS - 1;
             }
             _ => {}
@@ -88,6 +97,7 @@ impl FanoutState {
         self.overload.busy_ticks = (self.overload.busy_ticks + 1).min(OVERLOAD_TICKS + CALM_TICKS);
     }
 
+    /// Whether an available destination has not answered a batch that was sent before `tick`.
     fn awaits_batch_before(&self, tick: u64) -> bool {
         let mut destinations = self.destinations.values();
         destinations.any(|to| to.in_flight.is_some() && to.is_available() && to.sent_at_tick < tick)
@@ -100,6 +110,7 @@ impl FanoutState {
         }
         let ticks_max = lag_max.div_duration_f64(THROTTLE_INTERVAL) as u64;
         let mut late = Vec::from_iter(self.queued().filter(|(.., ticks)| *ticks > ticks_max));
+        // An announcement has a limited size, so it names those with the largest backlogs.
         if late.len() > THROTTLED_TOGETHER_MAX {
             late.select_nth_unstable_by_key(THROTTLED_TOGETHER_MAX, |(_, one, _)| {
                 Reverse(one.backlog())

@@ -1,4 +1,8 @@
 //! Reads an entry and its recipients for the fan-out, without its mutex.
+//!
+//! The fan-out delivers each stored entry of a conversation to its recipients' inboxes. Its state
+//! creates a `Read` under the mutex, a blocking thread runs it, and the state gets the result back.
+//! So no disk read holds the mutex. `Source` is a trait so that tests need no store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -83,7 +87,9 @@ pub trait Source {
 pub struct Read {
     pub(super) shard: ShardId,
     pub(super) item: ItemRef,
+    /// The recipients of the previous message, if they are known.
     pub(super) cached: Option<Arc<Recipients>>,
+    /// For a large or busy conversation: its reservation in the limit of deliveries.
     pub(super) turn: Option<Turn>,
 }
 
@@ -91,12 +97,15 @@ pub struct Read {
 pub struct Prepared {
     pub(super) recipients: Arc<Recipients>,
     pub(super) message: Bytes,
+    /// Another form of `message`, for each user who may not see the members whom it names.
     pub(super) concealed: BTreeMap<UserId, Bytes>,
+    /// What the delivery changes besides the unread count, such as mentions.
     pub(super) traits: DeliveryInfo,
 }
 
-/// Whether an entry has the recipients of the message before it. A system message may change the
-/// members, and a withheld message goes to its sender only.
+/// Whether an entry has the recipients of the message before it. A system message, which is not
+/// `countable`, may change the members. A withheld message goes to its sender only, because the
+/// recipient has blocked the sender in secret.
 pub(super) fn is_for_all(record: &MessageRecord) -> bool {
     record.countable && !record.is_withheld
 }

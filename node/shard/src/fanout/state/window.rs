@@ -2,6 +2,10 @@
 //! applied. Their other entries wait in the outbox, where they delay no command, and not in the
 //! queues of shards (`docs/internals/decisions/0117-delivery-window.md`).
 //!
+//! A conversation is *heavy* if it has many recipients or many pending deliveries. An entry is
+//! *dispatched* once it is in the batches for its recipients' shards. *Room* is the unused part of
+//! the window.
+//!
 //! A delivery is one entry for one user. Its cost varies a hundredfold with the size of the store,
 //! so the size of the window follows the latency of the batches.
 //!
@@ -23,7 +27,8 @@ pub(super) const LIGHT_DELIVERIES_MAX: u64 = 256;
 pub(super) const SIZE_MIN: usize = 512;
 pub(super) const SIZE_INITIAL: usize = 2_048;
 const SIZE_MAX: usize = 65_536;
-/// The virtual time of one delivery. It is divided among the waiting conversations.
+/// The virtual time of one delivery. It is a fixed-point scale, so that the division among the
+/// waiting conversations keeps its precision.
 const TIME_UNITS: u64 = 1 << 16;
 
 /// Whether a destination has applied a batch within the latency target.
@@ -81,12 +86,14 @@ impl Window {
         !self.waiting.is_empty() || self.reserved > 0
     }
 
-    /// Whether conversations wait because of the size, and not only for their reads.
+    /// Whether conversations wait because of the size, and not only for their reads. Batches are
+    /// answered one by one, so `used` is often below the size even then. Half of it counts as full.
     pub fn is_limiting(&self, used: usize) -> bool {
         self.has_queue() && used >= self.size / 2
     }
 
-    /// Adds a conversation whose next entry has about this many recipients.
+    /// Adds a conversation whose next entry has about this many recipients. `deliveries` must not
+    /// be 0, because `ready_turns` divides by it. A heavy conversation always has recipients.
     pub fn enqueue(&mut self, id: ConversationId, deliveries: usize) {
         self.arrivals += 1;
         let key = (
@@ -111,11 +118,14 @@ impl Window {
         }
         let conversations = self.waiting.len() as u64;
         let (_, (id, turn)) = self.waiting.pop_first()?;
+        // With equal shares, each waiting conversation would have got this part of the turn.
         self.virtual_time += (turn.deliveries as u64 * TIME_UNITS).div_ceil(conversations);
         self.reserved += turn.deliveries;
         Some((id, turn))
     }
 
+    /// Frees the room of a turn. `None` stands for the read of a light conversation, which has
+    /// none.
     pub fn end_turn(&mut self, turn: Option<Turn>) {
         self.reserved -= turn.map_or(0, |turn| turn.deliveries);
     }
