@@ -1,5 +1,10 @@
 //! Writes to Kubernetes: server-side apply, and deletion of exactly one object, identified by its
 //! UID. No write changes an object that does not belong to the ImCluster.
+//!
+//! The reconciler writes through [`Applier`], which checks the owner first. An object is *owned* if
+//! the ImCluster is its controller. It is *ownerless* if it has only the operator's labels, like a
+//! retained volume, and may then be adopted. Any other object is *foreign*. [`merge`] and
+//! [`delete`] check no owner: the caller has the UID of an object that it has checked.
 
 use std::sync::Arc;
 
@@ -90,6 +95,7 @@ impl ApplyError {
         let error = self
             .request()
             .filter(|error| !is_namespace_terminating(error));
+        // Admission webhooks deny with 400 by default, quotas with 403, and validation with 422.
         matches!(error, Some(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422))
     }
 
@@ -112,6 +118,7 @@ pub(crate) fn api(client: &Client, namespace: &str, kind: Kind) -> Api<DynamicOb
 #[derive(Clone)]
 pub struct Applier {
     pub client: Client,
+    /// Lets the watches tell the operator's own writes from external changes.
     pub known: Arc<ObjectVersions>,
 }
 
@@ -172,6 +179,7 @@ impl Applier {
             }
             // The API server rejects the change if another object has the name by now.
             body["metadata"]["uid"] = json!(found.uid);
+            // Take back fields that others have changed. Only a checked object is forced.
             params = params.force();
         }
         let written = self
@@ -197,6 +205,7 @@ impl Applier {
         match self.api(cluster, object.kind).create(&params, &typed).await {
             Ok(_) => Ok(()),
             Err(kube::Error::Api(status)) if status.code == 409 => {
+                // The name is taken. That is a success, unless the object is foreign.
                 let found = self.check(cluster, object.kind, &object.name).await;
                 found.map(drop)
             }
@@ -266,6 +275,7 @@ impl Applier {
         });
         for one in found.into_iter().take(PRUNED_MAX) {
             let (name, uid) = (one.name.unwrap_or_default(), one.uid.unwrap_or_default());
+            // First, so that the watch does not report this deletion as an external change.
             self.known.drops(kind, &namespace, &name);
             delete(&self.client, &namespace, kind, &name, &Uid(uid), None).await?;
         }

@@ -1,5 +1,9 @@
 //! Caches data of an ImCluster between two reconciliations, to save requests.
 //!
+//! The reconciler hashes the objects that it wants, and skips their requests while the hash is
+//! current. A watch sets `dirty` when another party changes one of them. The *preflight* checks
+//! that Pods of a *revision*, a hash of the Pod's settings, can start.
+//!
 //! The cache holds no essential state. After a loss, the operator reads and applies everything once
 //! more.
 
@@ -65,7 +69,9 @@ pub(crate) struct ApplyCache {
     pub preflight_pod_rejected: Option<Revision>,
     /// The earliest point in time of the log archive.
     pub archived_since: Option<Timestamp>,
+    /// Postpones a move for a better spread over zones that has found no place.
     pub repair: RepairTimer,
+    /// The operator's own certificate for the admin API.
     pub credentials: Option<Credentials>,
     pub certificates: Option<CertificateStatus>,
     pub rotation: Option<PendingRotation>,
@@ -73,6 +79,7 @@ pub(crate) struct ApplyCache {
 
 impl ApplyCache {
     /// Whether the applied objects are still up to date.
+    /// After an external change they count as current until `RESTORE_AGAIN_AFTER` has passed.
     pub fn is_current(&self, hash: &str) -> bool {
         self.applied.as_ref().is_some_and(|applied| {
             let after = if self.dirty {
@@ -107,6 +114,7 @@ impl ApplyCache {
     }
 
     /// Shortens `after` if a cached value expires earlier.
+    /// `after` is the time until the next reconciliation.
     pub fn again_after(&self, after: Duration) -> Duration {
         let mut after = after;
         if let Some(applied) = self.applied.as_ref().filter(|_| self.dirty) {

@@ -1,5 +1,10 @@
 //! Runs `ImBackup`s and `ImBackupSchedule`s (decision 0059).
 //!
+//! The controller calls the three `begin_` methods from its work queues. Their tasks yield the time
+//! until the next run, or `None` after a failure, which backs off. A name in the store has the form
+//! `CLUSTER/NAME`, with the cluster's ID. A *purge* deletes the files of a backup, and then its
+//! resource.
+//!
 //! The nodes copy the data. The operator holds the admin call that drives them, and writes its
 //! progress to the status. The name of a backup in the store follows from its resource, so the next
 //! operator continues with the files that exist.
@@ -96,7 +101,8 @@ pub struct Backups {
     pub client: Client,
     pub caches: Caches,
     pub leadership: Leadership,
-    /// The clusters with a running backup. Each cluster runs one at a time, so that it cannot take all slots.
+    /// The clusters with a running backup. Each cluster runs one at a time, so that it cannot take
+    /// all slots of the work queue.
     pub busy: Arc<Mutex<BTreeSet<Key>>>,
 }
 
@@ -128,6 +134,8 @@ fn is_restoring(cluster: &ImCluster, store: &str, stored: &str) -> bool {
     let is_done = |restore: &Restore| {
         let status = cluster.status.as_ref();
         let id = status.and_then(|status| status.cluster_id.as_ref());
+        // The status has the ID of the replaced cluster, or none, until the restored one has
+        // served.
         let is_restored = id.is_some() && id != restore.replaces_cluster.as_ref();
         cluster.true_condition("Ready").is_some() && (is_restored || !cluster.spec.hibernated)
     };
@@ -175,6 +183,7 @@ impl Backups {
         if backups.is_empty() {
             return None;
         }
+        // A failed check keeps this interval, and does not back off.
         let interval = CHECK_INTERVAL.max(CHECK_INTERVAL_PER_BACKUP * backups.len() as u32);
         let span = tracing::info_span!("check", namespace = cluster.0, cluster = cluster.1);
         let (this, cluster) = (self.clone(), cluster.clone());
@@ -203,7 +212,9 @@ impl Backups {
         };
 
         match &result {
+            // After a cancellation, the status belongs to the purge or to the next leader.
             Ok(()) | Err(BackupError::Cancelled) => {}
+            // No node runs during a hibernation. The backup waits, and does not fail.
             Err(BackupError::Admin(_)) if !backup.spec.purge && self.is_hibernating(&backup) => {
                 let status = status::hibernated(&backup, Timestamp::now());
                 return self.update_status(&mut backup, status).await;
@@ -269,12 +280,15 @@ impl Backups {
 
         let mut done = self.copy(backup, &admin, &stored, may_copy).await?;
         let mut problem = None;
+        // A backup that the store lists as damaged is verified in any case, to learn the problem. A
+        // time of 0 means that no earlier attempt has verified it.
         if done.damaged || backup.spec.verify && done.verified_at_ms == 0 {
             let status = status::verifying(backup, Timestamp::now());
             self.update_status(backup, status).await?;
             let store = backup.spec.store.clone();
             let call = admin.verify_backup(&store, &done.cluster_id, &done.name);
             problem = self.while_wanted(backup, call, None).await?;
+            // It reaches the status only if there is no problem.
             done.verified_at_ms = Timestamp::now().as_millisecond();
         }
 
@@ -320,7 +334,9 @@ impl Backups {
             done = self.while_wanted(backup, call, Some(&progress)).await?;
         }
 
-        // A cluster that has met a copy of its disks may use a directory with a longer name.
+        // A cluster that has found a copy of itself in the store may append a suffix to its
+        // directory, so only the prefix must match. Without such a result, look up the copy of an
+        // earlier attempt.
         let done = match done.filter(|done| done.cluster_id.starts_with(cluster_id)) {
             Some(done) => Some(done),
             None => admin.complete_backups(&store).await?.remove(stored),
@@ -415,6 +431,7 @@ impl Backups {
 
     /// Deletes the files of a backup from its store, and then the resource.
     async fn purge(&self, backup: &ImBackup) -> Result<(), BackupError> {
+        // Without a name in the status, no attempt has begun, so there are no files to delete.
         if let Some((cluster_id, name)) = stored_as(backup) {
             let stored = format!("{cluster_id}/{name}");
             // Only this namespace: any tenant can name any backup, also without access to it.
@@ -565,9 +582,11 @@ fn copied_as(backup: &ImBackup) -> Option<&str> {
 /// `None` if only the annotation has a name, and that belongs to another resource.
 fn destination(backup: &ImBackup, cluster_id: &str) -> Option<(String, bool)> {
     match (stored_as(backup), copied_as(backup)) {
+        // The status has the name. Only the same cluster may continue, and only an incomplete copy.
         (Some((id, name)), copied) => {
             Some((format!("{id}/{name}"), copied.is_none() && id == cluster_id))
         }
+        // The status was lost after the copy was complete: look it up, but do not copy again.
         (None, Some(stored)) => stored
             .ends_with(status::name_suffix(backup).as_str())
             .then(|| (stored.to_owned(), false)),

@@ -1,6 +1,11 @@
 //! Builds the Kubernetes objects of an ImCluster as JSON. Pure: the same input gives the same
 //! bytes, so a hash shows whether anything must be applied.
 //!
+//! This file has what the builders in its modules share: ports, labels, annotations and
+//! [`Context`]. A *member* is a Pod with its volume claims. Annotations are the operator's memory:
+//! later reconciliations read from them what it has asked for. A *restore in place* replaces all
+//! data with a backup, on a second *set* of volumes.
+//!
 //! Invariants:
 //! * The ImCluster owns all objects, except those that it must retain: the claims, the CA and the
 //!   VAPID key.
@@ -169,6 +174,7 @@ impl Context<'_> {
 }
 
 /// The ID of the cluster that `spec.restore` replaces, and the set of the new volumes.
+/// The set is a hash of the whole section, so each change of it starts on fresh volumes.
 pub fn restore_in_place(cluster: &ImCluster) -> Option<(&str, VolumeSet)> {
     let restore = cluster.spec.restore.as_ref()?;
     let replaced = restore.replaces_cluster.as_deref()?;
@@ -185,6 +191,7 @@ pub fn owns_volumes(cluster: &ImCluster) -> bool {
 const HASH_CHARACTERS: usize = 10;
 
 /// Hash for names and annotations.
+/// Its results are stored in the names of claims and in revisions, so it must never change.
 pub fn hash(bytes: &[u8]) -> String {
     let hash = xxhash_rust::xxh3::xxh3_64(bytes);
     format!("{hash:016x}")[..HASH_CHARACTERS].to_owned()

@@ -1,5 +1,10 @@
 //! The CAs of a cluster, as stored in the Secret `NAME-ca`. Pure.
 //!
+//! A *rotation* replaces the CA in three steps. `begin` adds the next CA to the bundle, `switch`
+//! lets it issue, and `finish` drops the old one. The caller waits for all members between these
+//! steps. A CA's *revision* names the request that it was made for; a new one in the spec starts a
+//! rotation.
+//!
 //! This module owns the keys and annotations of that Secret. `tls.crt` and `tls.key` are the
 //! issuing CA, `next.crt` and `next.key` the next one, and `ca.crt` is the trust bundle for all
 //! members and clients. [`crate::rotation`] derives the next step from them.
@@ -57,6 +62,8 @@ pub struct CaState {
     /// When `next` was added to the bundle, in seconds since 1970; 0 without a next CA.
     next_since_s: u64,
     /// When a CA was last removed from the bundle, in seconds since 1970; 0 if never.
+    /// A rotation waits for some time after that, because kubelets deliver outdated copies of
+    /// Secrets.
     dropped_at_s: u64,
     /// Each trusted certificate in PEM; those of the issuing CA are first.
     trusted: Vec<String>,
@@ -122,6 +129,7 @@ impl CaState {
             (Some(kept), Some(trusted)) if kept.is_trusted_by(trusted) => {
                 return Ok((kept, false));
             }
+            // The Secret was replaced with a CA that the members do not trust. Rotate to that CA.
             (Some(foreign), Some(_)) => foreign.issuing,
             (None, _) => wanted()?,
         };
@@ -136,6 +144,8 @@ impl CaState {
             let first = tls::id(trusted).ok();
             first.is_some() && first == tls::id(&next.issued.certificate).ok()
         };
+        // If `next` has issued the members' certificates, it just continues (`adopted`). Otherwise
+        // the key of their CA is lost, and a rotation to `next` begins (`recovered`).
         let recovered = trusted.filter(|trusted| !issued(trusted));
         let recovered = recovered.and_then(|all| CaState::recovered(all, next.clone(), now_s));
         Ok((recovered.unwrap_or(adopted), true))
@@ -163,7 +173,9 @@ impl CaState {
 
         let issuing = ca(CERTIFICATE, KEY, CA_REVISION_ANNOTATION)?;
         let next = ca(NEXT_CERTIFICATE, NEXT_KEY, NEXT_CA_REVISION_ANNOTATION);
+        // A next CA without its key could never issue, so it counts as absent.
         let next = next.filter(CertificateAuthority::can_issue);
+        // `revision` reads any annotation. A missing or invalid time counts as 0: long ago.
         let since = revision(NEXT_CA_SINCE_ANNOTATION).0.parse();
         let mut all = CaState {
             issuing,
@@ -179,6 +191,7 @@ impl CaState {
         Some(all)
     }
 
+    /// The input of the rotation's decision. `old` has the trusted certificates of no CA in use.
     pub fn rotation_state(&self) -> Result<RotationState, TlsError> {
         let mut old = ids(self.trusted.iter())?;
         for current in self.current() {
@@ -199,6 +212,7 @@ impl CaState {
         })
     }
 
+    /// The CAs in use: the issuing one, and then the next one.
     fn current(&self) -> impl Iterator<Item = &CertificateAuthority> {
         std::iter::once(&self.issuing).chain(&self.next)
     }

@@ -1,4 +1,9 @@
 //! The objects that the watches have seen.
+//!
+//! Watches fill these in-memory stores, and reconciliations read them instead of the API server.
+//! They may be stale, and have only the fields that the operator needs. A `Key` is a namespace and
+//! a name. Lists skip resources that cannot be parsed, so that one of them does not stop the
+//! others.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -25,11 +30,13 @@ pub struct Caches {
     pub shards: Resources<ImShard>,
     pub pods: Store<Pod>,
     pub claims: Store<PersistentVolumeClaim>,
+    /// Kubernetes nodes.
     pub hosts: Store<Node>,
 }
 
 impl Caches {
     /// Returns the objects of one ImCluster, and all Kubernetes nodes.
+    /// It selects by label only. The caller must check who owns each object.
     pub fn objects(&self, key: &Key) -> Objects {
         let is_its = |label: Option<(&str, &str)>| label == Some((key.0.as_str(), key.1.as_str()));
         Objects {

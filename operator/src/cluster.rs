@@ -1,4 +1,9 @@
 //! The operator's client for the admin API of a Carillon cluster.
+//!
+//! The reconciler uses only the traits [`Connect`] and [`Admin`], so tests can replace the cluster.
+//! [`grpc`] implements them. A *member* is a Pod with its volumes, and its *node* is the Carillon
+//! process in that Pod. Any member answers for the whole cluster. The *meta group* is shard 0, with
+//! the node registry and the settings.
 
 pub mod grpc;
 pub mod report;
@@ -87,6 +92,7 @@ pub enum AdminError {
     CleanupDeferred,
 }
 
+/// A connection to one member. No call retries: the next reconciliation does.
 pub trait Admin: Send + Sync {
     /// Returns the state of the cluster. For the members in `restarts`, it includes what their
     /// restart would break.
@@ -99,6 +105,8 @@ pub trait Admin: Send + Sync {
     /// Returns the problems of the cluster.
     fn diagnose(&self) -> impl Future<Output = Result<Diagnosis, AdminError>> + Send;
 
+    /// Drains, decommissions or otherwise changes a node. With `force`, the cluster accepts that
+    /// shards become unavailable.
     fn set_node_state(
         &self,
         node: NodeId,
@@ -107,6 +115,7 @@ pub trait Admin: Send + Sync {
     ) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Makes a node the canary of these clients, for this time.
+    /// A canary is the first node of a rollout. Only the chosen clients connect to it.
     fn set_canary(
         &self,
         node: NodeId,
@@ -118,6 +127,7 @@ pub trait Admin: Send + Sync {
 
     fn remove_node(&self, node: NodeId) -> impl Future<Output = Result<(), AdminError>> + Send;
 
+    /// Promotes a standby, demotes a primary, or cancels either.
     fn change_role(
         &self,
         change: RoleChange,
@@ -129,6 +139,7 @@ pub trait Admin: Send + Sync {
         next: &ClusterSettings,
     ) -> impl Future<Output = Result<(), AdminError>> + Send;
 
+    /// Returns the secret with which a new node joins the cluster.
     fn join_token(&self) -> impl Future<Output = Result<String, AdminError>> + Send;
 
     /// Returns the earliest point in time of a cluster's log archive, if it has one.
@@ -151,6 +162,7 @@ pub trait Connect: Send + Sync + 'static {
 
     /// Checks that the member accepts the certificate of these credentials, and presents one of
     /// their CA. Otherwise returns the reason.
+    /// A CA rotation uses this to learn what each member trusts.
     fn prove(
         &self,
         endpoint: &Endpoint,

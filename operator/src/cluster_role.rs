@@ -1,4 +1,8 @@
 //! The role of a cluster, and the progress of a standby, in the status. Pure.
+//!
+//! A *standby* is a cluster that replicates another one, its source, and accepts no writes. Its
+//! *lag* is the age of the newest data that it has. The status renews the lag only once a minute,
+//! because each write of the status triggers another reconciliation.
 
 use carillon_crds::ImClusterStatus;
 use carillon_crds::cluster::{RoleStatus, StandbyStatus};
@@ -39,6 +43,8 @@ fn is_recent(known: &StandbyStatus, now: &Time) -> bool {
     now.0.as_second() - known.observed_time.0.as_second() < PROGRESS_AGE_S_MAX
 }
 
+/// Returns the progress of `before` while that is recent, and else a new one. `through` is the time
+/// through which the standby has replicated; `None` while it loads its base backup.
 fn progress(
     source: &str,
     through: Option<Timestamp>,
@@ -46,6 +52,7 @@ fn progress(
     now: &Time,
 ) -> StandbyStatus {
     let age_s = |at: Timestamp| now.0.as_second() - at.as_second();
+    // The end of the loading shows at once.
     let recent = before.filter(|before| {
         before.replicated_through.is_some() == through.is_some() && is_recent(before, now)
     });

@@ -1,4 +1,8 @@
 //! Conditions of a status. Pure.
+//!
+//! The operator derives all conditions of a resource in each reconciliation, and writes the status
+//! only if it differs. So [`with_times`] reuses the earlier times: otherwise each reconciliation
+//! would write, and trigger the next one.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 

@@ -1,5 +1,10 @@
 //! Connects the watches to the work queues. While this operator is the leader, the queues run the
 //! reconciliations that are due.
+//!
+//! The process starts one [`Controller`]. Each watch fills a cache, and queues the resources that a
+//! change concerns. `touch` makes a resource due soon. `add` leaves a queued resource at its time,
+//! and so keeps its back-off. The watches also run in an operator that is not the leader, so it can
+//! take over at once.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,6 +31,7 @@ use crate::{apply, zones};
 /// Timeout of a reconciliation. Its single requests have no timeout.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(90);
 /// Number of backups that run at a time, in all clusters together.
+/// A soft limit still lets each namespace run one, because a backup may take hours.
 const BACKUPS_LIMIT: Limit = Limit::Soft(32);
 /// Number of clusters whose backups are compared with their stores at a time.
 const CHECKS_LIMIT: Limit = Limit::Soft(8);
@@ -99,6 +105,7 @@ impl Queues {
             .status
             .as_ref()
             .and_then(|status| status.observed_generation);
+        // So only a spec that the status has not seen yet makes the backup due at once.
         if observed == backup.metadata.generation {
             self.backups.add(key(backup))
         } else {
@@ -164,6 +171,7 @@ impl<C: Connect> Controller<C> {
             leadership: leadership.clone(),
             busy: Arc::default(),
         };
+        // A cache that is not filled yet would make existing objects look missing.
         let may_start = || leadership.leads() && self.telemetry.synced();
         let cluster = |key: &Key| self.begin(key);
         let backup = |key: &Key| backups.begin_backup(key);
@@ -197,6 +205,7 @@ impl<C: Connect> Controller<C> {
             let began = Instant::now();
             let reconciliation = reconciler.reconcile(&cluster, &objects);
             let result = match tokio::time::timeout(RECONCILE_TIMEOUT, reconciliation).await {
+                // The queue gets the time until the next run, or `None` to back off.
                 Ok(Ok(after)) => Some(after),
                 Ok(Err(ReconcileError::NotLeading)) => None,
                 Ok(Err(error)) => {

@@ -1,6 +1,9 @@
 //! Checks which optional APIs the API server has. They can appear and disappear while the operator
 //! runs.
 //!
+//! These are the Gateway API and the PodMonitor of Prometheus. The reconciler asks before it
+//! applies or prunes such objects. A kind counts as missing until the API server has shown it.
+//!
 //! All ImClusters share one cached result.
 
 use std::collections::BTreeSet;
@@ -49,6 +52,7 @@ impl Discovery {
                     .any(|resource| resource.name == kind.plural),
                 Err(kube::Error::Api(status)) if status.code == 404 => false,
                 Err(error) => {
+                    // The last result for this kind stays until the next check.
                     tracing::warn!(kind = kind.kind, %error, "cannot check for an optional API");
                     continue;
                 }

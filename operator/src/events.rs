@@ -1,5 +1,9 @@
 //! Kubernetes events, as shown by `kubectl describe imc`. An event reports something that happened
 //! once; progress is in the status.
+//!
+//! The reconciler publishes one after each step of its plan, and for warnings. The recorder merges
+//! similar events and ignores their notes for that. So `publish` puts what must keep them apart
+//! into the field `action`.
 
 use carillon_crds::ImCluster;
 use carillon_operator_plan::{MemberName, NodeState, RoleChange, Step, Volume};
@@ -76,6 +80,7 @@ impl Events {
             // The note of a warning may differ with each retry. A warning about a new spec is a new
             // event, so that it does not repeat the note of a corrected mistake.
             action: match (type_, cluster.meta().generation) {
+                // Normal events with different notes stay separate.
                 (EventType::Normal, _) => shortened(ACTION_BYTES_MAX),
                 (EventType::Warning, Some(generation)) => {
                     format!("{reason} in generation {generation}")
@@ -96,6 +101,7 @@ impl Events {
             .await
         {
             Ok(()) => {}
+            // Such a namespace accepts no new object, and users need no events there.
             Err(error) if is_namespace_terminating(&error) => {}
             Err(error) => tracing::warn!(%error, reason, "cannot publish Kubernetes event"),
         }
@@ -214,6 +220,7 @@ fn event_of(step: &Step) -> Option<StepEvent<'_>> {
             let note = format!("removed node {} from the cluster", node.0);
             ("NodeRemoved", None, note)
         }
+        // Second volumes follow their data volumes. The other steps only set annotations.
         Step::CreateVolume { .. }
         | Step::DeleteVolume { .. }
         | Step::MarkVolume { .. }

@@ -36,6 +36,8 @@ pub async fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
 /// Serves until the process ends.
 pub async fn serve(listener: TcpListener, app: Router) {
     let mut http = http1::Builder::new();
+    // `CONNECTION_TIME_MAX` bounds the whole connection, so the headers need no timeout of their
+    // own.
     http.keep_alive(false)
         .header_read_timeout(None)
         .max_buf_size(BUFFER_BYTES_MAX);
@@ -60,6 +62,8 @@ pub async fn serve(listener: TcpListener, app: Router) {
         // Errors of a connection are ignored: the client has disconnected.
         let task = tokio::spawn(tokio::time::timeout(CONNECTION_TIME_MAX, served));
         open.push((from.ip(), task.abort_handle()));
+        // Lets the new connection run, and an aborted one close, before a flood brings the next
+        // one.
         tokio::task::yield_now().await;
     }
 }
@@ -72,6 +76,7 @@ fn victim(addresses: &[IpAddr]) -> usize {
             .filter(|address| **address == addresses[*at])
             .count()
     };
+    // `max_by_key` returns the last of equal maxima, so `rev` makes that the oldest connection.
     (0..addresses.len()).rev().max_by_key(count).unwrap_or(0)
 }
 

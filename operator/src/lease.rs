@@ -1,5 +1,8 @@
 //! Leader election between several operators: only the holder of a Lease writes.
 //!
+//! The process runs one [`Election`]. Code that writes asks [`Leadership::leads`] before its
+//! requests. The last third of the duration is the margin for requests in flight.
+//!
 //! This module owns the Lease object. Invariants:
 //! * [`Leadership::leads`] is true only if the last successful renewal was sent less than two thirds
 //!   of the Lease's duration ago, by the monotonic clock of this machine.
@@ -64,7 +67,7 @@ impl Leadership {
         *self.until.lock().unwrap_or_else(|held| held.into_inner()) = until;
     }
 
-    /// A permanent leadership, for tests and for a single operator.
+    /// A leadership for one year, for tests and for a single operator.
     pub fn always() -> Leadership {
         let leadership = Leadership::default();
         leadership.set(Some(Instant::now() + Duration::from_secs(365 * 86_400)));
@@ -139,6 +142,7 @@ impl Election {
                         .set(Some(sent + self.duration.renew_deadline()));
                 }
                 Ok(Ok(false)) => self.leadership.set(None),
+                // After a failure, the leadership lasts until the deadline of the last renewal.
                 Ok(Err(error)) => tracing::warn!(%error, "cannot renew Lease; will retry"),
                 Err(_) => tracing::warn!("Lease renewal timed out; will retry"),
             }
@@ -184,6 +188,7 @@ impl Election {
         Ok(true)
     }
 
+    /// The Lease with this operator as its holder. Only a new holder counts as a transition.
     fn spec(&self, before: Option<&LeaseSpec>) -> LeaseSpec {
         let now = MicroTime(Timestamp::now());
         let ours = before.filter(|spec| spec.holder_identity.as_ref() == Some(&self.identity));
@@ -202,6 +207,7 @@ impl Election {
         }
     }
 
+    /// Clears the holder, so that another operator need not wait for the Lease to expire.
     async fn release(&self) -> Result<(), kube::Error> {
         let Some(mut lease) = self.leases.get_opt(NAME).await? else {
             return Ok(());

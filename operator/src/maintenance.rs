@@ -1,5 +1,8 @@
 //! Holds back restarts that only a change of the operator causes (decision 0058).
 //!
+//! Otherwise an upgrade of the operator would restart all clusters at once. The reconciler leaves
+//! such Pods running until [`Rollouts::admit`] gives their cluster a turn.
+//!
 //! A Pod's *revision* is a hash of its settings, and an annotation has the spec that it was built from. For
 //! an outdated Pod, the operator builds a revision from that old spec again. If the result is the desired
 //! revision, the user has changed nothing that matters. The difference then comes from a new release of
@@ -27,6 +30,7 @@ pub fn operator_changes(
     kubernetes: &Kubernetes,
     desired: &Revision,
 ) -> BTreeSet<Revision> {
+    // A spec that cannot be built gives `None`, so its Pods are outdated as usual.
     let rebuilt = |spec: &str| {
         let cluster = ImCluster {
             spec: serde_json::from_str(spec).ok()?,
@@ -47,6 +51,7 @@ pub fn operator_changes(
     same.map(|(revision, _)| revision.clone()).collect()
 }
 
+/// Whether the window's last start was less than its duration ago. An invalid window never opens.
 fn is_open(window: &MaintenanceWindow, now: Timestamp) -> bool {
     let schedule = Schedule::parse(&window.schedule, window.time_zone.as_deref());
     let opened = schedule.ok().and_then(|schedule| schedule.last(now));
@@ -85,6 +90,7 @@ impl Rollouts {
         now: Timestamp,
     ) -> Result<(), &'static str> {
         let mut running = self.running();
+        // The cluster's own turn must not count against the limit. A closed window ends that turn.
         running.remove(key);
         match window {
             None => Err(

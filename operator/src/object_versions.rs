@@ -1,6 +1,11 @@
 //! Versions of the objects that the operator has written. They distinguish external changes from
 //! the operator's own.
 //!
+//! Each write of the operator comes back as a watch event. If that counted as a change, the
+//! operator would apply its objects without end. So the writer calls `wrote` or `drops`, and the
+//! watch calls `seen`, `gone` or `listed`. An event that overtakes `wrote` only causes one more
+//! apply.
+//!
 //! There is one small entry for each such object, and it is deleted with the object. The data may
 //! be lost: an unknown object counts as changed, and the operator applies it again.
 
@@ -53,6 +58,8 @@ impl ObjectVersions {
         self.entries.lock().unwrap_or_else(|held| held.into_inner())
     }
 
+    /// Stores the object's fingerprint, and returns its previous entry. Ignores an object without
+    /// the label of an ImCluster.
     fn set(&self, kind: Kind, meta: &ObjectMeta) -> Option<Entry> {
         let entry = Entry {
             cluster: cluster(meta)?,
@@ -83,6 +90,7 @@ impl ObjectVersions {
     /// Records a deletion from a watch. Returns its ImCluster if the deletion was external.
     pub fn gone(&self, kind: Kind, meta: &ObjectMeta) -> Option<Key> {
         let name = named(kind, meta);
+        // `drops` has removed the entry if the operator itself deleted the object.
         let entry = self.entries().remove(&name)?;
         Some((name.1, entry.cluster))
     }

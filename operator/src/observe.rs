@@ -1,6 +1,14 @@
 //! Converts the Kubernetes objects of one ImCluster into the input of a plan. Pure: the
 //! caller knows whether the objects come from a cache or from the API server.
 //!
+//! A *member* is a Pod with its volumes, and its *node* is the Carillon process in that Pod. A
+//! *host* is a Kubernetes node. A restore in place creates a second *set* of volumes; the members
+//! use the *active* one. A *preflight* Pod only checks a new spec. A *revision* is a hash of a
+//! Pod's settings. A claim is *superseded* if the spec asks for another storage class or node pool.
+//!
+//! A node that cannot start has no API. So the operator parses the end of its log, which Kubernetes
+//! keeps as the termination message.
+//!
 //! Invariant: what the operator has asked for comes from its annotations. Others may have changed
 //! the spec of a Pod or a claim.
 
@@ -111,6 +119,7 @@ impl Kubernetes {
         }
     }
 
+    /// The names that have a Pod or an active data claim.
     pub fn members(&self) -> BTreeSet<MemberName> {
         self.pods
             .keys()
@@ -147,6 +156,7 @@ fn add_pods(owner: &ImCluster, objects: &Objects, kubernetes: &mut Kubernetes) {
         let Some(member) = member(owner, POD, &pod.metadata) else {
             continue;
         };
+        // Inactive Pods count, too: the operator deletes each configuration that is not listed.
         kubernetes.files.extend(files(cluster, pod));
         if set_of(pod) != kubernetes.selection.active {
             kubernetes.inactive.pods.insert(member, parse_pod(pod));
@@ -232,6 +242,7 @@ fn select_volumes(owner: &ImCluster, objects: &Objects) -> Selection {
     let mut sets = BTreeMap::<VolumeSet, SetMarks>::new();
     for pod in &objects.pods {
         if member(owner, POD, &pod.metadata).is_some() {
+            // A set exists as long as a Pod uses it, even without a claim.
             sets.entry(set_of(pod)).or_default();
         }
     }
@@ -265,6 +276,8 @@ fn identify_claim(
     Some((member, set, volume))
 }
 
+/// Whether the spec names a class that the claim neither has nor was created for. An admission
+/// webhook may rewrite the class, and that must not move the member again and again.
 fn has_other_class(cluster: &ImCluster, claim: &PersistentVolumeClaim, volume: Volume) -> bool {
     let actual = claim
         .spec
@@ -282,6 +295,7 @@ pub fn member(cluster: &ImCluster, kind: Kind, object: &ObjectMeta) -> Option<Me
     ownership::member(&cluster.name_any(), kind, object).filter(|_| !is_foreign)
 }
 
+/// The admin address of a Pod. It need not be ready: without a quorum no Pod is, but nodes answer.
 fn endpoint(namespace: &str, member: &MemberName, pod: &Pod) -> Option<Endpoint> {
     let address = pod
         .status
@@ -325,6 +339,7 @@ const NO_DATA: &str = "the data directory is empty";
 /// and does not run again.
 fn disk_at_exit(container: &ContainerStatus, name: &str) -> Option<plan::Disk> {
     let state = container.state.as_ref()?;
+    // A waiting container has its exit in the last state. A running one gives `None` below.
     let exit = match state.waiting {
         Some(_) => container.last_state.as_ref()?,
         None => state,

@@ -1,5 +1,10 @@
 //! Decides which objects belong to an ImCluster, and which of them it must own. Pure.
 //!
+//! So the operator implements `spec.deletionPolicy` by setting owner references in advance. With
+//! `Retain`, claims and the keys that belong to their data have no owner, and outlive the
+//! ImCluster. A new ImCluster of the same name finds them by their labels. A *member* is a Pod with
+//! its claims.
+//!
 //! The operator has no finalizer: the garbage collector of Kubernetes deletes what an
 //! ImCluster owns (decision 0057).
 
@@ -76,6 +81,7 @@ pub fn member(cluster: &str, kind: Kind, object: &ObjectMeta) -> Option<MemberNa
 
 /// Whether the CA Secret is deleted with the ImCluster. An own CA stays with the volumes, so
 /// clients trust a cluster that is recreated on them.
+/// With `spec.tls.secret`, the Secret is only a copy of the user's CA, and need not stay.
 pub fn owns_ca(cluster: &ImCluster) -> bool {
     owns_volumes(cluster) || cluster.spec.tls.secret.is_some()
 }
@@ -93,8 +99,10 @@ pub fn change(cluster: &ImCluster, kind: Kind, object: &ObjectMeta) -> Option<Ow
     let name = cluster.name_any();
     let must_own = match kind {
         SECRET if object.name == Some(names::ca(&name)) => owns_ca(cluster),
+        // The browser subscriptions on the volumes work only with this key for Web Push.
         SECRET if object.name == Some(names::vapid(&name)) => owns_volumes(cluster),
         SECRET if object.name == Some(names::session_keys(&name)) => true,
+        // Pods are always owned, and claims by the policy. Any other object needs no change.
         _ => member(&name, kind, object).map(|_| kind == POD || owns_volumes(cluster))?,
     };
     match (of(cluster, object), must_own) {

@@ -1,6 +1,9 @@
 //! Supports the repair of the *spread*: the members should run in different zones and on different
 //! Kubernetes nodes. A *place* is such a zone or Kubernetes node.
 //!
+//! A *member* is a Pod with its volumes. A volume cannot move, so the planner repairs the spread by
+//! adding a member elsewhere and removing one that shares its place.
+//!
 //! The module counts the places that may run members, and keeps a new member out of the taken ones. It
 //! postpones the repair if the scheduler finds no place.
 
@@ -51,6 +54,7 @@ pub fn places(spec: &ImClusterSpec, hosts: &[Arc<Node>]) -> Places {
     for host in hosts.iter().filter(is_eligible) {
         count += 1;
         zones.extend(host.labels().get(&spec.topology.zone_key));
+        // Each zone has a Kubernetes node, so both counts have reached their maximum.
         if zones.len() == most {
             break;
         }
@@ -61,6 +65,8 @@ pub fn places(spec: &ImClusterSpec, hosts: &[Arc<Node>]) -> Places {
     }
 }
 
+/// Whether a Pod with these tolerations may be scheduled despite the taint, as Kubernetes decides
+/// it.
 fn is_tolerated(taint: &Taint, tolerations: &[Toleration]) -> bool {
     let is_any_or = |given: &Option<String>, actual: &str| {
         given
@@ -78,6 +84,7 @@ fn is_tolerated(taint: &Taint, tolerations: &[Toleration]) -> bool {
 }
 
 /// Whether a term of a node affinity matches. Comparisons of numbers never do.
+/// That can only lower the count of places, and so prevents a repair at worst.
 fn matches(term: &NodeSelectorTerm, host: &Node) -> bool {
     let holds = |rule: &NodeSelectorRequirement, labels: &BTreeMap<String, String>| {
         let value = labels.get(&rule.key);
@@ -112,6 +119,7 @@ pub fn require_new_place(
     let (field, rules): (_, Vec<Value>) = match members.repair() {
         Some(MoveReason::SharedZone) => {
             let zones: BTreeSet<_> = others.filter_map(|member| member.zone(observed)).collect();
+            // `NotIn` alone would also match a Kubernetes node without a zone.
             let exists = json!({"key": zone_key, "operator": "Exists"});
             let is_new = json!({"key": zone_key, "operator": "NotIn", "values": zones});
             ("matchExpressions", vec![exists, is_new])
@@ -126,6 +134,7 @@ pub fn require_new_place(
                 hosts.iter().map(|host| rule(&host.0)).collect(),
             )
         }
+        // A move to another storage class or node pool may keep its place.
         Some(MoveReason::Superseded) | None => return,
     };
 
@@ -165,6 +174,7 @@ impl RepairTimer {
         self.record(members.repair().is_some() && lacks_place, now)
     }
 
+    /// Times an uninterrupted wait for a place. Returns true once, when it has lasted too long.
     fn record(&mut self, waits: bool, now: Instant) -> bool {
         self.waits_since = waits.then(|| self.waits_since.unwrap_or(now));
         let is_late = self

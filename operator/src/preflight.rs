@@ -1,4 +1,12 @@
 //! Checks that the Pods of a spec can start, before a running member is stopped for them.
+//!
+//! A *member* is a Pod with its volumes. Without this *preflight*, a mistake such as a missing
+//! Secret would take one down. The reconciler first calls [`check`], which only asks the API
+//! server. Then it starts a *preflight Pod* that runs the node's own check, and reads it with
+//! [`result`].
+//!
+//! Before a *restore in place*, which replaces all data with a backup, that Pod also verifies the
+//! backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -91,10 +99,12 @@ fn required_secrets(pod: &PodSpec) -> SecretKeys {
 /// Returns the Secrets that the user must provide for the Pod of a member.
 fn provided_secrets(context: &Context<'_>, member: &MemberName, pod: &Pod) -> SecretKeys {
     let mut all = pod.spec.as_ref().map(required_secrets).unwrap_or_default();
+    // The operator creates these itself, and they may not exist yet.
     all.remove(&names::member_tls(member));
     for name in context.generated_secrets() {
         all.remove(&name);
     }
+    // The Pod mounts this Secret whole, so its volume does not name the keys that the node needs.
     if let Some(serving) = &context.cluster.spec.tls.serving_certificate {
         let keys = all.entry(serving.secret.name.clone()).or_default();
         keys.extend([CERTIFICATE, KEY].map(str::to_owned));
@@ -112,6 +122,7 @@ fn thousandths(text: &str) -> Option<u64> {
 
 /// Returns a resource that exceeds a quota, even without the `old` Pod. `error` ends like
 /// `requested: limits.cpu=2, used: limits.cpu=3, limited: limits.cpu=4`.
+/// An error that cannot be parsed gives `None`, so the rollout goes on.
 fn exceeded_resource(error: &str, old: &PodSpec) -> Option<String> {
     let amounts = |title: &str| -> Option<BTreeMap<&str, u64>> {
         let list = error.split_once(title)?.1.split(", ").next()?;
@@ -124,6 +135,7 @@ fn exceeded_resource(error: &str, old: &PodSpec) -> Option<String> {
 
     // The old Pod is deleted first, so its share of the quota is free for the new one.
     let freed = |resource: &str| {
+        // In a quota, `cpu` means `requests.cpu`.
         let (kind, name) = resource.split_once('.').unwrap_or(("requests", resource));
         let containers = old
             .containers
@@ -244,6 +256,7 @@ fn pulled_images(pod: &Pod) -> Preflight {
         let waiting = container.state.iter().flat_map(|state| &state.waiting);
         match waiting.flat_map(|waiting| waiting.reason.as_deref()).next() {
             Some("ContainerCreating") => return Preflight::Running,
+            // Such as `ErrImagePull`. Any other state comes after the pull.
             Some(reason) if reason.contains("Image") => {
                 let (image, name) = (&container.image, &container.name);
                 return Preflight::Failed(format!(
@@ -257,6 +270,7 @@ fn pulled_images(pod: &Pod) -> Preflight {
 }
 
 /// Whether the check of a backup is too old to begin a restore in place, such as after a pause.
+/// It expires only while a member runs that the restore would stop.
 pub fn has_expired(pod: &Pod, observed: &ObservedState) -> bool {
     let exit = observe::node_container(pod)
         .and_then(|container| container.state.as_ref()?.terminated.as_ref());

@@ -1,5 +1,10 @@
 //! What a new spec would do to the members, for `kubectl carillon plan`. Pure. It uses the code that
 //! builds and plans, so it has no list of fields of its own.
+//!
+//! The command calls [`Preview::of`] with the new spec and the current objects, and writes nothing.
+//! A *member* is a Pod with its volumes. It restarts if its *revision*, a hash of the Pod's
+//! settings, changes. It is *replaced* by a *successor* with another name if its volumes cannot
+//! stay.
 
 use std::collections::BTreeMap;
 
@@ -60,6 +65,7 @@ fn revision(cluster: &ImCluster, spec: &Value) -> Option<Revision> {
 }
 
 /// The fields for which a Pod that was built from `old` restarts; `None` if it does not.
+/// A top-level field counts if exchanging only its value between the two specs changes a revision.
 pub fn restart_causes(cluster: &ImCluster, old: &Value) -> Option<Vec<String>> {
     let new = json!(cluster.spec);
     let (before, after) = (revision(cluster, old), revision(cluster, &new));
@@ -180,6 +186,7 @@ impl Preview {
             sizes.any(|(bytes, size)| bytes < size.bytes)
         });
 
+        // New members get the lowest unused numbers.
         let free = (0..).map(|index| MemberName::new(&name, index));
         let free = free.filter(|name| members.all.iter().all(|member| member.name != *name));
         let missing = (desired.nodes as usize).saturating_sub(kept.len());
@@ -195,6 +202,7 @@ impl Preview {
         let mut new_zones = desired.placement.shards.preferred_leader_zones.clone();
         let accepted = &report.cluster.settings.shards.preferred_leader_zones;
         new_zones.retain(|zone| !capacity.zones.contains(zone) && !accepted.contains(zone));
+        // Each joining member can bring at most one new zone.
         new_zones.truncate(joining.len());
 
         let leaving = removed.iter().chain(&replaced);
@@ -231,6 +239,7 @@ impl Preview {
         capacity.zones.extend(self.new_zones.iter().cloned());
         // The cluster's dry run knows which nodes are usable.
         (capacity.usable, capacity.is_complete) = (self.desired.nodes, true);
+        // Any other obstacle only delays the settings.
         match capacity.settings(&self.desired, cluster) {
             (_, Some((BlockerKind::InvalidPlacement, reason))) => Err(reason),
             (settings, _) => Ok(settings),

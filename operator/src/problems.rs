@@ -1,5 +1,9 @@
 //! Turns the cluster's diagnosis, `ListProblems`, into parts of the status (decision 0067). Pure.
 //!
+//! The reconciler calls [`parse`] on each answer, and [`for_status`] when it writes the status.
+//! Lists and texts are cut on purpose, because the status is stored in etcd. Mismatches come from
+//! the uncut list.
+//!
 //! A *mismatch* is a problem in which a node's configuration contradicts its data, such as another object
 //! store. Only a mismatch changes the plan and the condition Ready, because the spec has caused it.
 
@@ -49,6 +53,7 @@ fn mismatches(problems: &[proto::Problem]) -> BTreeMap<NodeId, Mismatch> {
             _ => continue,
         };
         for node in problem.node_ids.iter().copied().map(NodeId) {
+            // `None` is less than any mismatch, and a more important mismatch is greater.
             if all.get(&node) < Some(&mismatch) {
                 all.insert(node, mismatch.clone());
             }
@@ -64,6 +69,7 @@ fn short(text: &str) -> String {
 /// Converts the answer of the admin API, and limits its size.
 pub fn parse(mut answer: proto::ListProblemsResponse) -> Diagnosis {
     use proto::ProblemKind::{ClusterNotStarted, MetaGroupUnavailable, ShardUnavailable};
+    // Outages first. The sort is stable, so the cluster's order by severity stays otherwise.
     answer.problems.sort_by_key(|problem| {
         !matches!(
             problem.kind(),

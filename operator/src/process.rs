@@ -1,5 +1,8 @@
 //! The operator's process: options, tasks and shutdown.
 //!
+//! The binary calls [`run`]. That starts the server for probes and metrics, the leader election,
+//! and the controller. Several operators may run, but only the holder of the Lease writes.
+//!
 //! The code is here instead of in the binary so that it is compiled only once.
 
 use std::net::SocketAddr;
@@ -149,6 +152,7 @@ async fn run_until_signal(options: Options) -> anyhow::Result<()> {
         "cannot find the Kubernetes API server: it needs a kubeconfig or a service \
                   account",
     )?;
+    // Before any use, so that no oversized object of a tenant can exhaust the operator's memory.
     let client = crate::size_limits::limit(client);
 
     let stop = CancellationToken::new();
@@ -193,6 +197,7 @@ async fn run_until_signal(options: Options) -> anyhow::Result<()> {
         &stop,
     );
 
+    // The election has its own token, because it must outlive the controller.
     let release = CancellationToken::new();
     let electing = tokio::spawn(election.run(release.clone()));
     let controlling = tokio::spawn(controller.run(stop.clone()));

@@ -1,5 +1,8 @@
 //! The queue of due reconciliations. Pure: the caller passes the time.
 //!
+//! Watches call [`Queue::touch`]. A runner calls [`Queue::take`], and [`Queue::done`] afterwards.
+//! An entry stays until it is removed, so each resource is also reconciled periodically.
+//!
 //! Each running reconciliation takes a *slot*. Each namespace counts as one tenant.
 //!
 //! Invariants: a resource has at most one reconciliation at a time. If it changes during the
@@ -85,6 +88,8 @@ impl Queue {
         }
         self.entries.iter().filter_map(move |(key, entry)| {
             let taken = slots.get(key.0.as_str()).copied().unwrap_or_default();
+            // A namespace gets a slot only while it has fewer than are free. Alone, it so gets 4 of
+            // 8. With the one free slot of a soft limit, only a namespace without any passes.
             (!entry.running && taken < free_slots).then_some((taken, entry.due, key))
         })
     }
@@ -123,6 +128,7 @@ impl Queue {
         };
         // Vary the time by up to a tenth, so that reconciliations do not synchronize.
         let after = after.mul_f64(0.9 + 0.2 * jitter.clamp(0.0, 1.0));
+        // A failure backs off despite a change: its own write of the status may be that change.
         entry.due = if entry.touched && result.is_some() {
             now + GATHER
         } else {

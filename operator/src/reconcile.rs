@@ -1,5 +1,11 @@
 //! Reconciles one ImCluster: observe → resolve → plan → apply → status.
 //!
+//! The controller calls [`Reconciler::reconcile`] with cached objects, never twice at a time for
+//! one ImCluster. A *member* is a Pod with its volumes, and its *node* is the Carillon process in
+//! that Pod. The *preflight* checks that Pods of a spec can start. A *restore in place* replaces
+//! all data with a backup. A *foreign* object has a name that the ImCluster needs, but another
+//! owner.
+//!
 //! * *Observe* reads the Pods and claims, and asks the members about their cluster.
 //! * *Resolve* derives the desired state from the spec.
 //! * *Plan* compares the two states, and returns the steps that are safe now.
@@ -322,6 +328,7 @@ impl<C: Connect> Reconciler<C> {
         let mut cache = cache.lock().await;
 
         // The namespace is being deleted, and so will the ImCluster be. A watch reports that.
+        // The UID tells it from a later ImCluster of the same name.
         if cache.in_terminating_namespace.is_some()
             && cache.in_terminating_namespace == cluster.uid()
         {
@@ -368,6 +375,7 @@ impl<C: Connect> Reconciler<C> {
                 .await
         };
         let claims = self.update_claim_metadata(cluster, objects, &mut cache);
+        // The first error wins.
         let result = result.and(owners).and(claims.await);
         if result
             .as_ref()
@@ -399,6 +407,8 @@ impl<C: Connect> Reconciler<C> {
         if !is_rejected {
             result?;
         }
+        // During a pause nothing is applied, so the cache's deadlines would stay due and cause a
+        // busy loop.
         Ok(if desired.paused {
             after
         } else {
@@ -583,6 +593,7 @@ impl<C: Connect> Reconciler<C> {
             all.retain(|object| object.kind != DISRUPTION_BUDGET);
         }
 
+        // Check all names first, so that a new cluster with a conflict leaves no objects behind.
         if is_new {
             let shared = self.cluster_conflict(context, &all).await?;
             if let Some(conflict) = conflict.clone().or(shared) {
@@ -604,6 +615,8 @@ impl<C: Connect> Reconciler<C> {
             // Repair the members even if the API server rejects another object, for example a
             // Service with an invalid annotation.
             Ok(()) | Err(ReconcileError::Apply(_) | ReconcileError::MissingApi(_)) => {}
+            // Any other error, such as a lost leadership or unwritten certificates, stops all
+            // steps.
             Err(_) => return result,
         }
 
@@ -770,6 +783,7 @@ fn next_interval<A>(
     if planned.is_empty() && (is_available || desired.hibernated) && !rebalances {
         IDLE
     } else if is_rejected && planned.steps.len() == 1 && planned.blockers.is_empty() {
+        // The only step is the update of the settings that was just rejected.
         REJECTED
     } else {
         BUSY

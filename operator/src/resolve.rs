@@ -1,4 +1,11 @@
 //! Derives the desired state from a spec and the operator's settings. Pure.
+//!
+//! The reconciler first calls [`target`] to choose the release, and then [`desired`] for the
+//! planner's input. The spec is validated before, so the fallbacks for unreadable sizes do not
+//! occur. Some values come from the status, where the planner's earlier results are stored.
+//!
+//! The *cluster version* selects the formats that all nodes use. *Finalizing* an upgrade raises it,
+//! and then older releases cannot start.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +31,7 @@ pub struct Target {
 
 /// Returns the requested release, or the running one if the upgrade is unsupported. Lost Pods are
 /// then recreated with the running release, even if none is left.
+/// `running` has the release and the image of each Pod.
 pub fn target(
     cluster: &ImCluster,
     images: &NodeImages,
@@ -51,6 +59,7 @@ pub fn target(
     let unsupported_upgrade = versions::unsupported_reason(&version, &releases, cluster_version);
 
     // A rollback may have replaced a Pod just before the upgrade was finalized. That Pod cannot start.
+    // So fall back only to a release that supports the cluster version.
     let oldest = running
         .iter()
         .filter(|(version, _)| {
@@ -104,12 +113,14 @@ fn finalize_after_s(cluster: &ImCluster) -> u32 {
     let is_rollback = releases.any(|version| versions::Release::parse(version) > requested);
     match cluster.spec.update_strategy.finalize_delay() {
         Ok(Some(delay)) if !is_rollback => {
+            // A delay of 0 s must not turn into "never".
             u32::try_from(delay.as_secs().max(1)).unwrap_or(u32::MAX)
         }
         _ => 0,
     }
 }
 
+/// The clients that test the first member of a rollout; `None` lets any client connect to it.
 fn canary_clients(canary: &Canary) -> Option<CanaryClients> {
     let clients = CanaryClients {
         users: canary.users.clone(),

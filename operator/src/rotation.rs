@@ -1,5 +1,9 @@
 //! Decides the next step of a CA rotation: `decide(state, wanted, …)`. Pure.
 //!
+//! A member that meets a certificate of an unknown CA rejects the connection. So all members must
+//! trust a new CA before it issues anything. The reconciler calls [`decide`], runs the step, and
+//! calls it again. A *leaf* is the certificate of a member or of the operator.
+//!
 //! The state is in the Secret `NAME-ca` ([`crate::ca`]), so an operator may stop at any time, and
 //! another one continues:
 //!
@@ -102,9 +106,9 @@ pub enum RotationBlocker {
     },
 }
 
-/// Maximum age of the copy of a Secret that a kubelet delivers: twice the usual minute. If a CA is
-/// trusted again shortly after its removal, a check before this time proves nothing: a member may
-/// still receive the copy without it.
+/// Maximum age of the copy of a Secret that a kubelet delivers: the usual minute or two, with a
+/// margin. If a CA is trusted again shortly after its removal, a check before this time proves
+/// nothing: a member may still receive the copy without it.
 const SETTLES_S: u64 = 180;
 /// Interval between two checks of the members, which reload their files every two seconds.
 const ASK_AGAIN_S: u64 = 3;
@@ -118,6 +122,7 @@ pub fn decide(
     answers: Option<&Answers>,
 ) -> RotationStep {
     let Some(next) = &state.next else {
+        // Complete the last rotation before another one begins.
         if !state.old.is_empty() {
             return after_check(TrustCheck::ShowsIssuing, answers, RotationStep::Finish);
         }
@@ -127,6 +132,7 @@ pub fn decide(
             RotationStep::Idle
         };
     };
+    // The spec has changed during the rotation: back to the issuing CA, or on to a third one.
     if next.revision != wanted.revision {
         return if state.issuing.revision == wanted.revision && !wanted.renew {
             RotationStep::Cancel
@@ -197,6 +203,7 @@ pub struct Leaf {
     pub there: bool,
     /// The certificate must be replaced: it expires soon, has another issuer than the issuing CA,
     /// or other names.
+    /// It is also true if there is no certificate.
     pub due: bool,
     /// The trust bundle beside it is up to date.
     pub bundled: bool,

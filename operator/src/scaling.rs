@@ -1,4 +1,8 @@
 //! Applies `spec.scaleIn.stabilizationWindow`, and keeps its state in the status. Pure.
+//!
+//! An autoscaler may move `spec.nodes` down and up, and each change copies replicas. Once that has
+//! happened, the next scale-in waits for one window. [`Scaling`] decides that. The reconciler calls
+//! [`damp`] before it plans, and stores the result in the status, so a wait survives a restart.
 
 use carillon_crds::ImCluster;
 use carillon_crds::cluster::{self, ScalingStatus};
@@ -26,6 +30,7 @@ pub fn damp(cluster: &ImCluster, observed: &ObservedState, desired: &mut Desired
     let before = before.map_or(Scaling::steady(requested), from_status);
     let scaling = before.next(requested, window_s, observed.now_s);
     desired.nodes = scaling.nodes(requested, observed);
+    // A paused or hibernated cluster does not scale in any case, so it reports no wait.
     let waits = desired.nodes > requested && !desired.paused && !desired.hibernated;
     let wait = waits.then(|| {
         format!(

@@ -1,5 +1,9 @@
 //! Stores CAs, certificates and the join token in Secrets.
 //!
+//! The reconciler uses [`Secrets`] to carry out what [`rotation`] decides. A *leaf* is the
+//! certificate of a member or of the operator. Each leaf Secret also has the *bundle*: all CAs to
+//! trust. A CA is either the operator's *own*, or *given* by the user in `spec.tls.secret`.
+//!
 //! The CA Secret is created once, and replaced only if it has not changed since it was read. So if
 //! two operators change it at the same time, one fails and reads it again. All other Secrets are
 //! applied.
@@ -161,6 +165,7 @@ impl<'a> Secrets<'a> {
                 Some(given) => given.revision.clone(),
                 None => CaRevision(rotation.revision.clone().unwrap_or_default()),
             },
+            // Only the user can renew a given CA.
             renew: given.is_none() && ends_s - self.now_s < tls::CA_RENEWAL_S,
             overlap_s: std::time::Duration::from(rotation.overlap).as_secs(),
         };
@@ -200,6 +205,8 @@ impl<'a> Secrets<'a> {
             certificate: text(CERTIFICATE)?,
             key: text(KEY)?,
         };
+        // The revision follows the certificate, so a new one in the user's Secret starts a
+        // rotation.
         let revision = CaRevision(format!("given/{}", tls::id(&issued.certificate)?.0));
         Ok(Some(CertificateAuthority { issued, revision }))
     }
@@ -257,6 +264,7 @@ impl<'a> Secrets<'a> {
         let operator = self
             .update_leaf(ca_secret, name, &admin, &mut renewed)
             .await?;
+        // The key of the issuing CA is lost, and the operator has no earlier certificate.
         let operator = operator.ok_or(SecretsError::CannotIssue)?;
         let mut earliest_expiry_s = tls::validity(&operator.certificate)?.until_s;
 
@@ -309,6 +317,7 @@ impl<'a> Secrets<'a> {
             Some((found, Some(leaf))) => Leaf {
                 there: true,
                 due: tls::is_due(&leaf.certificate, ca, subject, self.now_s),
+                // A Secret without our owner reference is written again, which adopts it.
                 bundled: found.ours && found.bundle == bundle,
             },
             _ => Leaf {
@@ -345,6 +354,7 @@ impl<'a> Secrets<'a> {
     ) -> Result<Credentials, SecretsError> {
         let ca_state = &ca_secret.ca_state;
         match (check, &ca_state.next) {
+            // Present a certificate of the next CA: only a member that trusts it accepts that.
             (TrustCheck::TrustsNext, Some(next)) => {
                 let cluster = names::cluster(self.context.namespace, self.context.name);
                 let subject = Subject {
@@ -358,6 +368,8 @@ impl<'a> Secrets<'a> {
                     key: made.key,
                 })
             }
+            // Trust only the issuing CA: the handshake fails if the member presents an older
+            // certificate.
             (TrustCheck::TrustsNext | TrustCheck::ShowsIssuing, _) => Ok(Credentials {
                 ca: ca_state.issuing.issued.certificate.clone(),
                 ..operator.clone()
@@ -365,6 +377,7 @@ impl<'a> Secrets<'a> {
         }
     }
 
+    /// Reads a leaf Secret. Fails if it belongs to another party.
     async fn read(&self, name: &str) -> Result<Option<LeafSecret>, SecretsError> {
         let Some(secret) = self.api.get_opt(name).await? else {
             return Ok(None);

@@ -1,5 +1,9 @@
 //! Decides which `ImShard` objects to write and to delete. Pure.
 //!
+//! An `ImShard` only shows the state of one shard in `kubectl get imshards`. The reconciler passes
+//! the cluster's report and the cached objects to [`changes`]. Sizes change all the time, so an
+//! object keeps its size until the difference is large.
+//!
 //! Invariants:
 //! * Nothing is written while the shards stay as they are.
 //! * While the cluster does not answer, no object is deleted, and none claims a state.
@@ -75,6 +79,8 @@ pub fn changes(
         let marked = owned.filter_map(|shard| {
             let mut status = shard.status.clone()?;
             let before = std::mem::replace(&mut status.state, ShardState::Unknown);
+            // `write` derives the name from the ID. For an object with another name it would write
+            // a different object, again and again.
             let has_its_name = shard.name_any() == name(context.name, shard.spec.shard_id);
             (before != status.state && has_its_name).then(|| write(context, &shard.spec, &status))
         });
@@ -97,6 +103,7 @@ pub fn changes(
         let list = match before {
             None => &mut created,
             Some(before) if is_current(before) => continue,
+            // This also takes over an object that a deleted ImCluster of this name has left.
             Some(_) => &mut updated,
         };
         if list.len() < CHANGES_MAX {

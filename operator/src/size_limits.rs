@@ -1,5 +1,10 @@
 //! Limits the size of all objects that the operator reads from the API server (decision 0058).
 //!
+//! The process wraps its client once, with [`limit`]. The filter is a byte scanner that holds one
+//! field at a time, and relies on valid JSON from the API server. For example,
+//! `{"metadata":{"name":"a"},"spec":HUGE}` becomes `{"metadata":{"name":"a"},"spec":null}`. Keys
+//! are compared with their quotes.
+//!
 //! Tenants can store a megabyte in each object. Parsed, it takes a hundred times as much memory, and
 //! deep nesting fails the list of all tenants. So the client replaces each field that exceeds a limit
 //! with `null`, before anything buffers or parses the response.
@@ -23,6 +28,7 @@ const DEPTH_MAX: usize = 32;
 /// Maximum size of a field. The objects of a valid spec stay below it.
 fn bytes_max(key: &[u8]) -> usize {
     match key {
+        // The operator never reads it, so it always becomes null.
         b"\"managedFields\"" => 0,
         // The operator reads Secrets one at a time, and Kubernetes limits them to 1 MiB.
         b"\"data\"" => 2 << 20,
@@ -74,6 +80,7 @@ struct Field {
     /// The length of the key and the field's maximum size, once the key is complete.
     key: Option<(usize, usize)>,
     depth: usize,
+    /// An estimate of the number of values: the commas and opening brackets outside of strings.
     values: usize,
     is_in_string: bool,
     is_escaped: bool,
@@ -90,6 +97,8 @@ impl Field {
                 self.push(byte);
                 continue;
             }
+            // This byte ends a field, or lies between two. Emit the field, which may be empty, and
+            // reset.
             let field = std::mem::take(self);
             match field.key {
                 Some((key_bytes, _)) if field.is_too_large => {

@@ -1,5 +1,9 @@
 //! Decides which spec the operator uses (decision 0022). Pure.
 //!
+//! A mistake in a spec must not stop the repair of a running cluster. The *preflight* checks that
+//! Pods of a spec can start, and tries its new object stores. A *restore in place* replaces all
+//! data with a backup; `observed.replacing` is set while it runs.
+//!
 //! The status has two earlier specs, so that they outlive the operator and all Pods:
 //! * The *last valid* spec replaces an invalid one.
 //! * The *last good* spec is one that a ready member has run. New Pods get it until the preflight of
@@ -73,6 +77,7 @@ impl StoredCluster {
     }
 
     /// Returns the ImCluster with its own spec if that is readable, valid or not.
+    /// Otherwise it has the last valid spec.
     pub fn readable(&self) -> Option<ImCluster> {
         let own = self.spec().ok().map(|spec| self.with_spec(spec));
         own.or_else(|| self.last_valid())
@@ -144,6 +149,7 @@ fn of_majority(observed: &ObservedState, kubernetes: &Kubernetes) -> Option<Stri
     let (_, (spec, image)) = kubernetes.specs.iter().find(|(revision, _)| {
         let pods = observed.pods.values();
         let ready = pods.filter(|pod| pod.revision == **revision && pod.ready_since_s.is_some());
+        // Each member has one claim, also while it has no Pod.
         2 * ready.count() > observed.claims.len()
     })?;
     let spec = ImClusterSpec {
@@ -174,10 +180,12 @@ pub fn next_good(
         let matches = pod.revision == desired.revision || desired.tolerated.contains(&pod.revision);
         matches && pod.ready_since_s.is_some()
     });
+    // The spec is not proven yet. Before a restore, it describes a cluster that has not started.
     if !runs || observed.awaits_restore || desired.preflight != Preflight::Passed {
         return last_good_text(context.cluster, observed).map(str::to_owned);
     }
     let spec = ImClusterSpec {
+        // Store what really runs: an upgrade may be blocked, and the default image may change.
         version: context.version.clone(),
         image: Some(context.image.clone()),
         ..context.cluster.spec.clone()

@@ -1,5 +1,12 @@
 //! Derives the status of an ImCluster from its plan and the observed state. Pure.
 //!
+//! The reconciler calls [`status()`] last, and writes the result if it differs. Each write triggers
+//! another reconciliation, so the result must be stable.
+//!
+//! A *member* is a Pod with its volumes, and its *node* is the Carillon process in that Pod. A plan
+//! has steps, and *blockers*: reasons why a change waits. The *diagnosis* is the cluster's own list
+//! of problems. Ready says that all matches the spec; Available says that clients are served.
+//!
 //! Invariants:
 //! * Ready is true only for the generation that the plan was made for, and only if that plan is
 //!   empty.
@@ -181,6 +188,7 @@ pub fn invalid(generation: Option<i64>, text: &str, before: &ImClusterStatus) ->
     status
 }
 
+/// The current operation, with the first blocker that is not about another member.
 fn operation(plan: &Plan) -> Option<OperationStatus> {
     let operation = plan.operation.as_ref()?;
     let of_member = |blocker: &&Blocker| {
@@ -292,6 +300,7 @@ fn conditions(
     problems: &[ProblemStatus],
     before: &[Condition],
 ) -> Vec<Condition> {
+    // Ready is explained before `with_kstatus`, so that the two derived conditions get its reason.
     let hibernation = Hibernation::of(facts, before);
     let states = with_kstatus(hibernation.explain(ready(facts)))
         .into_iter()
@@ -326,12 +335,14 @@ fn with_kstatus(ready: ConditionState) -> [ConditionState; 3] {
 }
 
 /// Whether the replicas of a shard can be on different Kubernetes nodes, and in different zones.
+/// It asks for no more zones than the Kubernetes cluster has.
 fn spread(facts: &Facts<'_>, members: &Members<'_>) -> ConditionState {
     let hosts: Vec<_> = members.staying().filter_map(Member::host).collect();
     let zones = members
         .staying()
         .filter_map(|member| member.zone(facts.observed));
     let zones = zones.collect::<BTreeSet<_>>().len();
+    // One place for each replica is enough, and members without a Kubernetes node do not count.
     let needed = hosts.len().min(facts.desired.replication_factor as usize);
     let hosts = hosts.iter().collect::<BTreeSet<_>>().len();
     let (reason, places) = if hosts < needed {
@@ -398,6 +409,7 @@ fn read_only(facts: &Facts<'_>) -> Option<(&'static str, &'static str)> {
 }
 
 /// Priority of a blocker in the status; the lowest number is shown.
+/// Causes that need a user come before their symptoms, and normal waits come last.
 fn weight(kind: BlockerKind) -> u32 {
     match kind {
         BlockerKind::Paused | BlockerKind::DataLost | BlockerKind::QuorumLost => 0,
@@ -430,6 +442,7 @@ fn available(facts: &Facts<'_>, problems: &[ProblemStatus]) -> ConditionState {
     let is_available = facts
         .diagnosis
         .is_some_and(|diagnosis| diagnosis.is_available);
+    // The diagnosis lists outages first.
     let outage = problems.first().filter(|_| !is_available);
     match (&facts.observed.cluster, outage) {
         (_, Some(outage)) => {
@@ -472,6 +485,8 @@ fn progressing(facts: &Facts<'_>) -> ConditionState {
     }
 }
 
+/// True with any problem, error or member that does not serve. The message has the first problem in
+/// full, and only the kinds of the others.
 fn degraded(
     facts: &Facts<'_>,
     members: &Members<'_>,

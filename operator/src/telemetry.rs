@@ -1,5 +1,9 @@
 //! HTTP endpoints for metrics and health checks of the operator.
 //!
+//! The watches and the controller report to one [`Telemetry`]. It also tells the controller when
+//! all caches are filled, so that it may start. Readiness does not depend on the leadership.
+//! Metrics of resources are computed from the caches at each scrape.
+//!
 //! The operator is unhealthy if a watch has failed for [`STALE_AFTER`]: its caches are outdated,
 //! and a restart may help.
 
@@ -155,6 +159,7 @@ impl Telemetry {
         self.watch(kind, |_| ());
     }
 
+    /// Records an event of a watch. `synced` says that it has completed a list, which stays true.
     pub fn watch_works(&self, kind: &'static str, synced: bool) {
         self.watch(kind, |state| {
             state.synced |= synced;
@@ -192,6 +197,8 @@ impl Telemetry {
     }
 }
 
+/// Available has this reason while the Pods stop, too. The condition Hibernated is true only
+/// afterwards.
 fn is_hibernated(conditions: &[Condition]) -> bool {
     let mut all = conditions.iter();
     all.any(|condition| condition.type_ == "Available" && condition.reason == HIBERNATED)

@@ -76,6 +76,7 @@ pub fn admin_uri(cluster: &str, name: &str) -> String {
 pub fn create_ca(cluster: &str, now_s: i64) -> Result<IssuedCertificate, TlsError> {
     let mut params = CertificateParams::default();
     params.distinguished_name = named(&format!("Carillon CA of {cluster}"));
+    // The CA signs only leaf certificates, and no further CA.
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params.not_before = to_time(now_s - BACKDATED_S);
@@ -115,6 +116,7 @@ pub fn issue(
         ExtendedKeyUsagePurpose::ServerAuth,
         ExtendedKeyUsagePurpose::ClientAuth,
     ];
+    // `signed_by` needs it: the CAs of one cluster all have the same name.
     params.use_authority_key_identifier_extension = true;
     params.not_before = to_time(now_s - BACKDATED_S);
     params.not_after = to_time((now_s + LEAF_S).min(ca_expires_s));
@@ -197,6 +199,7 @@ fn is_current(certificate: &str, ca: &str, subject: &Subject, now_s: i64) -> Opt
 
 /// Compares the key identifiers, which derive from the CA's public key. A check of the signature
 /// would need another cryptographic library.
+/// This only decides on a renewal, and grants no trust.
 fn signed_by(
     leaf: &x509_parser::certificate::X509Certificate<'_>,
     ca: &x509_parser::certificate::X509Certificate<'_>,
@@ -221,6 +224,7 @@ fn signed_by(
     of_ca.is_none() || of_leaf == of_ca
 }
 
+/// The sorted alternative names of a certificate. IPv6 addresses are skipped: no subject has one.
 fn names(leaf: &x509_parser::certificate::X509Certificate<'_>) -> Vec<String> {
     let mut all = Vec::new();
     if let Ok(Some(names)) = leaf.subject_alternative_name() {

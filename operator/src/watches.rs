@@ -1,6 +1,10 @@
 //! Watches that fill the caches. Each is its own task with its own back-off, so a failed watch does
 //! not delay the others.
 //!
+//! The controller starts them. Tenants control the size of their objects, so the `trim_` functions
+//! also drop keys beyond fixed limits, silently. Code that needs another field must first keep it
+//! here.
+//!
 //! A cache has only the fields that the operator reads. A whole Kubernetes node, with its list of
 //! images, is ten times as large.
 
@@ -108,6 +112,7 @@ pub fn trim_host(host: &mut Node) {
     let conditions = host.status.take().and_then(|status| status.conditions);
     let ready = conditions.into_iter().flatten();
     let ready = ready.filter(|condition| condition.type_ == "Ready");
+    // Without its times, which change with each heartbeat.
     let ready = ready.map(|condition| NodeCondition {
         type_: condition.type_,
         status: condition.status,
@@ -124,6 +129,7 @@ pub fn trim_host(host: &mut Node) {
             ..NodeSpec::default()
         }),
         status: Some(NodeStatus {
+            // Through a boxed slice, so that the vector has no spare capacity.
             conditions: Some(ready.collect::<Box<[_]>>().into()),
             ..NodeStatus::default()
         }),
@@ -183,6 +189,8 @@ impl Watches {
                     }
                 };
 
+                // The cache switches to a new list only at its end. Keep the old objects to report
+                // those that were deleted while the watch was down.
                 let is_listed = matches!(event, Event::InitDone);
                 let before = if is_listed { cache.state() } else { Vec::new() };
                 writer.apply_watcher_event(&event);

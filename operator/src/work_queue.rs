@@ -1,4 +1,8 @@
 //! Runs the reconciliations of one kind of resource when its [`Queue`] says that they are due.
+//!
+//! [`Queue`] has the order, the back-off and the fairness between namespaces. This module adds the
+//! clock and the tasks. Watches call `touch` or `add`, and the controller awaits `run`, which never
+//! returns.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -54,7 +58,8 @@ impl WorkQueue {
         loop {
             let mut wake_at = Instant::now() + LEADS_POLL;
             while may_start() && limit.free_slots(running.len()) > 0 {
-                // The lock keeps a watch from reporting the resource before its entry is removed.
+                // Hold the lock through `begin`. Otherwise a watch could report a recreated
+                // resource after `begin` has found none, and `remove` would drop that report.
                 let mut queue = self.queue();
                 let free_slots = limit.free_slots(running.len());
                 let Some(key) = queue.take(Instant::now(), free_slots) else {
@@ -72,6 +77,7 @@ impl WorkQueue {
             tokio::select! {
                 () = self.touched.notified() => {}
                 () = tokio::time::sleep_until(wake_at.into()) => {}
+                // Only a panic gives an error here. Its key is lost, so its entry stays running.
                 Some(Ok((key, result))) = running.join_next() => {
                     let jitter = rand::rng().random::<f64>();
                     self.queue().done(&key, result, Instant::now(), jitter);

@@ -1,5 +1,8 @@
 //! Tells each node its zone.
 //!
+//! The controller queues each Pod for which [`needs_zone_annotation`] holds, and runs [`begin`] for
+//! it. The cluster needs the zones to keep the replicas of a shard apart.
+//!
 //! A Pod cannot read the labels of its Kubernetes node. So the operator copies the zone into an
 //! annotation when the Pod is scheduled. The kubelet writes it to the node's
 //! `placement.zones_file`, and the node waits for that.
@@ -26,11 +29,13 @@ const PATCH_TIMEOUT: Duration = Duration::from_secs(10);
 pub fn needs_zone_annotation(pod: &Pod) -> bool {
     let has = |key| pod.annotations().contains_key(key);
     let is_scheduled = pod.spec.iter().any(|spec| spec.node_name.is_some());
+    // Only the Pods of members have the first annotation. It names the label with the zone.
     is_scheduled && has(ZONE_KEY_ANNOTATION) && !has(PLACEMENT_ANNOTATION)
 }
 
 /// Returns the task that annotates a Pod with its zone. Returns `None` if the Pod needs no annotation, or
 /// if its Kubernetes node is not in the cache yet.
+/// The watch of Kubernetes nodes queues the Pod again when that one arrives.
 pub fn begin(client: &Client, caches: &Caches, key: &Key) -> Option<Reconciliation> {
     let pod = caches::get(&caches.pods, key).filter(|pod| needs_zone_annotation(pod))?;
     let host_name = pod.spec.as_ref()?.node_name.as_ref()?;

@@ -1,10 +1,11 @@
 //! Joining a cluster: a new node asks the cluster for its node id before it starts anything else.
 //!
-//! The cluster gives the same answer each time for the same data directory. The answer is durable
-//! before the node takes part. Has no state of its own: the records belong to `identity`.
+//! A request names the *identity* of the data directory, a random text. The cluster gives the same
+//! answer each time for the same identity, so a retry registers no second node. The answer is
+//! durable before the node takes part. Has no state of its own: the records belong to `identity`.
 //!
-//! A node with damaged data joins as the replacement of the node at its address. It needs no token
-//! for that, because it may have created the cluster and never had one.
+//! A node with damaged data joins as the replacement of the node at its address. It needs no join
+//! token for that, because it may have created the cluster and never had one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -113,6 +114,8 @@ pub async fn join_as_replacement(
     dialer: &Dialer,
     damage: &Damage,
 ) -> Result<Admission, JoinError> {
+    // Ask each known address: the configured nodes may be gone. The file of saved addresses may be
+    // damaged like the other data, and then adds none.
     let initial = config.initial_peers.iter();
     let initial = initial.filter(|peer| peer.node_id != config.node_id);
     let mut peers: Vec<_> = initial.map(|peer| peer.peer_address.clone()).collect();
@@ -126,12 +129,14 @@ pub async fn join_as_replacement(
 
     let identity = random_id();
     let request = JoinRequest {
+        // An empty text marks an ordinary join, so a replacement always sends one.
         damage: match damage.0.floor_char_boundary(NODE_TEXT_BYTES_MAX) {
             0 => "unknown damage".to_owned(),
             end => damage.0[..end].to_owned(),
         },
         ..join_request(config, &identity)
     };
+    // There is no time limit: the cluster answers only when it can do without the old node.
     let answer = ask_all(dialer, &peers, &request).await?;
     Ok(Admission { identity, answer })
 }
@@ -155,6 +160,7 @@ fn join_request(config: &Config, identity: &str) -> JoinRequest {
     }
 }
 
+/// Stores the node id, the cluster id and the addresses of the nodes.
 fn store_answer(store: &Store, answer: JoinResponse) -> Result<NodeId, IdentityError> {
     let node = NodeId(answer.node_id);
     let contacts = answer.nodes.into_iter();
@@ -171,6 +177,7 @@ async fn ask_all(
     peers: &[String],
     request: &JoinRequest,
 ) -> Result<JoinResponse, JoinError> {
+    // The last logged reason of each peer, so that a retry logs only a new one.
     let mut reported = BTreeMap::new();
     // Peers that hang must not use up the time of every start.
     let mut peers = Vec::from_iter(peers);

@@ -4,11 +4,17 @@
 //! that loses its quorum rejects proposals, and may accept others in the same term later. Within a
 //! term, a later leader has a larger replica id, as in openraft's leader ids. So the epochs of all
 //! replicas are totally ordered.
+//!
+//! Epochs keep the commands of a router in order. The router sends each operation with the epoch
+//! that it knows, and the leader accepts it only in that epoch. If the leader hands back command 1,
+//! then command 2 in flight names an ended epoch and fails, too. So it cannot overtake the
+//! resent command 1.
 
 use bytes::{Buf, BufMut};
 use carillon_core::ids::ReplicaId;
 
-/// A period in which one replica leads a shard without a gap.
+/// A period in which one replica leads a shard without a gap. The derived order of epochs depends
+/// on the order of the fields.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaderEpoch {
     /// The Raft term.

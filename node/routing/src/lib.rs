@@ -1,6 +1,9 @@
 //! How a node reaches the cluster: what it knows about the other nodes and the shards, and how
 //! operations find the leaders of shards, on this node or others.
 //!
+//! A *shard* is a range of *slots*, the hash values of ids. One Raft group replicates it, and only
+//! its leader answers *operations*: commands, queries and deliveries to inboxes.
+//!
 //! Code map:
 //! - [`cluster`]: the cluster as this node knows it. [`operation`]: operations on shards, and their
 //!   results. [`query`]: the queries with their types of answers. [`router`]: brings operations to
@@ -17,7 +20,7 @@
 //!   [`convert`]: conversions for the internal protocol.
 //! - [`identity`]: who this node is. [`join`]: joining a cluster. [`dial`]: connections to other
 //!   nodes. [`calls`]: calls to them. [`watermarks`]: detects old copies of a node's data.
-//!   `moved`: finds nodes at new addresses. [`rounds`]: requests to all nodes.
+//!   `moved_nodes`: finds nodes at new addresses. [`rounds`]: requests to all nodes.
 //!
 //! Services, shards, the gateway and all layers above them use this crate. It uses only the
 //! configuration and the crates below.

@@ -1,5 +1,8 @@
 //! The shards of this node, as the router and the links to other nodes reach them.
 //!
+//! The shards depend on this crate, so the trait lets the router call them without a cycle. A
+//! *lane* is a router's ordered queue of operations for one shard.
+//!
 //! Has no state: an upper layer implements [`LocalShards`] and gives it to
 //! [`Cluster::set_local`](crate::cluster::Cluster::set_local).
 
@@ -35,7 +38,8 @@ pub trait LocalShards: Send + Sync {
     /// The leader as the local replica knows it.
     fn leader(&self, shard: ShardId) -> Option<Route>;
 
-    /// Passes an operation to the local replica. Its result goes to `source`.
+    /// Passes an operation to the local replica. Its result goes to `source`. The replica accepts
+    /// it only in the leader epoch that the sender expects, so it cannot overtake a failed one.
     ///
     /// # Errors
     /// When the operation was not accepted. Then `source` gets no result. Without a replica:
@@ -48,9 +52,9 @@ pub trait LocalShards: Send + Sync {
         source: RequestSource,
     ) -> Result<(), AttemptError>;
 
-    /// The watchers of a conversation who get an ephemeral event of `sender`, by node. Empty if the
-    /// local replica does not lead the shard. With `is_writing`, the sender must be allowed to send
-    /// messages.
+    /// The users who get an ephemeral event of `sender`, such as typing, by node. They are
+    /// *watchers*: they have the conversation on their screen. Empty if the local replica does not
+    /// lead the shard. With `is_writing`, the sender must be allowed to send messages.
     fn event_recipients(
         &self,
         shard: ShardId,
@@ -59,7 +63,7 @@ pub trait LocalShards: Send + Sync {
         is_writing: bool,
     ) -> Vec<(NodeId, Vec<UserId>)>;
 
-    /// Records that a user asks to stop the partial message with this id, if the local replica has
-    /// checked a piece of it.
+    /// Records that a user asks to stop a *partial message*, which a bot is still writing in
+    /// pieces. Does nothing unless the local replica has checked a piece with this id.
     fn add_stop(&self, shard: ShardId, conversation: &ConversationId, user: &UserId, id: &str);
 }

@@ -2,6 +2,9 @@
 //! over a link, but its peers dial the registered one. So nodes without a link call each other, at
 //! all addresses that they know, and tell each other where they are.
 //!
+//! The *registry* is the list of nodes in the meta group's state. An announced address overrides
+//! the registered one, until the registry changes.
+//!
 //! Owner of the state: the addresses that differ from the registry, behind their mutex.
 
 use std::collections::BTreeMap;
@@ -26,7 +29,7 @@ struct AddressChange {
 }
 
 impl MovedNodes {
-    /// The address at which a registered node runs.
+    /// The address at which a registered node runs. Also removes an obsolete announcement.
     pub(crate) fn address(&self, node: &NodeInfo) -> String {
         let mut changes = self.0.lock();
         match changes.get(&node.node_id) {
@@ -39,6 +42,8 @@ impl MovedNodes {
     }
 
     /// Records the address in a node's metadata, if the registry has the node with this identity.
+    /// That is the random id of its data directory, so another disk with the same node id changes
+    /// nothing.
     pub(crate) fn learn(&self, node: NodeId, identity: &str, from: &MetadataMap, meta: &MetaState) {
         let known = meta.map.node(node).filter(|node| node.identity == identity);
         let Some((known, address)) = known.zip(announced(from)) else {
@@ -57,6 +62,7 @@ impl MovedNodes {
 
 /// Adds the address of this node to the metadata of a call or an answer.
 pub(crate) fn announce(own: &NodeInfo, metadata: &mut MetadataMap) {
+    // An address that is no valid header is left out. Peers then dial the registered one.
     if let Ok(address) = own.peer_address.parse() {
         metadata.insert(ADDRESS_KEY, address);
     }

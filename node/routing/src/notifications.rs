@@ -1,5 +1,9 @@
 //! The queries and commands across shards with which a leader prepares notifications.
 //!
+//! A push notification needs data of two shards. The user's shard has the push *targets*, which are
+//! the tokens of devices. The conversation's shard has the message and the members. So the leader
+//! of one shard asks the other through these methods.
+//!
 //! Has no state.
 
 use carillon_api::error::Failure;
@@ -22,13 +26,15 @@ pub struct Unanswered;
 /// What the targets of a user should show.
 #[derive(Clone, Debug)]
 pub struct Source {
-    /// The entry.
+    /// The timeline entry that causes the notification.
     pub candidate: Candidate,
     /// The payload, without `sender_name`, `badge`, `quiet` and `created_at_ms`.
     pub notification: v1::Notification,
 }
 
 impl Source {
+    /// `None` unless the notification is about an entry. A shard answers with an empty one, of the
+    /// kind `Unspecified`, if nothing notifies.
     fn of(notification: v1::Notification) -> Option<Source> {
         let kind = twin!(notification.kind(), Kind => NotificationKind {
             Message, Mention, Request, Support, JoinRequest;
@@ -37,6 +43,7 @@ impl Source {
         let candidate = Candidate {
             kind,
             seq: Seq(notification.seq),
+            // An empty id is invalid, so it becomes `None`.
             sender: UserId::copied(&notification.sender_id).ok(),
         };
         Some(Source {
@@ -82,6 +89,8 @@ impl Router {
     ) -> Vec<Result<T, Unanswered>> {
         let slot_of = |question: &S| question.span().first;
         let ask = |questions| async move {
+            // `Moved` means a split or merge: `ask_shards` then groups the questions again. Any
+            // other error would end it for all shards, so it becomes an empty answer instead.
             match self.query(query(questions), deadline).await {
                 Ok(Ok(items)) => Ok(items),
                 Err(OperationError::Moved) => Err(Failure::from(OperationError::Moved)),
@@ -90,6 +99,8 @@ impl Router {
         };
         let answers = self.ask_shards(questions, slot_of, deadline, ask).await;
 
+        // Each question without an item stays unanswered. `ask_shards` fails only if slots still
+        // move at the deadline, and then that holds for all questions.
         let mut results = Vec::new();
         results.resize_with(questions.len(), || Err(Unanswered));
         for (positions, items) in answers.unwrap_or_default() {
@@ -126,6 +137,7 @@ impl Router {
                 users,
             };
             let reply = self.command_at(slot, &command, deadline).await??;
+            // The shard accepts only its own users, so a split has moved the others.
             if reply.accepted.contains(&false) {
                 return Err(Failure::from(OperationError::Moved));
             }
@@ -135,8 +147,10 @@ impl Router {
         Ok(())
     }
 
-    /// Executes the commands of a job that follow [`Self::notify_members`]. After an error the job is
-    /// still due, and can run again.
+    /// Executes the commands of a job that follow [`Self::notify_members`]. A *job* is stored work
+    /// of a shard's leader. `release` removes a former owner from the record of a push token.
+    /// `advance` records the job's progress, so it comes last: after an error the job is still due,
+    /// and can run again.
     pub async fn advance_job(&self, plan: &JobPlan, deadline: Instant) -> Result<(), Failure> {
         if let Some(release) = &plan.release {
             self.infallible_command(release, deadline).await?;

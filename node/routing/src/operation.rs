@@ -2,6 +2,11 @@
 //!
 //! An operation succeeds or fails once. The router may need several attempts for it. After an
 //! attempt that may have been applied, no error says that a command was not executed.
+//!
+//! A *command* changes a shard through its Raft log, and a *query* only reads. A *delivery* puts
+//! stored messages into the inboxes of the shard's users. The leader may keep deliveries briefly in
+//! memory, in its *delivery buffer*. A *run* there is consecutive messages of one conversation for
+//! the same users.
 
 use std::any::type_name;
 use std::fmt;
@@ -77,7 +82,8 @@ pub enum OperationError {
         /// The current cluster version.
         version: ClusterVersion,
     },
-    /// The shard is part of a standby, or demoted. The operation was not executed.
+    /// The cluster is a *standby*, which only replays another cluster, or is *demoted* for a
+    /// switchover to one. The operation was not executed.
     #[error("the cluster is a standby or demoted, and accepts no writes")]
     ReadOnly,
     /// The shard is part of a standby and loads a base backup, so it lacks the data for a query.
@@ -156,7 +162,8 @@ pub trait CommandSink: Send + Sync {
     fn complete(&self, context: RequestContext, result: Result<Reply, OperationError>);
 }
 
-/// Identifies the delivery buffer of a shard's leader, until that loses its runs. Random.
+/// Identifies the delivery buffer of a shard's leader. It is random, and changes when the buffer
+/// loses its runs. The sender of deliveries then knows that it must send them again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Decode, Encode)]
 pub struct BufferId(pub u64);
 

@@ -6,6 +6,10 @@
 //! 3. The shards of these owners revoke their targets.
 //! 4. The user's shard confirms the target, which then gets notifications.
 //!
+//! A *target* is where the notifications of a device go. A *registration* is the id of one setting
+//! of a token on a device. Each later step names it, so a late step cannot change a newer target.
+//! The steps can be repeated.
+//!
 //! Has no state.
 
 use carillon_api::error::Failure;
@@ -22,7 +26,8 @@ use crate::operation::OperationError;
 use crate::query;
 use crate::router::Router;
 
-/// How often a registration tries a claim that is full.
+/// How often a registration tries a claim that is full: one with `TOKEN_OWNERS_MAX` owners.
+/// Concurrent registrations can fill it again after each attempt.
 const CLAIMS_MAX: usize = 3;
 
 impl Router {
@@ -34,6 +39,8 @@ impl Router {
         tenant: Tenant<'_>,
         deadline: Instant,
     ) -> Result<Result<(), CommandError>, OperationError> {
+        // The target is confirmed at once if it has owned this token before. No further step is
+        // needed then.
         let set = match self.command(command, deadline).await? {
             Ok(set) if !set.is_confirmed => set,
             other => return Ok(other.map(drop)),
@@ -89,7 +96,8 @@ impl Router {
         Ok(self.query(query, deadline).await??)
     }
 
-    /// Executes a command that no shard rejects.
+    /// Executes a command that no shard rejects. A rejection is a bug, so it becomes an internal
+    /// error.
     pub(crate) async fn infallible_command<C: RoutedCommand>(
         &self,
         command: &C,

@@ -1,6 +1,11 @@
 //! What the leader of a shard pushes to the nodes that subscribe to its topics: new entries of
 //! inboxes and timelines, live messages, new revisions, and changes of presence.
 //!
+//! A node subscribes for its connected clients, and passes each push to their streams. An *inbox*
+//! is a user's list of everything new. The messages of large groups and rooms are in no inbox, so
+//! nodes subscribe to their *timelines*. *Watchers* have a conversation on their screen. They get
+//! *live messages*, early copies of new ones, and *revisions*, which number edits and reactions.
+//!
 //! The body of a [`PUSH`] frame, little-endian. An id is its length (u8) and its bytes.
 //!
 //! - entry of inboxes: [`EntryKind`] (u8), length (u32) and encoded subject; then for each user:
@@ -27,7 +32,8 @@ use carillon_raft::Link;
 
 use crate::frames::{PUSH, close_full};
 
-/// The subject of a pushed inbox entry.
+/// The subject of a pushed inbox entry. Its number is the first byte of the push, so it must differ
+/// from the constants below. That explains the gaps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EntryKind {
     /// An `Envelope` and an encoded `v1.Message`.
@@ -64,7 +70,8 @@ const FEED_SOURCE: u8 = 12;
 /// The first byte of a push with a [`PushPosition`].
 const POSITION: u8 = 17;
 
-/// The log entry through which a leader has pushed all changes.
+/// The log entry through which a leader has pushed all changes. With it, a node can resume its
+/// subscriptions at the next leader, and read only the topics that have changed since.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Decode, Encode)]
 pub struct PushPosition {
     /// The term of the entry, which identifies the leader.
@@ -184,7 +191,8 @@ pub struct TimelineUpdate {
     pub with_changed: Option<(Seq, Bytes)>,
     /// The entry names members whom the group hides, so the node must conceal them.
     pub conceals_members: bool,
-    /// The [`carillon_core::read::access_epoch`] of a thread. Other conversations have none.
+    /// For a thread, its [`carillon_core::read::access_epoch`]: a number that changes whenever
+    /// users may have lost access to it. 0 for other conversations.
     pub access_epoch: u32,
 }
 
@@ -225,7 +233,7 @@ pub enum RemainingMembers {
 }
 
 /// Values for [`RemainingMembers::All`] and [`RemainingMembers::Nobody`]. Other values are the
-/// number of users in [`RemainingMembers::AllBut`].
+/// number of users in [`RemainingMembers::AllBut`]. One entry removes far fewer than `u16::MAX`.
 const ALL_REMAIN: u16 = 0;
 const NONE_REMAIN: u16 = u16::MAX;
 
@@ -347,6 +355,7 @@ fn write_timeline_update(buffer: &mut BytesMut, update: &TimelineUpdate) {
     buffer.put_slice(&update.message);
 }
 
+/// Appends an id after its length. The id must have at most 255 bytes.
 pub(crate) fn put_id(buffer: &mut BytesMut, id: &[u8]) {
     buffer.put_u8(id.len() as u8);
     buffer.put_slice(id);
@@ -357,6 +366,7 @@ pub(crate) fn put_id(buffer: &mut BytesMut, id: &[u8]) {
 /// instead, because inboxes have them. So is a position, which the next one replaces.
 pub fn send_push(link: &Link, shard: ShardId, push: Push<'_>) {
     let may_drop = matches!(push, Push::Live(_) | Push::Position(..));
+    // A push has no answer, so its correlation number is 0.
     let sent = link.send(PUSH, shard, 0, |buffer| push.write(buffer));
     if !sent && !may_drop {
         close_full(link, "a push");
@@ -398,6 +408,7 @@ impl ReceivedPush {
             REVISION => ReceivedPush::Revision(RevisionUpdate {
                 conversation: ConversationId::parse(take_id(&mut body)?).ok()?,
                 revision: Revision(body.try_get_u64_le().ok()?),
+                // Without a reactor the rest is empty, which is no valid id.
                 reactor: UserId::parse(body).ok(),
             }),
             LIVE => ReceivedPush::Live(read_live_message(body)?),
@@ -446,6 +457,7 @@ impl ReceivedPush {
     }
 }
 
+/// Reads what [`put_id`] has written; `None` if bytes are missing.
 pub(crate) fn take_id(body: &mut Bytes) -> Option<Bytes> {
     let length = usize::from(body.try_get_u8().ok()?);
     (length <= body.len()).then(|| body.split_to(length))

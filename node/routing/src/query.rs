@@ -6,6 +6,13 @@
 //! messages of `carillon.v1` may grow.
 //!
 //! A field `now` is the clock of the asking node. Has no state.
+//!
+//! A *slot* is the hash of an id, and a shard has a range of them. A *seq* numbers the entries of a
+//! conversation's timeline, and a *revision* its edits and reactions. A user's *row* of a
+//! conversation is its line in their list. A *watcher* has the conversation on their screen. The
+//! messages of a *large group* are in no inbox, so lists and badges need its *summary*. A *holder*
+//! is a conversation or a user that uses an uploaded file. The *cold tier* is the object store with
+//! old messages, in files called *segments*.
 
 mod answers;
 mod parts;
@@ -47,6 +54,8 @@ use self::table::{client_reads, queries, typed_queries};
 pub use self::wire::*;
 
 queries! {
+    // The `$` is a token that the macro needs to define further macros. A tag is the first byte on
+    // the wire. Tags are unique, and their order means nothing.
     $ since ClusterVersion::V1 => {
         // `tag Request(the field that selects the shard) -> Response`
         // - `after Key`: the list has pages, and is sorted by this key.
@@ -211,7 +220,8 @@ queries! {
         54 Users(users) {
             users: Vec<UserId>,
             now: TimestampMs,
-            /// Only to show names and pictures: without attributes, and read by lease.
+            /// Only to show names and pictures: without attributes. The leader relies on its Raft
+            /// lease, instead of confirming that it still leads.
             is_brief: bool,
             /// Users who block the reader have no status.
             reader: Option<UserId>,

@@ -1,5 +1,9 @@
 //! Reads the messages that references point to. Inboxes and conversation lists hold only
 //! references; the messages are in the shards of their conversations.
+//!
+//! A reference is a conversation and a *seq*, the position in its timeline. The result is one page
+//! for a client, so it may end before the references do. The caller continues after the last
+//! returned message. The references are read in chunks, so a full page causes few needless reads.
 
 use std::collections::HashMap;
 
@@ -50,7 +54,8 @@ impl Resolver<'_> {
         self.read(refs, false).await
     }
 
-    /// Reads for each reference the newest message of a user through it that the reader can see.
+    /// Reads the *previews* that a conversation list shows. For each reference, that is the newest
+    /// message up to its seq that the reader can see, without system messages.
     pub async fn previews(&self, refs: &[MessageRef]) -> Result<ResolvedMessages, Failure> {
         self.read(refs, true).await
     }
@@ -66,6 +71,8 @@ impl Resolver<'_> {
             for (positions, answer) in answers {
                 let found = answer.messages.into_iter().zip(answer.message_ids);
                 for (position, (message, id)) in positions.into_iter().zip(found) {
+                    // The shard returns an empty message, with the seq 0, for one that does not
+                    // exist.
                     messages[position] = ((message.seq > 0).then_some(message), id);
                 }
                 resolved.ends.extend(answer.ends);
@@ -78,7 +85,9 @@ impl Resolver<'_> {
 
             // Take messages until the page is full.
             for ((message, id), (conversation, _)) in messages.into_iter().zip(chunk) {
-                // Only attributes and a root make a conversation large.
+                // The page also carries the conversations. Only attributes and the root message of
+                // a thread take much space, so others are not counted. Counting one again for each
+                // of its messages only makes the page shorter.
                 let about = resolved.conversations.get(conversation.as_str());
                 let about =
                     about.filter(|about| !about.attributes.is_empty() || about.root.is_some());

@@ -43,6 +43,8 @@ impl Rounds {
         let mut tasks = Vec::new();
         for (node, request) in requests {
             let timed_out = self.timed_out.clone();
+            // A task of its own lets the request continue after the round has stopped waiting for
+            // it.
             let task = tokio::spawn(async move {
                 let answer = timeout(ANSWER_TIMEOUT, request).await;
                 if answer.is_ok() {
@@ -62,14 +64,18 @@ impl Rounds {
             } else {
                 Some(task.await)
             };
+            // A late task, an aborted task and a failed request all give `None`.
             answers.insert(node, ended.and_then(Result::ok).flatten());
         }
         answers
     }
 }
 
+/// The last completed round.
 struct Finished<T> {
     number: u64,
+    /// The earliest start of the next round. The pause limits the load that callers cause on all
+    /// nodes.
     next_at: Instant,
     answers: Answers<T>,
 }
@@ -78,7 +84,9 @@ struct Finished<T> {
 /// so each sees the changes that were complete before its call, on whichever node.
 #[derive(Default)]
 pub(crate) struct SharedRound<T> {
+    /// The number of the last round that has begun.
     begun: AtomicU64,
+    /// Locked during a round, so other callers wait here.
     last: tokio::sync::Mutex<Option<Finished<T>>>,
 }
 
@@ -86,6 +94,8 @@ impl<T: Clone> SharedRound<T> {
     /// The answers of a round that begins after this call. Runs `round` unless another caller runs
     /// its own.
     pub(crate) async fn join(&self, round: impl Future<Output = Answers<T>>) -> Answers<T> {
+        // Read this before waiting for the lock: a round with a higher number has begun after this
+        // call.
         let begun_before = self.begun.load(Ordering::SeqCst);
         let mut last = self.last.lock().await;
         if let Some(finished) = &*last {

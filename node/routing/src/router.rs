@@ -17,6 +17,11 @@
 //! the old lane stops until nothing is in flight, and the new lane waits for it. So the operations
 //! of a slot keep their order.
 //!
+//! A *slot* is the hash of an id, and the *routing* maps each slot to its shard. A *route* is the
+//! leader's node and epoch. A *sink* receives the result of an operation, which has *settled* once
+//! its attempt has an answer. Only batches of deliveries to inboxes have no deadline. They must not
+//! be lost, so no limit rejects them, and the router retries them instead.
+//!
 //! Owner of the state: the lane's mutex. Callers' sinks are called without holding it. Code that
 //! locks two lanes locks the one that hands over first.
 
@@ -78,6 +83,7 @@ pub struct Router {
     send_latency_target: Duration,
     /// The conversations for which [`Router::admit_send`] rejects sends.
     pub throttles: Throttles,
+    /// Indexed by shard id.
     lanes: parking_lot::RwLock<Vec<Arc<Lane>>>,
     numbering: Numbering,
     /// Notified when a lane waits for its next attempt.
@@ -214,6 +220,8 @@ impl Router {
         self.enter(to, operation);
     }
 
+    /// The scope of an operation about several slots, which are in one shard at the current
+    /// routing.
     fn several_slots(&self) -> OperationScope {
         let version = self.routing_version();
         OperationScope::Slots { version }
@@ -262,6 +270,8 @@ impl Router {
         command: Bytes,
         deadline: Instant,
     ) -> Result<Reply, OperationError> {
+        // The step stays the same in each repetition, because all of them are one command of the
+        // call.
         let step = begin_step(slot, &command).map(Box::new);
         loop {
             let (shard, scope) = (self.shard_of(slot), OperationScope::Slot(slot));
@@ -434,6 +444,8 @@ impl Router {
                 }
             }
 
+            // Read under the lock, so either `close` finds the operation, or the operation finds
+            // the flag.
             if self.closed.load(std::sync::atomic::Ordering::Acquire) {
                 completed.push((operation.sink, Err(OperationError::ShuttingDown)));
             } else if state.retained() >= LANE_OPERATIONS_MAX && operation.deadline.is_some() {
@@ -505,6 +517,8 @@ impl Router {
                 Err(AttemptError::Failed(problem)) if operation.deadline.is_some() => {
                     completed.push((operation.sink, Err(OperationError::Internal(problem))));
                 }
+                // The node has not accepted the operation. It stays first, and the lane needs a new
+                // route.
                 Err(error) => {
                     state.waiting.push_front(operation);
                     state.route = None;
@@ -545,6 +559,7 @@ impl Router {
             // which may be outdated. A replica on this node corrects its own information.
             self.cluster.has_replica(lane.shard) || Some(*route) != not_leader
         });
+        // Epochs are totally ordered, so the highest one is the newest.
         let known = known.max_by_key(|route| route.epoch);
         state.route = known.or_else(|| {
             state.attempts += 1;
@@ -592,6 +607,7 @@ impl Router {
                 self.flow(&lane, &mut state, &mut completed);
             }
         }
+        // The shard has rejected slots, so it has applied its split. The routing may change now.
         if moved {
             self.cluster.split_is_done(shard);
         }
@@ -627,6 +643,7 @@ impl Router {
             let mut completed = CompletedOperations::new();
             {
                 let mut state = lane.state.lock();
+                // A lane without a route may still have operations in flight on its last one.
                 let to = state.route.or(state.sent_to);
                 if to.is_some_and(|route| route.node == node) {
                     retract(&mut state);
@@ -642,6 +659,8 @@ impl Router {
     pub async fn run(self: Arc<Self>) {
         let mut deadlines = tokio::time::interval(DEADLINE_CHECK_INTERVAL);
         loop {
+            // An idle router needs no timer. `notify_one` stores a permit, so no new operation is
+            // missed.
             if self.outstanding() == 0 {
                 self.entered.notified().await;
                 deadlines.reset();
@@ -650,6 +669,7 @@ impl Router {
             // Both branches are cancel-safe.
             let expire = tokio::select! {
                 _ = deadlines.tick() => true,
+                // A lane waits for its `retry_at`, which is at most `RETRY_INTERVAL` away.
                 () = self.wake.notified() => {
                     tokio::time::sleep(RETRY_INTERVAL).await;
                     false

@@ -1,4 +1,9 @@
 //! Sends one query about many items to all shards that have some of them.
+//!
+//! Each item has a *slot*, the hash of its id, and a shard has a range of slots. The caller's `ask`
+//! gets the items of one shard. After a split or merge, it may fail as *moved*. All items are then
+//! grouped and asked again, also those that had an answer, so `ask` must be safe to repeat. Any
+//! other error fails the whole call, and cancels the other queries.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -34,6 +39,7 @@ impl Router {
         F: Future<Output = Result<A, Failure>>,
     {
         loop {
+            // Read before the grouping, so that `rerouted` notices each change since then.
             let version = self.routing_version();
             let mut parts: BTreeMap<ShardId, Part<T>> = BTreeMap::new();
             for (position, item) in items.iter().enumerate() {
@@ -76,14 +82,17 @@ impl Router {
         F: Future<Output = Result<A, Failure>>,
     {
         let slots: Vec<Slot> = range.slots().collect();
+        // The slots of a shard are consecutive, so their span has no slot of another shard.
         let ask = |slots: Vec<Slot>| ask(slots.span());
         let mut answers = self.ask_shards(&slots, |slot| *slot, deadline, ask).await?;
+        // The answers arrive in any order. Each has at least one position.
         answers.sort_unstable_by_key(|(positions, _)| positions[0]);
         Ok(answers.into_iter().map(|(_, answer)| answer).collect())
     }
 }
 
-/// Sorts the answers into the order of the items. Returns `None` if an answer is missing.
+/// Sorts the answers of [`Router::ask_shards`] into the order of its `count` items. Each shard must
+/// answer with one value for each of its items. Returns `None` if a value is missing.
 pub fn in_order<A>(count: usize, answers: Vec<(Vec<usize>, Vec<A>)>) -> Option<Vec<A>> {
     let mut all: Vec<Option<A>> = (0..count).map(|_| None).collect();
     for (positions, answers) in answers {

@@ -4,6 +4,10 @@
 //! The node that leads such conversations announces them to all nodes, and repeats that while they
 //! lag. So a lost leader throttles nothing for long.
 //!
+//! No frame ends a throttle: an announcement expires, or the next one replaces it. Its body is a
+//! list of conversation ids, each after its length. The router checks the list before it admits a
+//! send.
+//!
 //! Owner of the state: [`Throttles`], behind a lock that sends share.
 
 use std::collections::{BTreeMap, HashSet};
@@ -42,6 +46,7 @@ pub struct Throttles(RwLock<BTreeMap<NodeId, Announcement>>);
 impl Throttles {
     /// Throttles conversations that this node leads, on all nodes.
     pub fn announce(&self, cluster: &Cluster, conversations: &[ConversationId]) {
+        // Nodes without an overload send nothing. Their last announcement expires.
         if conversations.is_empty() {
             return;
         }
@@ -51,13 +56,15 @@ impl Throttles {
         }
         let peers = cluster.linked_peers().into_iter();
         for link in peers.filter_map(|peer| cluster.relay(peer)) {
-            // The next announcement replaces one that the link rejects.
+            // The frame is about no shard and has no answer, so the shard and the correlation
+            // number 0 are placeholders. The next announcement replaces one that the link rejects.
             let _ = link.send(THROTTLES, META_SHARD, 0, |buffer| buffer.put_slice(&body));
         }
         self.record(cluster.me(), body.freeze());
     }
 
-    /// Handles the body of a [`THROTTLES`] frame.
+    /// Handles the body of a [`THROTTLES`] frame. Ignores a malformed rest and ids beyond the
+    /// limit: those conversations are then not throttled on this node.
     pub fn record(&self, node: NodeId, mut body: Bytes) {
         let ids = std::iter::from_fn(|| take_id(&mut body));
         let announcement = Announcement {
@@ -67,6 +74,7 @@ impl Throttles {
         self.0.write().insert(node, announcement);
     }
 
+    /// Whether an announcement that is still in force names the conversation.
     pub(crate) fn contains(&self, id: &ConversationId) -> bool {
         self.0.read().values().any(|last| {
             last.conversations.contains(id.as_bytes()) && last.at.elapsed() < THROTTLE_TIME

@@ -1,4 +1,9 @@
 //! The cluster version that a request needs.
+//!
+//! During an upgrade, old and new releases run together. The *cluster version* says which commands
+//! and queries all nodes know, and rises only when the upgrade is finalized. An old node could not
+//! apply a newer command from its log. So the router checks each request before it sends it: the
+//! request is allowed if `version_with(current)` returns `current`.
 
 use carillon_control::map::{ClusterVersion, MetaCommand};
 use carillon_core::command::version_with;

@@ -52,7 +52,8 @@ impl Record for Watermark {
 struct BootHistory {
     /// The last batch of each process, oldest first.
     ends: Vec<Watermark>,
-    /// The batches through this one may be of any process.
+    /// The end of the last process that has left `ends`. The batches through this one cannot be
+    /// checked, so they pass with any boot id.
     evicted_through: u64,
 }
 
@@ -65,6 +66,7 @@ impl BootHistory {
         self.ends.last().copied().unwrap_or_default()
     }
 
+    /// Whether this log has the batch: the same process has written at least that far.
     fn contains(&self, batch: Watermark) -> bool {
         let covers =
             |end: &Watermark| end.boot_id == batch.boot_id && batch.sequence <= end.sequence;
@@ -75,6 +77,8 @@ impl BootHistory {
     /// `is_connected` says whether the process of that watermark has a link to the peer.
     fn check(&self, seen: Option<Watermark>, is_connected: bool) -> Result<(), Conflict> {
         match seen {
+            // Another process of this node has a link. Test this first: a second copy of a running
+            // node must not count as damaged data.
             Some(seen) if is_connected && seen.boot_id != self.last().boot_id => {
                 Err(Conflict::Duplicate)
             }
@@ -99,7 +103,8 @@ impl BootHistory {
     }
 }
 
-/// The version of the records in the state store that the log relies on.
+/// The version of the state store's record of replicas, which says to which replica each Raft log
+/// belongs. An older record would give a log to the wrong replica.
 #[derive(Decode, Encode)]
 struct StateVersion(u64);
 
@@ -182,6 +187,7 @@ pub struct Watermarks {
     log: LogEngine<LogRecord>,
     /// As of the start of this process.
     history: BootHistory,
+    /// For each peer: the group of the log that stores its record, and its last watermark.
     peers: Mutex<BTreeMap<NodeId, (GroupId, Watermark)>>,
 }
 
@@ -201,8 +207,12 @@ impl Watermarks {
     ) -> Result<Self, WatermarkError> {
         let (own, sequence) = (log.group(OWN_GROUP), log.durable_sequence());
         let history: Option<BootHistory> = decoded(own.vote())?;
+        // The stored history has only the start of the previous process. The log's end is where it
+        // ended.
         let mut history = history.unwrap_or_default().through(sequence);
         let required = decoded(own.committed())?.map_or(0, |StateVersion(version)| version);
+        // The batch that the state store has recorded at the last start. The log must still have
+        // it.
         let bound: Option<Watermark> = decoded(store.meta_get(WATERMARK_RECORD)?)?;
 
         let damage = match bound {
@@ -232,6 +242,7 @@ impl Watermarks {
         store.meta_put(WATERMARK_RECORD, &Watermark { boot_id, sequence }.encoded())?;
 
         if accepts_data_loss {
+            // Every batch passes now. This follows the write, so it holds only for this process.
             history.evicted_through = u64::MAX;
         }
 
@@ -297,6 +308,8 @@ impl Watermarks {
         let (mut peers, watermark) = (self.peers.lock(), handshake.history.last());
         let known = peers.get(&peer).copied();
         let seen = known.map(|(_, seen)| seen);
+        // A further connection of the admitted process. Its watermarks may be newer than this
+        // handshake, so a check would mistake it for an old copy.
         if is_connected && seen.is_some_and(|seen| seen.boot_id == watermark.boot_id) {
             return Ok(watermark.boot_id);
         }
@@ -329,7 +342,8 @@ impl Watermarks {
         true
     }
 
-    /// Frees the groups of removed nodes for new ones.
+    /// Frees the groups of removed nodes for new ones. A stored record stays until a new peer
+    /// overwrites it.
     pub fn remove_peers(&self, is_removed: impl Fn(NodeId) -> bool) {
         self.peers.lock().retain(|peer, _| !is_removed(*peer));
     }

@@ -1,4 +1,10 @@
 //! Declared attributes: their configuration, the check of new values, and filters in requests.
+//!
+//! An *attribute* is a name and a text value that an application adds to a message. The
+//! configuration may *declare* its type, so that searches can compare and sort by it. The index
+//! leaves out a value of another type, so the gateway rejects it when the message is written.
+//!
+//! Protobuf has no absent text or number here, so an empty bound and the time 0 mean no limit.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -15,6 +21,7 @@ use carillon_search_index::{AttributeType, Attributes, Comparison, Filter};
 pub fn declared_attributes(search: Option<&SearchConfig>) -> Attributes {
     let declared = search.into_iter().flat_map(|search| &search.attributes);
     let typed = declared.map(|(name, kind)| {
+        // `twin!` maps each variant to the one with the same name.
         let kind = twin!(kind, config::AttributeType => AttributeType {
             Keyword, Text, Number, Time,
         });
@@ -98,6 +105,7 @@ fn comparison_of(filter: &v1::AttributeFilter) -> Result<Comparison, Failure> {
     })
 }
 
+/// Converts one side of a range: `gt` and `gte`, or `lt` and `lte`.
 fn bound(excluded: &str, included: &str) -> Result<Bound<String>, Failure> {
     match (excluded, included) {
         ("", "") => Ok(Bound::Unbounded),

@@ -3,6 +3,11 @@
 //! Searches find a message only when the pass that read it has been committed. So a pass indexes a
 //! limited amount of text of each sender, and defers the rest to later passes. One user's burst of
 //! long texts then delays the messages of others by one share, and not by the whole burst.
+//!
+//! A *pass* is one round of the indexer: it reads the new messages and commits them. A sender's
+//! *share* is the text that one pass indexes for them. The backlog is only in memory. So the
+//! *watermark*, the stored time from which the indexer reads after a restart, must stay before each
+//! deferred message.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Instant;
@@ -12,7 +17,7 @@ use carillon_core::{ConversationId, Seq, SlotRange, TimestampMs, UserId};
 /// Size of the text that a pass indexes for each sender, in bytes. That takes about 0.15 s, at the
 /// speed of the index in docs/internals/measured-operations.md.
 const SHARE_BYTES: usize = 512 << 10;
-/// Maximum number of deferred messages. Further ones are indexed at once.
+/// Maximum number of deferred messages, which bounds the memory. Further ones are indexed at once.
 const DEFERRED_MAX: usize = 100_000;
 
 /// A message that a later pass indexes.
@@ -31,6 +36,7 @@ pub(super) struct DeferredMessage {
 pub(super) struct Backlog {
     /// No queue is empty.
     queues: HashMap<UserId, VecDeque<DeferredMessage>>,
+    /// The number of messages in all queues.
     len: usize,
     used_bytes: HashMap<UserId, usize>,
 }
@@ -57,11 +63,13 @@ impl Backlog {
     /// Charges text to its sender's share. Returns false if the message must be deferred.
     pub fn admit(&mut self, sender: &UserId, text_bytes: usize) -> bool {
         let used_bytes = self.used_bytes.entry(sender.clone()).or_default();
+        // Test before charging, so that a message larger than the share is indexed, too.
         let has_room = *used_bytes < SHARE_BYTES;
         *used_bytes += text_bytes;
         has_room || self.len >= DEFERRED_MAX
     }
 
+    /// Queues a message that [`Self::admit`] has not admitted.
     pub fn defer(&mut self, sender: &UserId, message: DeferredMessage) {
         let queue = self.queues.entry(sender.clone()).or_default();
         queue.push_back(message);

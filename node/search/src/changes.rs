@@ -1,4 +1,9 @@
 //! Conversations with entries that the search index has not read yet.
+//!
+//! Replicas call [`Changes::note`] after they have stored entries. That must be cheap, so it keeps
+//! only the first new seq of each conversation. The indexer's thread works in *passes*: it calls
+//! `take`, reads and commits the entries, calls `confirm`, and then `wait`. Requests to erase
+//! senders and to stop use the same mutex, so they wake it, too.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -7,7 +12,9 @@ use carillon_core::{ConversationId, Seq};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
-/// Maximum number of recorded conversations. Beyond it, the indexer reads the activity index.
+/// Maximum number of recorded conversations. Beyond it, the list is dropped. The indexer then finds
+/// them in the shards' *activity index*, which lists conversations by the time of their last
+/// change.
 const PENDING_MAX: usize = 100_000;
 
 /// Each conversation with its first new entry.
@@ -67,7 +74,8 @@ impl Changes {
         self.changed.notify_one();
     }
 
-    /// Records that conversations changed which are not listed.
+    /// Records that conversations changed which are not listed, as after a snapshot has replaced a
+    /// shard's state.
     pub fn note_missed(&self) {
         let mut pending = self.pending.lock();
         pending.recorded_since.get_or_insert_with(Instant::now);
@@ -78,6 +86,8 @@ impl Changes {
 
     pub(super) fn request_erasure(&self, erasure: SenderErasure) {
         let mut pending = self.pending.lock();
+        // Drop requests whose callers have left, so that retries do not pile up while the indexer
+        // is stuck.
         pending.erasures.retain(|other| !other.done.is_closed());
         pending.erasures.push(erasure);
         drop(pending);
@@ -93,6 +103,7 @@ impl Changes {
     pub(super) fn take(&self) -> ChangeSet {
         let mut pending = self.pending.lock();
         let since = pending.recorded_since.take().unwrap_or_else(Instant::now);
+        // An earlier time stays: the previous pass has failed, or has deferred messages.
         pending.taken_since.get_or_insert(since);
         ChangeSet {
             conversations: std::mem::take(&mut pending.conversations),
@@ -109,6 +120,7 @@ impl Changes {
     /// For how long the oldest change that searches cannot find has waited.
     pub(super) fn lag(&self) -> Duration {
         let pending = self.pending.lock();
+        // Taken changes are older than recorded ones.
         let since = pending.taken_since.or(pending.recorded_since);
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
@@ -130,6 +142,7 @@ impl Changes {
         }
     }
 
+    /// Tells the indexer to stop.
     pub(super) fn end(&self) {
         self.pending.lock().is_stopping = true;
         self.changed.notify_one();

@@ -5,6 +5,10 @@
 //!
 //! Invariant: in a slot that does not lack a part, all indexed messages have the part. New messages
 //! always get all parts.
+//!
+//! A *slot* is a hash value of conversation ids, and the unit in which the indexer reads old
+//! messages again. Searches ask [`Coverage::lacks`], so that they do not return partial results as
+//! complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +16,7 @@ use carillon_codec::{Decode, Encode};
 use carillon_core::{ConversationId, Seq, Slot, SlotRange};
 use carillon_search_index::Part;
 
-/// The progress of the reindexing. The watermark stores it, so it changes together with the index.
+/// The progress of the reindexing. Each commit of the index stores it, so both change together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub(super) struct Coverage {
     /// The name of each part, with the slots that lack it, in order.
@@ -48,6 +52,8 @@ impl Coverage {
             let all = || ranges_of(indexed.iter().copied());
             self.lacking.entry(name).or_insert_with(all);
         }
+        // The entries before the position were read without the new parts, so their slot begins
+        // again.
         if is_changed {
             self.position = None;
         }

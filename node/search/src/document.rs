@@ -1,4 +1,8 @@
 //! Extracts the searchable parts of a message.
+//!
+//! The indexer passes each entry of a conversation's timeline to [`entry`]. An entry is a message,
+//! or a system message about a change, such as an edit or a deletion. System messages are never
+//! indexed, but they tell the indexer which earlier message it must read again.
 
 use carillon_core::records::MessageRecord;
 use carillon_core::{ConversationId, Seq};
@@ -20,11 +24,14 @@ pub(super) enum Entry {
 
 /// Decides what to do about an entry.
 pub(super) fn entry(conversation: &ConversationId, seq: Seq, record: &MessageRecord) -> Entry {
+    // Only system messages do not count as unread.
     if !record.countable {
         return record
             .changed
             .map_or(Entry::Remove, |changed| Entry::Changes(changed.seq));
     }
+    // A deleted message has an empty content. One that cannot be decoded counts as empty, too, so
+    // it does not stop the indexer.
     let content = v1::Content::decode(record.content.clone()).unwrap_or_default();
     let mut read = Searchable::default();
     read.content(&content);
@@ -56,7 +63,8 @@ pub(super) fn has_attribute(record: &MessageRecord, names: &[&str]) -> bool {
     record.countable && v1::Content::decode(record.content.clone()).is_ok_and(has_one)
 }
 
-/// All readable text of a message, for the snippets of search hits and the price of indexing.
+/// All readable text of a message. It gives the snippets of search hits, and the work that indexing
+/// costs the sender's rate limit.
 pub fn text_of(content: &v1::Content) -> String {
     let mut read = Searchable::default();
     read.content(content);
@@ -71,8 +79,11 @@ const DEPTH_MAX: usize = 3;
 #[derive(Default)]
 struct Searchable {
     texts: Vec<String>,
+    /// The names of attached files.
     names: Vec<String>,
+    /// The kinds that filters such as `has:image` find.
     has: Vec<ContentKind>,
+    /// The number of forwarded messages around the current content.
     depth: usize,
 }
 
@@ -97,6 +108,7 @@ impl Searchable {
         }
         self.text(&content.text);
         for attachment in &content.attachments {
+            // The text that clients show if they do not know the kind of attachment.
             self.text(&attachment.fallback);
             attachment
                 .kind

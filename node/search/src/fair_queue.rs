@@ -4,6 +4,8 @@
 //! A user holds at most one place. A free place goes to the waiting user whose searches have taken
 //! the least time, so a quick search overtakes a queue of slow ones.
 //!
+//! All application backends count as one user, with the empty id.
+//!
 //! Owner of the state: [`Places`], behind one lock. It knows a user only while they search or wait.
 
 use std::collections::{HashMap, VecDeque};
@@ -26,15 +28,18 @@ pub struct SearchQueueFull {
     pub max: usize,
 }
 
+/// A user with searches. Invariant: the user has a place, or a search that waits.
 #[derive(Default)]
 struct Searcher {
     /// The waiting searches, each with its number of arrival.
     waiting: VecDeque<(u64, oneshot::Sender<SearchPlace>)>,
     has_place: bool,
+    /// The time for which the user has held places, since they last had no search.
     used: Duration,
 }
 
 struct State {
+    /// The number of free places.
     free: usize,
     arrivals: u64,
     searchers: HashMap<Arc<str>, Searcher>,
@@ -45,6 +50,7 @@ impl State {
     fn next(&mut self) -> Option<(Arc<str>, oneshot::Sender<SearchPlace>)> {
         let free = self.free.checked_sub(1)?;
         let all = self.searchers.iter_mut();
+        // Of users with the same time, the earliest arrival goes first.
         let (user, searcher) = all
             .filter(|(_, one)| !one.has_place)
             .min_by_key(|(_, one)| (one.used, one.waiting.front().map(|(arrival, _)| *arrival)))?;
@@ -113,6 +119,8 @@ impl Places {
                 user,
                 since: Instant::now(),
             };
+            // The caller has left. Dropping the place would call this function again, recursively
+            // for each cancelled search. So release it here, and let the loop pass it on.
             if let Err(mut cancelled) = search.send(place) {
                 cancelled.release();
             }
@@ -129,6 +137,7 @@ pub struct SearchPlace {
 }
 
 impl SearchPlace {
+    /// Frees the place without passing it on. Returns `None` if it was released before.
     fn release(&mut self) -> Option<Arc<Places>> {
         let places = self.places.take()?;
         places.0.lock().release(&self.user, self.since.elapsed());

@@ -14,6 +14,12 @@
 //! segments are repaired or abandoned. After a change of the index's definition it also reads old messages
 //! again ([`reindex`]).
 //!
+//! A *slot* is a hash value of conversation ids, and a shard has a range of them. The *activity
+//! index* lists a slot's conversations by the time of their last change. The *cold tier* is the
+//! object store with old, *offloaded* messages: ranges of them in files called *segments*. A pass
+//! *defers* the messages of a sender who exceeds a fair share. Indexing a message again replaces
+//! it, so reading too much is always safe.
+//!
 //! Owner of the state: the index's writer and its watermark, which change together.
 
 mod reindex;
@@ -58,8 +64,10 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 const REREAD_MS: i64 = 10_000;
 /// Number of messages that are written to the index at a time.
 const DOCUMENTS_TOGETHER: usize = 1_000;
+/// Limits of one read of a timeline, in entries and in bytes.
 const PAGE_ENTRIES: usize = 500;
 const PAGE_BYTES: usize = 1 << 20;
+/// Number of conversations that are read from the activity index at a time.
 const CONVERSATIONS_TOGETHER: usize = 1_000;
 /// Number of cold-tier ranges that are read at a time.
 const RANGES_TOGETHER: usize = 8;
@@ -147,6 +155,8 @@ pub(super) fn start(
         .map(drop)
 }
 
+/// The watermark of the last commit. A missing or unreadable one is empty, so all shards are read
+/// again.
 fn committed_watermark(writer: &Writer) -> Result<IndexWatermark, SearchError> {
     let watermark = writer
         .watermark()?
@@ -205,10 +215,13 @@ impl Indexer {
         loop {
             // Take them first, so that the pass reads a state in which the senders are erased.
             let erasures = self.sources.changes.take_erasures();
+            // A panic or a failed read ends only this pass. It may leave the writer half changed,
+            // so the next pass rolls back.
             let passed = contain(|| self.pass(runtime)).unwrap_or_else(|interruption| {
                 self.has_write_failed = true;
                 Err(interruption.into())
             });
+            // After a failure the erasures are dropped, which gives their callers an error.
             let idle = match passed.and_then(|()| self.erase(erasures)) {
                 Ok(()) if self.is_reindexing => Duration::ZERO,
                 Ok(()) if self.backlog.waits_since().is_some() => Duration::ZERO,
@@ -217,6 +230,8 @@ impl Indexer {
                     self.has_write_failed |= error.is::<SearchError>();
                     let error = format!("{error:#}");
                     tracing::warn!(error, "cannot update search index; will retry");
+                    // The pass has taken the recorded changes and lost them. So all shards are read
+                    // from their watermarks.
                     self.caught_up.clear();
                     RETRY_DELAY
                 }
@@ -314,6 +329,8 @@ impl Indexer {
             }
 
             let snapshot = reader.snapshot()?;
+            // A replica that has applied nothing has no state yet. A split or merge may also have
+            // changed the slots since the check above.
             if snapshot.applied().is_some() {
                 let last = last.filter(|_| snapshot.slots() == slots);
                 self.index_shard(&snapshot, &changed, &due, last, runtime)?;
@@ -342,6 +359,8 @@ impl Indexer {
     /// Reads slots again whose lost segments were repaired or abandoned. Leaves the rest to the
     /// next pass after [`COMMIT_INTERVAL`], so that new messages do not wait for all of them.
     fn fill_gaps(&mut self, readers: &[ShardReader], runtime: &Handle) -> anyhow::Result<()> {
+        // Without a cold tier there are no gaps. While its reads fail, an attempt would fail the
+        // whole pass.
         let lost = match &self.sources.cold {
             Some(cold) if !cold.has_read_failed() => cold.lost_segments(),
             _ => return Ok(()),
@@ -362,6 +381,7 @@ impl Indexer {
                 first: slot,
                 last: slot,
             };
+            // The read adds the segments that are still lost. If it fails, the old gap is put back.
             let gap = self.watermark.gaps.remove_entry(&slot);
             // A change of a repaired message may have loaded its range back into the state.
             let read = self
@@ -391,6 +411,7 @@ impl Indexer {
         runtime: &Handle,
     ) -> anyhow::Result<()> {
         let (slots, reader) = (snapshot.slots(), snapshot.reader());
+        // The arms are a new shard, one that is not caught up, and one that is.
         let complete_at = match (self.watermark.of(slots), last) {
             (None, _) => {
                 tracing::info!(shard = snapshot.id().0, "adding shard to search index");
@@ -468,6 +489,8 @@ impl Indexer {
             has_new.set(has_new.get() || is_new);
             is_new
         };
+        // `Seq(0)` starts at the last entry. `known` is the newest entry that is older than
+        // `since`.
         let known = self.index_while(
             reader,
             conversation,
@@ -527,6 +550,7 @@ impl Indexer {
             if let Some(record) = read::unrestricted::message(reader, conversation, seq) {
                 self.index_entry(conversation, seq, &record, deferral)?;
             } else if ranges.last().is_none_or(|range| range.last < seq) {
+                // The seqs ascend, so each range is added once, and then indexed whole.
                 ranges.extend(read::offloaded_range_at(reader, conversation, seq));
             }
         }
@@ -548,6 +572,7 @@ impl Indexer {
             ranges.push(range);
         }
         let mut changed = self.index_ranges_where(ranges, &|_| true, runtime)?;
+        // These entries edit or delete other messages. Those from `first` on are read anyway.
         changed.retain(|seq, _| *seq < first);
         self.index_messages(reader, conversation, changed, runtime)
     }
@@ -583,6 +608,8 @@ impl Indexer {
                     break 'pages;
                 }
                 has_system_message |= !record.countable;
+                // Trimming removes a conversation's oldest entries, and a system message announces
+                // it.
                 is_trimmed |= !record.countable && is_trimming(&record.content);
                 let deferral = match direction {
                     Direction::Forward => Deferral::BeyondShare(record.message_id.at()),
@@ -601,7 +628,10 @@ impl Indexer {
         // A changed message may have been offloaded again already.
         self.index_messages(reader, conversation, changed, runtime)?;
 
-        // No entry announces the trimming of a group without members, so it leaves the index now.
+        // Remove what has left the conversation. Its *head* is the record with its counts. Without
+        // members it is deleted: no entry announces its later trimming, so it leaves the index now,
+        // with its threads. Pending documents are written first, because a removal affects only
+        // earlier ones.
         if (has_system_message || conversation.is_thread())
             && let Some(head) = ConversationKeys::new(conversation).head().get(reader)
             && (is_trimmed || head.member_count == 0)
@@ -669,6 +699,7 @@ impl Indexer {
                     }
                     values => values?,
                 };
+                // Part 0 is the message itself. The others are its contents before edits.
                 for value in values.into_iter().filter(|value| value.part == 0) {
                     let record = MessageRecord::decode(&value.value)?;
                     if condition(&record) {

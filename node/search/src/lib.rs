@@ -5,6 +5,11 @@
 //! then reads each message that it found. So a search never returns messages that were deleted,
 //! hidden or never visible to the caller, even if the index is old.
 //!
+//! A *slot* is a hash value of conversation ids, and a shard has a range of them. The index's
+//! *definition* consists of *parts*: each declared attribute, and the word forms of each language.
+//! After a new part, the indexer *reindexes* old messages, and until then their slots *lack* it. A
+//! slot has a *gap* if a file of the cold tier with its old messages is lost.
+//!
 //! Owner of the state: the directory `search/` of the data directory. If it is lost, the node
 //! rebuilds it.
 
@@ -123,6 +128,7 @@ impl Search {
     ) -> anyhow::Result<Arc<Self>> {
         let metrics = Arc::new(Metrics::register(registry));
 
+        // The set drops a language that is named twice, such as `en` and `english`.
         let names = config.languages.iter();
         let languages: BTreeSet<_> = names.filter_map(|name| Language::named(name)).collect();
         let languages = Vec::from_iter(languages);
@@ -181,7 +187,7 @@ impl Search {
         }))
     }
 
-    /// Records stored entries for the indexer.
+    /// The list in which replicas record their stored entries for the indexer.
     pub fn changes(&self) -> &Arc<Changes> {
         &self.changes
     }
@@ -221,8 +227,8 @@ impl Search {
         unindexed.map(|attribute| attribute.name.clone())
     }
 
-    /// Whether old messages in the searched slots still lack a part that applies to all messages.
-    /// Any search may miss some of them.
+    /// Whether old messages in the searched slots still lack a part that applies to all messages:
+    /// the word forms of a language. Any search may miss some of them.
     pub fn lacks_general_part(&self, is_searched: impl Fn(Slot) -> bool) -> bool {
         let progress = self.progress.lock();
         let mut general = self.parts.iter().filter(|part| part.attribute().is_none());
@@ -276,7 +282,7 @@ impl Search {
         };
         let is_current = self.changes.lag() <= LAG_MAX;
         let search = move || {
-            // The search runs on if its caller is cancelled.
+            // The search runs on if its caller is cancelled, so it keeps its place until it ends.
             let _place = place;
             let mut results = index.search(&query, &scope, &page)?;
             results.is_complete &= is_current;
@@ -302,6 +308,7 @@ impl Search {
         let closes = async move {
             let _ = closed.wait_for(|closed| *closed).await;
         };
+        // An ended indexer never takes the request. One whose pass fails drops it.
         let result = tokio::select! {
             result = result => result.ok(),
             () = closes => None,

@@ -1,6 +1,10 @@
 //! Parses searches. The gateway resolves the days in a query, such as `on:yesterday`, in the
 //! caller's time zone, and adds its own declarations of attributes. So all shards search for the
 //! same, also while nodes have different configurations.
+//!
+//! A query is parsed twice. The gateway calls [`search_query`], which rejects invalid ones and
+//! records each period that the parser asks for. Each shard calls [`parse_query`], which looks the
+//! periods up. A *declaration* gives the type of an attribute, a named value of messages.
 
 use carillon_api::error::{Failure, Reason};
 use carillon_proto::v1;
@@ -36,6 +40,7 @@ pub fn search_query(
         request.order(),
         SearchOrder::AttributeAscending | SearchOrder::AttributeDescending
     );
+    // True if only one of the two is set.
     if is_by_attribute == request.order_attribute.is_empty() {
         let why = "order_attribute and an order by attribute need each other; set both or neither";
         return Err(Failure::new(Reason::InvalidFilter, why));
@@ -70,6 +75,7 @@ pub fn search_query(
 /// # Errors
 /// If the query is invalid.
 pub fn parse_query(query: &SearchTerms) -> Result<Query, Failure> {
+    // An attribute of a type that this release lacks counts as not declared.
     let declared = query
         .attributes
         .iter()

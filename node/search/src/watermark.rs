@@ -2,6 +2,11 @@
 //!
 //! The timestamps of a shard's messages never decrease, so later messages have the same or a later
 //! time. A slot has a gap if the index lacks older messages, because their segment was lost.
+//!
+//! A *slot* is a hash value of conversation ids, and a shard has a range of them. The progress is
+//! kept by slot, so it stays valid after splits and merges. Each commit of the index stores it, and
+//! after a restart the indexer reads from these times on. A *segment* is a file with old messages
+//! in an object store.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,6 +28,7 @@ pub(super) struct IndexWatermark {
     times: Vec<Option<TimestampMs>>,
     /// The slots with a gap, each with its lost segments.
     pub gaps: BTreeMap<Slot, Vec<SegmentId>>,
+    /// The progress of reading old messages again after a change of the index's definition.
     pub coverage: Coverage,
 }
 
@@ -57,12 +63,14 @@ impl Default for IndexWatermark {
 }
 
 impl IndexWatermark {
-    /// The time from which messages of these slots may be missing; `None` if all are missing.
+    /// The time from which messages of these slots may be missing. `None` if any of the slots was
+    /// never indexed, because `None` is less than each time.
     pub fn of(&self, slots: SlotRange) -> Option<TimestampMs> {
         let all = slots.slots().map(|slot| self.times[usize::from(slot.0)]);
         all.min().flatten()
     }
 
+    /// Sets the time of these slots. With `None` they leave the index, and so do their gaps.
     pub fn set(&mut self, slots: SlotRange, through: Option<TimestampMs>) {
         for slot in slots.slots() {
             self.times[usize::from(slot.0)] = through;
@@ -98,6 +106,7 @@ impl IndexWatermark {
         indexed.map(|(slot, _)| Slot(slot as u16)).collect()
     }
 
+    /// Encodes the times as runs, which is short: the slots of a shard have the same time.
     pub fn encode(&self) -> Bytes {
         let runs = self.times.chunk_by(|one, next| one == next);
         let runs = runs.map(|run| SlotRun {

@@ -1,4 +1,7 @@
 //! The limits of this process, as a container runtime or systemd sets them.
+//!
+//! The node reads them at its start, for example to fit its caches into the memory limit. A missing
+//! or unreadable file means no limit, as on systems other than Linux.
 
 use std::path::Path;
 
@@ -42,6 +45,8 @@ fn own_limit(controller: &Controller) -> Option<u64> {
 fn lowest_limit(controller: &Controller, cgroups: &str, mount: &Path) -> Option<u64> {
     let mut files = Vec::new();
     for line in cgroups.lines() {
+        // The line of cgroups v2 has no controllers. Version 1 has one line and one directory for
+        // each.
         let (root, file, path) = match line.split_once(':')?.1.split_once(':')? {
             ("", path) => (mount.to_owned(), controller.v2_file, path),
             (name, path) if name == controller.name => (mount.join(name), controller.v1_file, path),
@@ -51,6 +56,7 @@ fn lowest_limit(controller: &Controller, cgroups: &str, mount: &Path) -> Option<
         let ancestors = Path::new(path.trim_start_matches('/')).ancestors();
         files.extend(ancestors.map(|cgroup| root.join(cgroup).join(file)));
     }
+    // Version 2 writes `max` for no limit. That is no number, so it is skipped like a missing file.
     let read = |file| std::fs::read_to_string(file).ok()?.trim().parse().ok();
     let limits = files.into_iter().filter_map(read);
     limits.min().filter(|limit| *limit < UNLIMITED_MIN)

@@ -1,6 +1,10 @@
 //! `carillon-node drain`: drains the node on this machine before a restart, and waits until it may
 //! stop. Containers run it as their pre-stop hook.
 //!
+//! To *drain* a node is to move its Raft leaderships and its clients' streams to other nodes. It
+//! keeps its replicas. The cluster's controller does the work, so this command only requests the
+//! drain and polls. A *blocker* is a reason why the drain cannot advance.
+//!
 //! Has no state. It calls the admin API over the socket in the data directory.
 
 use std::future::Future;
@@ -67,6 +71,7 @@ pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
     let node_id = cluster.answering_node_id;
     let mut reported = String::new();
     let mut peers_seen = Instant::now();
+    // The highest number of streams seen, and how many fewer the node has now.
     let (mut streams_most, mut streams_gone) = (0, 0);
     loop {
         // The node that must answer may be briefly unavailable: retry.
@@ -114,6 +119,8 @@ async fn advance_drain(admin: &Channel, node_id: u64) -> Result<Progress, tonic:
     let nodes = call(admin, ListNodesRequest {}).await?;
     let own = nodes.nodes.iter().find(|node| node.node_id == node_id);
     let state = own.map_or(NodeState::Unspecified, |own| own.state());
+    // Do not replace a decommissioning or the mark as lost: such a node loses its leaderships and
+    // clients anyway.
     let is_requested = matches!(
         state,
         NodeState::Draining | NodeState::Decommissioning | NodeState::Lost
@@ -127,6 +134,7 @@ async fn advance_drain(admin: &Channel, node_id: u64) -> Result<Progress, tonic:
         };
         match call(admin, request).await {
             Ok(_) => {}
+            // The cluster cannot do without this node now.
             Err(status) if status.code() == Code::FailedPrecondition => {
                 let why = status.message().to_owned();
                 return Ok(if nodes.nodes.iter().all(|node| node.up) {
@@ -141,6 +149,7 @@ async fn advance_drain(admin: &Channel, node_id: u64) -> Result<Progress, tonic:
 
     // If all nodes are being stopped, waiting is useless: none can take the leaderships and the clients.
     let mut others = nodes.nodes.iter().filter(|node| node.node_id != node_id);
+    // A cordoned node only gets no new replicas.
     let serves = |state| matches!(state, NodeState::Active | NodeState::Cordoned);
     if is_requested && !others.any(|node| node.up && serves(node.state())) {
         return Ok(Progress::Done);

@@ -1,5 +1,8 @@
 //! The limit of open files. Connections, SST files and log segments share it, and a node that
 //! cannot open a file of its state must end.
+//!
+//! So the node lowers its limit of client connections at the start. Clients then cannot use up the
+//! files that the state needs.
 
 use rustix::process::{Resource, getrlimit};
 
@@ -9,7 +12,7 @@ const FILES_RESERVED: u64 = 1_024;
 /// The lowest limit under which a node starts.
 pub const FILES_MIN: u64 = 512;
 
-/// The limit of this process.
+/// The soft limit of this process; `u64::MAX` without one.
 pub fn limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }

@@ -1,5 +1,9 @@
 //! The `carillon-node` program: runs a node, and has commands for the node that runs with the same
 //! configuration.
+//!
+//! Without a command it runs the node, or with a `--check` option only tests the configuration. The
+//! commands are `init`, `probe` and `drain`. A *supervisor* is systemd, or the Kubernetes operator,
+//! which also runs the checks before a rollout.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -117,12 +121,15 @@ fn main() -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
 
+    // The file of zones may change while the node runs, and must not make a probe fail. So commands
+    // do not read it.
     let config = match arguments.command {
         Some(_) => Config::load_without_zone(&arguments.config, mode)?,
         None => load_when_zone_is_known(&arguments.config, mode)?,
     };
     match arguments.command {
         None => {
+            // Both settings are global, and must be set before anything is opened.
             carillon_process::exit::set_disks(&config);
             carillon_objects::set_encryption(&config);
             let policy = if arguments.accept_data_loss {
@@ -130,6 +137,8 @@ fn main() -> anyhow::Result<ExitCode> {
             } else {
                 DamagePolicy::Rebuild
             };
+            // The error is printed here, so that it follows the node's log and the report about its
+            // disks.
             let code = run(config, policy, known).unwrap_or_else(|error| {
                 carillon_process::exit::report_disks();
                 stderr::print(format!("Error: {error:?}"));
@@ -223,6 +232,7 @@ fn until_terminated<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow:
     result
 }
 
+/// Checks that the backup of `[restore]` exists and suits this node, and prints the findings.
 fn check_restore(config: &Config, disk_bytes: Option<u64>) -> anyhow::Result<()> {
     let restore = config.restore.as_ref();
     let restore = restore.context("--check-restore needs the section [restore]")?;
@@ -235,7 +245,8 @@ fn check_restore(config: &Config, disk_bytes: Option<u64>) -> anyhow::Result<()>
     })
 }
 
-/// Loads the configuration, and waits while its `placement.zones_file` is empty.
+/// Loads the configuration, and waits while its `placement.zones_file` is empty. On Kubernetes, the
+/// zone is known only after the Pod has a host, so the file is filled after the start.
 fn load_when_zone_is_known(path: &Path, mode: Mode) -> anyhow::Result<Config> {
     match Config::load(path, mode) {
         Err(error @ ConfigError::ZonesMissing(_)) => {
@@ -264,6 +275,7 @@ fn run(config: Config, policy: DamagePolicy, known: KnownCluster) -> anyhow::Res
     // A task that panics would leave the other tasks running with inconsistent state: end the
     // process.
     std::panic::set_hook(Box::new(|panic| {
+        // The panic is inside `contain`, which catches it and leaves nothing half done.
         if carillon_store::is_contained() {
             return tracing::error!(%panic, "panic, which fails only its own work; please report this");
         }
@@ -275,6 +287,7 @@ fn run(config: Config, policy: DamagePolicy, known: KnownCluster) -> anyhow::Res
     }
 
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    // With 0, tokio uses one thread for each core.
     if config.worker_threads > 0 {
         runtime.worker_threads(config.worker_threads);
     }

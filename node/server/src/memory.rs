@@ -16,6 +16,7 @@ fn read_bytes(path: &str, label: &str) -> Option<u64> {
     let text = std::fs::read_to_string(path).ok()?;
     let mut lines = text.lines();
     let kib = lines.find_map(|line| line.strip_prefix(label)?.strip_suffix("kB"))?;
+    // The kernel's `kB` are 1,024 bytes.
     Some(kib.trim().parse::<u64>().ok()? << 10)
 }
 

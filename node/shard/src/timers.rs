@@ -5,6 +5,14 @@
 //! each. While its claim exists, no other scan returns the timer. A node with a skewed clock runs no timers.
 //!
 //! Owner of the state: one task for each active replica and priority of timers.
+//!
+//! A timer runs as the command `RunTimer`, so all replicas change alike. A scheduled message needs
+//! further commands, because its conversation may be in another shard. A timer that fails stays in
+//! the state, and a later scan returns it again.
+//!
+//! A *bad block* is a part of the state that the local disk cannot read. The *cold tier* is the
+//! object store with old messages. Timers of files have their own *priority*, because they may wait
+//! for an object store and must not delay the others.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
@@ -52,6 +60,7 @@ const SHARD_LIMIT: Duration = Duration::from_secs(10);
 
 /// The due messages that wait for a running one, by sender and conversation. They do not count
 /// against [`CONCURRENT_MAX`]; the limit of a user's scheduled messages bounds them.
+/// A key exists while a message of its sender and conversation runs, even if its queue is empty.
 type SendQueues = Mutex<HashMap<(UserId, ConversationId), VecDeque<Claim>>>;
 
 /// `None` unless the job sends a scheduled message that still exists.
@@ -72,6 +81,7 @@ fn postpone(claim: Claim) {
 }
 
 /// The time through which timers are due; `None` while this node must not run timers.
+/// The node does not trust its time after a start or a jump, until it has compared clocks again.
 fn timer_time() -> Option<TimestampMs> {
     clock::trusted_now().filter(|_| !clock::is_skewed())
 }
@@ -140,10 +150,12 @@ impl Timers {
     /// Runs a timer. Scheduled messages of one sender to one conversation run one after another,
     /// because one with files, or a first message, takes more steps than the next.
     async fn run_in_order(&self, reader: &ShardReader, queues: &SendQueues, claim: Claim) {
-        // The timer's command would read the same block, and stop the replica.
+        // If this read meets a bad block, the timer's command would meet it too, and stop the
+        // replica. So the command is not proposed.
         let Some(key) = unless_bad_block(|| sender_and_conversation(reader, &claim.job)) else {
             return postpone(claim);
         };
+        // Only scheduled messages have an order. Any other timer runs at once.
         let Some(key) = key else {
             if let Err(Reason::SegmentLost | Reason::ColdTierUnavailable) =
                 self.run_claim(reader, &claim).await
@@ -153,6 +165,7 @@ impl Timers {
             return;
         };
 
+        // The call that creates the queue also runs all messages that join it later.
         match queues.lock().entry(key.clone()) {
             Entry::Occupied(queue) => return queue.into_mut().push_back(claim),
             Entry::Vacant(queue) => queue.insert(VecDeque::new()),
@@ -166,12 +179,14 @@ impl Timers {
             }
         }
 
-        // After a failure, a later scan finds the rest again. The failed one must be found first.
+        // After a failure, removing the queue drops the waiting claims, and a later scan finds
+        // their timers again. The failed claim ends first, so that no scan finds the others without
+        // it.
         drop(running);
         queues.lock().remove(&key);
     }
 
-    /// Runs a timer, and pauses if it fails.
+    /// Runs a timer. After a failure it keeps the claim for a pause, which delays the next attempt.
     async fn run_claim(&self, reader: &ShardReader, claim: &Claim) -> Result<(), Reason> {
         let Err(error) = self.run_timer(reader, &claim.job).await else {
             return Ok(());
@@ -190,6 +205,8 @@ impl Timers {
             _ => return Err(Failure::internal("the job is no timer")),
         };
         let command = RunTimer { at, timer };
+        // The first `?` is a failure to reach the shard, and the second a rejection of the command.
+        // The reply has a record only for a scheduled message that must still be sent.
         if let Some(record) = self.command(&command).await??
             && let Timer::Send(user, id) = &command.timer
         {
@@ -209,6 +226,9 @@ impl Timers {
     }
 
     /// Sends a scheduled message for its sender, and stores the result.
+    ///
+    /// An error means that the result is unknown, so the timer runs again. That is safe: the
+    /// conversation recognises the repeated `id`, and stores the message once.
     async fn send(
         &self,
         user: &UserId,
@@ -244,13 +264,16 @@ impl Timers {
                     sender: user,
                     client_message_id: id,
                     content: &scheduled.content,
+                    // A message of the application backend needs no consent, so it overrides the
+                    // recipient's setting. With `None`, the router checks that setting.
                     can_message: (!scheduled.needs_consent).then_some(Who::Everyone),
                     expiry: scheduled.expiry,
                     first_attempt: None,
                 };
                 let rules = FirstMessageRules {
                     default_can_message: self.default_can_message,
-                    // Both were checked when the message was scheduled.
+                    // The sender's budget of new contacts, and whether only the backend may begin
+                    // the conversation, were checked when the message was scheduled.
                     new_contacts_per_day: None,
                     is_reserved: false,
                 };

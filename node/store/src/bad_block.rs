@@ -1,9 +1,14 @@
 //! The record of the first block that the engine could not read.
 //!
-//! A block is bad if it does not match its checksum, or if the disk has failed to read its table
-//! twice. One such error may pass, and may hit all nodes at once.
+//! The *engine* is RocksDB, and a *table* is one of its `.sst` files. A store with a bad block
+//! stops its compactions, and the node counts as damaged. Both must survive a restart, so the
+//! record is a file. A first read error may end the process, so it is stored, too.
 //!
-//! Owner of the state: two files beside the tables, with copies in memory. They end with these tables.
+//! A block is bad if it does not match its checksum, or if the disk has failed to read its table
+//! twice. One read error proves no damage: it may be temporary, and may hit all nodes at once.
+//!
+//! Owner of the state: two files beside the tables, with copies in memory. Nothing resets
+//! them: they are deleted together with the database's directory.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -15,7 +20,8 @@ use std::time::{Duration, Instant};
 const FILE_NAME: &str = "BAD_BLOCK";
 /// The file with a line for each table that has had one read error.
 const READ_ERRORS_FILE_NAME: &str = "READ_ERRORS";
-/// With this many such tables, each further error is damage.
+/// With this many such tables, the disk counts as faulty: the first error of another table is
+/// damage, too. This also bounds the file.
 const READ_ERRORS_MAX: usize = 16;
 /// Errors of several threads within this time are one error.
 const SAME_ERROR_TIME: Duration = Duration::from_secs(5);
@@ -39,6 +45,7 @@ pub fn bad_block_in(directory: &Path) -> Option<String> {
 
 pub(crate) struct BadBlock {
     directory: PathBuf,
+    /// The engine's error for the first bad block.
     first: OnceLock<String>,
     /// The tables that have had a read error, with its time unless it was before the start.
     read_errors: Mutex<BTreeMap<String, Option<Instant>>>,
@@ -46,6 +53,8 @@ pub(crate) struct BadBlock {
 
 impl BadBlock {
     pub(crate) fn open(directory: &Path) -> Self {
+        // The file is missing until the first read error. If it is unreadable, the count starts
+        // again.
         let tables = fs::read_to_string(directory.join(READ_ERRORS_FILE_NAME)).unwrap_or_default();
         let read_errors = tables.lines().map(|table| (table.to_owned(), None));
         Self {
@@ -80,11 +89,13 @@ impl BadBlock {
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         let is_repeated = match tables.get(table) {
+            // An error from before the start has no time, and always counts as a separate one.
             Some(first) => first.is_none_or(|at| at.elapsed() >= SAME_ERROR_TIME),
             None if tables.len() >= READ_ERRORS_MAX => true,
             None => {
                 let names = tables.keys().map(String::as_str).chain([table]);
-                // If the disk cannot write either, the error is not one of this table.
+                // If this write fails too, the whole disk is unavailable. That says nothing about
+                // this table, so the error is not counted.
                 let written = self.write(READ_ERRORS_FILE_NAME, &Vec::from_iter(names).join("\n"));
                 if written.is_ok() {
                     tables.insert(table.to_owned(), Some(Instant::now()));
@@ -98,6 +109,7 @@ impl BadBlock {
         reason
     }
 
+    /// Writes a file durably, because the process may end right after the error.
     fn write(&self, name: &str, text: &str) -> io::Result<()> {
         carillon_log::may_block(|| {
             let mut file = File::create(self.directory.join(name))?;
@@ -109,6 +121,7 @@ impl BadBlock {
 }
 
 /// The table in an error such as `IO error: While pread offset 0 len 9: /a/12.sst: Input/output error`.
+/// `None` unless a read has failed with one of [`MEDIUM_ERRORS`].
 fn unreadable_table(reason: &str) -> Option<&str> {
     let (operation, rest) = reason.strip_prefix("IO error: ")?.split_once(':')?;
     let (path, cause) = rest.split_once(".sst")?;

@@ -2,6 +2,17 @@
 //!
 //! Reads check the batch's own writes first, then the pending writes, the record cache and the
 //! engine. No write leaves the batch before `commit`.
+//!
+//! The shard's state machine applies log entries to a batch. A commit does not yet write to the
+//! *engine* (RocksDB): the changes stay in memory as *pending writes*, which go there together
+//! later. The batch writes straight into their buffer, the *overlay*, and holds its lock. A drop
+//! without a commit returns the overlay to a savepoint.
+//!
+//! Each commit also sets the *applied record*: the shard's log position, slots, merge state and
+//! clock (its generator of message ids). Keys begin with their *slot*, and a shard owns a range of
+//! slots. So a split or a merge changes only applied records, and copies no state.
+//!
+//! An *append* stores only the new end of a value. A read must join it with the engine's value.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -48,9 +59,12 @@ pub struct MergedShard {
 /// commit undoes its changes.
 pub struct ShardBatch<'a> {
     shared: &'a Shared,
+    /// The open shards of the store.
     claims: &'a Claims,
     pending: MutexGuard<'a, PendingWrites>,
+    /// The writer's copy of the applied record, which a commit replaces.
     record: &'a mut Option<ShardRecord>,
+    /// Answers the reads that miss the pending writes and the cache.
     source: Source<'a>,
     /// The batch has uncommitted changes.
     open: bool,
@@ -131,6 +145,7 @@ impl<'a> ShardBatch<'a> {
         // The new shard reads from the engine, so the engine needs the pending writes of its slots.
         shared.write(&mut self.pending, AtomicChange::Record(new.id, &record))?;
         shared.set_slots(before);
+        // The new shard changes its keys from now on, so their cached values would become outdated.
         self.pending.clear_caches();
         Ok(())
     }
@@ -168,7 +183,9 @@ impl<'a> ShardBatch<'a> {
             open.write_pending_locked(pending)?;
         }
 
-        // Only a neighbour that is prepared for this merge has the same state on all nodes.
+        // A neighbour that is *prepared* for a merge has stopped all changes at one log entry. Only
+        // then does it have the same state on all nodes. Any other state would make this replica
+        // differ from the others, so the error poisons the store.
         let record = engine.get(&record::applied_key(right.id));
         let record = record.map(|value| record::decode(&value)).transpose();
         let record = record.map_err(|error| engine.poison_with(error))?;
@@ -182,6 +199,7 @@ impl<'a> ShardBatch<'a> {
             }));
         };
 
+        // The merged shard's times must not go back for the conversations of either part.
         let clock = clock.after(prepared.clock);
         self.set_applied_record(applied, clock, joined, merges)?;
         shared.write(&mut self.pending, AtomicChange::Removal(right.id))?;
@@ -220,6 +238,7 @@ impl<'a> ShardBatch<'a> {
         Ok(())
     }
 
+    /// Sets the value of a key, or deletes it with `None`.
     fn change(&mut self, key: &[u8], value: Option<&[u8]>) {
         debug_assert!(
             self.shared.owns(key),
@@ -233,6 +252,8 @@ impl<'a> ShardBatch<'a> {
 
     /// The whole value of a key whose last pending change is an append.
     fn joined(&self, hash: u64, key: &[u8]) -> Vec<u8> {
+        // Older pending writes may be *sealed*: set aside for a write that another thread runs.
+        // They must be in the engine first, so that `start` has exactly what precedes the overlay.
         self.shared.write_sealed_change(&self.pending, hash, key);
         let start = self.source.get(self.shared, hash, key).unwrap_or_default();
         let end = self
@@ -252,6 +273,7 @@ impl Prefetch {
     /// Passes a batch of the committed state to `run`, keeps what it looks up, and drops what it
     /// writes. Any number of threads may call this, and readers do not wait for them.
     pub fn dry_run(&self, run: impl FnOnce(&mut ShardBatch<'_>)) {
+        // The dry run gets empty pending writes of its own, so it never changes those of the shard.
         let own = Mutex::new(PendingWrites::new(&self.shared.cache_budget));
         let source = Source::DryRun(self);
         run(&mut ShardBatch::new(
@@ -290,6 +312,7 @@ impl ReadView for ShardBatch<'_> {
             return changed.value.into_iter().for_each(visit);
         }
 
+        // Records that are written once, such as messages, bypass the cache.
         if !keys::is_cached(key) {
             let value = self.source.get(self.shared, hash, key);
             return value.iter().for_each(|value| visit(value));
@@ -310,6 +333,8 @@ impl ReadView for ShardBatch<'_> {
         );
         let hash = self.hash(key);
         self.pending.last_byte(hash, key).unwrap_or_else(|| {
+            // The cache of a dry run is empty, so ask that of the shard before a read of the whole
+            // value. A real batch has already looked there, and holds the lock that this takes.
             if let Source::DryRun(_) = self.source
                 && let Some(cached) = self.shared.last_byte_from_memory(key)
             {
@@ -331,6 +356,7 @@ impl ReadView for ShardBatch<'_> {
         reverse: bool,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) {
+        // The scan merges whole values, so each pending append is first joined with its beginning.
         let changes = self.pending.changes(from, to);
         let join = |one: &Change<'_>| one.is_append.then(|| self.joined(one.hash, one.key));
         let joined = Vec::from_iter(changes.iter().map(join));

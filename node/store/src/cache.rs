@@ -7,6 +7,10 @@
 //! used records stay. Each `ShardStore` owns one cache, and one thread uses it at a time.
 //!
 //! A reader fills the cache with a [`Lease`], because it reads the engine without the shard's lock.
+//!
+//! The *engine* is RocksDB. The cache has no lock of its own: callers hold the shard's lock, and
+//! pass the hash of each key. While a key has a write that waits for the engine, callers use that
+//! write instead of the cache.
 
 use std::num::NonZeroU32;
 
@@ -53,9 +57,12 @@ struct Record {
 
 /// A cache of one shard's small, frequently read records.
 pub(crate) struct RecordCache {
+    /// The positions of the live `records`, by the hash of their keys.
     table: HashTable<u32>,
     records: Vec<Record>,
+    /// The positions in `records` that are not live.
     free: Vec<u32>,
+    /// The clock hand: the position that the eviction has examined last.
     hand: usize,
     bytes: usize,
     budget: CacheBudget,
@@ -82,6 +89,7 @@ impl RecordCache {
 
     /// Returns the cached value of a key, `Some(None)` if the key is known to be absent, or `None`
     /// if the cache does not know the key.
+    /// Of a value that grows by appends, it returns only the last byte.
     pub(crate) fn get(&mut self, hash: u64, key: &[u8]) -> Option<Option<&[u8]>> {
         let found = self.position(hash, key);
         let Some(at) = found.filter(|at| self.records[*at].lease.is_none()) else {
@@ -111,6 +119,8 @@ impl RecordCache {
             .next_lease
             .filter(|_| self.position(hash, key).is_none())?;
         self.next_lease = Some(Lease(lease.0.checked_add(1).unwrap_or(NonZeroU32::MIN)));
+        // The lease is a placeholder record. A write replaces it and an eviction removes it, so
+        // `fill` then finds no matching lease.
         self.insert(hash, key, None, Some(lease));
         Some(lease)
     }
@@ -124,11 +134,13 @@ impl RecordCache {
         }
     }
 
-    /// Grants no further lease.
+    /// Grants no further lease. Readers may outlive the shard's writer, and the next writer has
+    /// another cache. It would never update a value that they fill in here.
     pub(crate) fn close(&mut self) {
         self.next_lease = None;
     }
 
+    /// Sets the value of a record, and ends its lease.
     fn replace(&mut self, at: usize, value: Option<&[u8]>) {
         let record = &mut self.records[at];
         let before = record.value.capacity();
@@ -260,7 +272,8 @@ impl RecordCache {
     }
 }
 
-/// A value that grows by appends is large, and its writer reads only the last byte.
+/// The part of a value that the cache keeps. A value that grows by appends is large, and its writer
+/// reads only the last byte. So only that byte is kept.
 fn cached_part<'a>(key: &[u8], value: Option<&'a [u8]>) -> &'a [u8] {
     match value.unwrap_or_default() {
         [.., last] if keys::is_appended(key) => std::slice::from_ref(last),

@@ -1,5 +1,8 @@
 //! Lets a bad block or a panic fail one piece of work instead of the process.
 //!
+//! A *bad block* is a part of a RocksDB file that fails its checksum, or that the disk cannot read.
+//! The node's panic hook ends the process unless [`is_contained`] is true.
+//!
 //! The core's views return no errors, so a read of a bad block unwinds to the nearest [`contain`].
 //! Without one it ends the process: no code continues with a value that it could not read.
 
@@ -28,6 +31,7 @@ pub enum Interruption {
 /// # Errors
 /// [`Interruption`].
 pub fn contain<T>(work: impl FnOnce() -> T) -> Result<T, Interruption> {
+    // Calls may be nested, so the flag returns to its earlier value.
     let outer = IS_CONTAINED.replace(true);
     let result = catch_unwind(AssertUnwindSafe(work));
     IS_CONTAINED.set(outer);
@@ -50,6 +54,7 @@ pub fn is_contained() -> bool {
     IS_CONTAINED.get()
 }
 
+/// The store unwinds with an [`Interruption`] for a bad block. Any other payload is a panic.
 fn interruption(payload: &(dyn Any + Send)) -> Interruption {
     if let Some(bad_block) = payload.downcast_ref::<Interruption>() {
         return bad_block.clone();

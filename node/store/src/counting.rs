@@ -1,4 +1,7 @@
 //! Counts the records that a query reads, so that no query can scan for free.
+//!
+//! The shard answers each query through a [`CountingView`], and returns the count with the answer.
+//! The gateway then charges it to the caller's budget of work.
 
 use std::cell::Cell;
 
@@ -52,6 +55,7 @@ impl<V: ReadView> ReadView for CountingView<'_, V> {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], reverse: bool, f: ScanCallback<'_>) {
+        // The seek counts as one record, so that a scan of an empty range has a cost, too.
         self.count();
         self.view.scan(from, to, reverse, &mut |key, value| {
             self.count();

@@ -1,6 +1,11 @@
 //! The database handle that the whole crate shares. This module also decides how to react to a
 //! failure of the engine.
 //!
+//! The *engine* is RocksDB, and the *state* is the data of all shards. A *bad block* is a part of a
+//! table file that fails its checksum, or that the disk repeatedly fails to read. A *warm tier* is
+//! a second, larger disk for the last levels. [`may_block`] keeps a wait for the disk from delaying
+//! other async tasks.
+//!
 //! Invariant: after the first failed write, or a failed read outside [`crate::contain`], the store is
 //! *poisoned*: it writes nothing else and has called the `on_fatal` hook.
 //!
@@ -106,7 +111,8 @@ impl Engine {
             reason: error.into_string(),
         };
 
-        // RocksDB would create a new database, and delete the tables as garbage.
+        // Without the file CURRENT, RocksDB would create a new database, and delete the tables as
+        // garbage. Errors of this listing are ignored: a new store has no directory yet.
         let files = std::fs::read_dir(&options.path)
             .into_iter()
             .flatten()
@@ -121,6 +127,7 @@ impl Engine {
         }
 
         let bad_block = BadBlock::open(&options.path);
+        // A compaction that reads a known bad block would fail all later writes.
         let compacts = bad_block.get().is_none();
         let mut state = options.state().map_err(failed)?;
         if !compacts {
@@ -160,6 +167,7 @@ impl Engine {
         &self.path
     }
 
+    /// Marks a named point at which tests may stop the process.
     pub(crate) fn hit(&self, failpoint: &'static str) {
         (self.failpoint)(failpoint);
     }
@@ -181,8 +189,10 @@ impl Engine {
         self.poison_with(StoreError::Poisoned { operation, reason })
     }
 
+    /// Like [`Engine::poison`], for a finished error. Only the first error reaches the hook.
     pub(crate) fn poison_with(&self, error: StoreError) -> StoreError {
-        // A compaction that reads a bad block fails the next write.
+        // A compaction that reads a bad block fails the next write, so the damage arrives here. It
+        // is recorded before the hook ends the process, so that the restart runs no compactions.
         if let StoreError::Poisoned { reason, .. } = &error
             && error.is_damage()
         {
@@ -239,6 +249,7 @@ impl Engine {
             Some(_) => read(&read_options(ReadTier::BlockCache, snapshot)),
         };
         let found = match cached {
+            // `Incomplete` means that the answer needs a block that is not in memory.
             Err(error) if error.kind() == ErrorKind::Incomplete => may_block(|| {
                 let started = Instant::now();
                 let found = read(&read_options(ReadTier::All, snapshot));
@@ -285,7 +296,8 @@ impl Engine {
         self.db.raw_iterator_opt(options)
     }
 
-    /// See [`crate::Store::scrub`].
+    /// Reads about `bytes_max` bytes from `from` on, only so that RocksDB verifies their checksums.
+    /// Returns the next key, or `None` at the end. See [`crate::Store::scrub`].
     pub(crate) fn scrub(&self, from: &[u8], bytes_max: u64) -> Result<Option<Vec<u8>>, StoreError> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
@@ -365,9 +377,10 @@ impl Engine {
     fn flush_memtables(&self) -> Result<(), rocksdb::Error> {
         let mut options = FlushOptions::default();
         options.set_wait(true);
+        // The channel carries nothing: dropping `ends` stops the thread that repeats the request.
         let (ends, ended) = mpsc::sync_channel::<()>(0);
         thread::scope(|scope| {
-            // If the thread cannot start, the flush works as before, so this error is ignored.
+            // Without this thread the flush only lacks its retries, so a failed start is ignored.
             let again = thread::Builder::new().name("flush-again".to_owned());
             let _ = again.spawn_scoped(scope, move || self.retry_flush_until(&ended));
             let flushed = self.db.flush_opt(&options);
@@ -401,6 +414,7 @@ impl Engine {
             .map_err(|error| self.poison("the ingestion of a snapshot", error))
     }
 
+    /// Reads one of the node's own records, which belong to no shard.
     pub(crate) fn meta_get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.check()?;
         match may_block(|| self.db.get_pinned_cf(self.meta_family(), key)) {
@@ -409,6 +423,7 @@ impl Engine {
         }
     }
 
+    /// Writes one of the node's own records durably.
     pub(crate) fn meta_put(&self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
         self.check()?;
         let mut options = WriteOptions::default();
@@ -453,17 +468,21 @@ impl Engine {
         unsafe_code,
         reason = "the crate rocksdb cannot choose the disk of a manual compaction"
     )]
+    /// A bound is a slot, the two bytes with which each key begins; `None` is an open end. An
+    /// erasure calls this to remove deleted data from the disk.
     pub(crate) fn rewrite(&self, from: Option<[u8; 2]>, to: Option<[u8; 2]>) -> bool {
         if !self.compacts.load(Ordering::Relaxed) {
             return false;
         }
         let table_bytes = self.property("rocksdb.live-sst-files-size");
+        // A manual compaction writes all files to one path: 0 is the own disk, and 1 the warm one.
         let is_warm = self.hot_bytes.is_some_and(|fitting| table_bytes > fitting);
         let bound = |key: Option<&[u8; 2]>| -> (*const c_char, usize) {
             key.map_or((ptr::null(), 0), |key| (key.as_ptr().cast(), key.len()))
         };
         let ((first, first_bytes), (end, end_bytes)) = (bound(from.as_ref()), bound(to.as_ref()));
-        // A file of the lowest level has the old values that a snapshot needed.
+        // RocksDB would skip the files of the lowest level. But they may have old values that a
+        // snapshot needed at their last compaction, so they are rewritten, too.
         let bottommost = BottommostLevelCompaction::ForceOptimized as u8;
         // SAFETY: the database and both bounds outlive the calls, and a missing bound is null. Only
         // this block has the options. The path 1 exists if there is a warm tier.

@@ -1,5 +1,9 @@
 //! Errors of the state store.
 //!
+//! The *engine* is RocksDB. A shard owns a range of *slots*, with which its keys begin. A shard is
+//! *prepared* for a merge when it has stopped all changes, so that its left neighbour can take its
+//! slots.
+//!
 //! There are two classes of errors.
 //! - After [`StoreError::Poisoned`], [`StoreError::Corrupt`] and [`StoreError::NotPrepared`] the
 //!   process must stop. The engine has rejected a write or returned bytes that do not decode, or

@@ -1,5 +1,10 @@
 //! Replaces a shard by a snapshot, in one atomic and durable step of the engine.
 //!
+//! A replica that is new, or too far behind the log, gets such a snapshot from another node. The
+//! *engine* is RocksDB. A shard owns a range of *slots*, with which its keys begin. Its *applied
+//! record* has its log position, slots and merge state. A shard is *prepared* for a merge when it
+//! has stopped all changes; merge ids only grow.
+//!
 //! A snapshot may be from after a merge of the shard with its right neighbour. It then also
 //! replaces the neighbour, if the neighbour is still here and prepared for this merge.
 //!
@@ -80,7 +85,8 @@ impl ShardStore {
         let right = self.merged_neighbour(slots, merges)?;
         verify(files, slots)?;
 
-        // Readers see the last committed state until the snapshot replaces it.
+        // Commits that are still in memory go to the engine first. Written after the ingestion,
+        // they would overwrite the snapshot. Readers see them until the snapshot replaces them.
         shared.write_pending()?;
         let staging = Staging::create(engine, shared.id)?;
         engine.hit(point::MARKER);
@@ -119,12 +125,14 @@ impl ShardStore {
 
     /// Returns the right neighbour that a snapshot of these slots replaces, because the snapshot is
     /// from after their merge.
+    /// Fails if the shard may not take the snapshot's slots.
     fn merged_neighbour(
         &self,
         slots: SlotRange,
         merges: MergeState,
     ) -> Result<Option<(ShardId, SlotRange)>, StoreError> {
         let (shared, had) = (&self.shared, self.shared.slots());
+        // `absorbed` is the id of the last merge into a shard: here, and in the snapshot.
         let before = self.merges().absorbed;
         let others = records(&shared.engine, &self.claims)?;
         let others = others.into_iter().filter(|(id, _)| *id != shared.id);
@@ -132,6 +140,8 @@ impl ShardStore {
             .map(|(id, record)| (id, record.slots(), record.merges.prepared_by))
             .collect();
 
+        // The neighbour is replaced if the merge for which it is prepared is one that this shard
+        // has not applied, and the snapshot has.
         let right = others.iter().find(|(_, slots, prepared_by)| {
             had.joined(*slots).is_some()
                 && prepared_by.is_some_and(|by| before < by && by <= merges.absorbed)
@@ -139,13 +149,16 @@ impl ShardStore {
         let right = right.map(|(id, slots, _)| (*id, *slots));
         let has = right.and_then(|(_, slots)| had.joined(slots));
         let has = has.unwrap_or(had);
+        // After a split, the snapshot has fewer slots than the shard and its neighbour have here.
         let is_within = has.first <= slots.first && slots.last <= has.last;
+        // Whether a third shard, with the slots `of`, has a slot of the snapshot.
         let is_others = |id: &ShardId, of: &SlotRange| {
             right.is_none_or(|(right, _)| right != *id) && of.overlaps(slots)
         };
 
         // A merge may bring slots that no shard has here: the neighbour was never on this node, or
-        // was removed.
+        // was removed. The open shards (`claims`) are checked, too, because a new one has no
+        // applied record yet.
         let is_free = before < merges.absorbed
             && !others.iter().any(|(id, of, _)| is_others(id, of))
             && !self
@@ -185,8 +198,9 @@ impl ShardStore {
         Ok(())
     }
 
-    /// All slots that the shard had. No other shard here has the slots that a split removed from it
-    /// since.
+    /// The slots that the tombstone clears: those of the shard and of a replaced neighbour. They
+    /// include slots that the snapshot lacks because of a later split. This node has not applied
+    /// that split, so no other shard here has them.
     fn slots_had(&self, right: Option<SlotRange>) -> SlotRange {
         let had = self.shared.slots();
         right.and_then(|right| had.joined(right)).unwrap_or(had)
@@ -217,6 +231,7 @@ impl ShardStore {
         })
     }
 
+    /// Writes the table that sets the shard's applied record, and deletes that of `right`.
     fn stage_record(
         &self,
         staging: &Staging,
@@ -282,6 +297,7 @@ impl Staging {
         Ok(Self { dir })
     }
 
+    /// Writes a table file into the directory, and returns its path.
     fn table(
         &self,
         name: &str,

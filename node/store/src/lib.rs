@@ -1,5 +1,10 @@
 //! The state of all shards of one node, in one RocksDB.
 //!
+//! A *slot* is one of 4,096 hash values of ids, and a shard owns a range of them. The *engine* is
+//! RocksDB. A commit is *pending* while it is only in the shard's own buffer, and *flushed* once it
+//! is durable. A *bad block* is a part of a table file that cannot be read. A shard is *prepared*
+//! for a merge when it has stopped all changes.
+//!
 //! The Raft log is the write-ahead log of the state. The store writes batches without a log of its
 //! own, and the node replays lost batches from the Raft log after a crash. Each batch atomically
 //! writes the changes of a shard and its *applied record*: the position that the Raft layer has

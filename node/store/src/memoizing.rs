@@ -1,4 +1,8 @@
 //! Reads each record once, and many at a time, for background work about many users.
+//!
+//! For example, the notifications of one message read the same conversation for each recipient.
+//! Only the first read reaches the wrapped view. The memory is bounded: beyond the limit, reads
+//! pass through, and lose only speed.
 
 use std::cell::{Cell, RefCell};
 use std::ops::ControlFlow;
@@ -58,7 +62,8 @@ impl<'a, V: ReadView> MemoizingView<'a, V> {
         }
     }
 
-    /// The same for forward scans. The ranges must be equal or disjoint, and have no messages.
+    /// Like [`Self::prefetch`], for forward scans. The ranges must be equal or disjoint, and have
+    /// no keys of messages, as [`ReadView::scan_ranges`] requires.
     pub fn prefetch_ranges(&self, ranges: impl IntoIterator<Item = Bounds>) {
         let mut ranges = Vec::from_iter(ranges);
         ranges.sort_unstable();
@@ -67,10 +72,12 @@ impl<'a, V: ReadView> MemoizingView<'a, V> {
         let bounds = Vec::from_iter(ranges.iter().map(|(from, to)| (&from[..], &to[..])));
         let (mut found, mut at) = (vec![Vec::new(); ranges.len()], 0);
         self.view.scan_ranges(&bounds, &mut |key, value| {
+            // Keys ascend, so `at` moves on to the range of this key. Skipped ranges are empty.
             while key >= bounds[at].1 {
                 at += 1;
             }
             if !self.reserve(key.len() + value.len()) {
+                // This range and the later ones are incomplete. Memoized, they would hide keys.
                 found.truncate(at);
                 return ControlFlow::Break(());
             }
@@ -115,6 +122,7 @@ impl<V: ReadView> ReadView for MemoizingView<'_, V> {
         let mut entries = self.reserve(from.len() + to.len()).then(Vec::new);
         self.view.scan(from, to, reverse, &mut |key, value| {
             let flow = f(key, value);
+            // Discard the copy if the scan stops early or does not fit: only whole scans are kept.
             entries.take_if(|_| flow.is_break() || !self.reserve(key.len() + value.len()));
             if let Some(entries) = &mut entries {
                 entries.push((key.to_vec(), value.to_vec()));

@@ -1,4 +1,8 @@
 //! Counts of the engine's reads and writes.
+//!
+//! Besides the exported metrics, each thread counts its slow reads. The shard compares
+//! [`slow_reads`] before and after a batch, and reads ahead in parallel only while the disk is
+//! slow.
 
 use std::cell::Cell;
 use std::time::Duration;

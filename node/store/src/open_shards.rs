@@ -1,5 +1,9 @@
 //! The open shards of a store, and the applied records of all shards. An open shard *claims* its slots,
 //! so that no second writer can open them. An applied record has a shard's log position and slots.
+//!
+//! A *slot* is a hash value with which keys begin, and each shard owns a range of them. The
+//! *engine* is RocksDB. An applied record that cannot be read *poisons* the store, so that the
+//! process stops: it could no longer tell which shard owns which keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +35,8 @@ impl Claim {
 pub(crate) struct Claims(Arc<Mutex<BTreeMap<ShardId, Claim>>>);
 
 impl Claims {
-    /// A merge and the install of a snapshot hold this lock while they wait for the disk.
+    /// Locks the list. A merge and the install of a snapshot hold this lock while they wait for the
+    /// disk. So a caller that must wait does so in [`may_block`], which frees the async runtime.
     pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<ShardId, Claim>> {
         self.0
             .try_lock()
@@ -50,6 +55,8 @@ pub(crate) fn records(
         .values()
         .map(|claim| Arc::clone(&claim.shared))
         .collect();
+    // An open shard may have its latest commits only in memory. The list was copied, so that its
+    // lock is free during these writes.
     for shard in open {
         shard.write_pending()?;
     }

@@ -1,5 +1,8 @@
 //! Options of a store, and the engine settings that follow from them.
 //!
+//! The *engine* is RocksDB, and the *state* is the data of all shards. A *batch* has the changes of
+//! some log entries of one shard. Each key begins with its *slot*, a hash of two bytes.
+//!
 //! The Raft log is the write-ahead log of the state, so the state is written without one. The
 //! settings have one goal: a batch costs only its memtable inserts and never waits for the disk.
 //! Settings that operators have no reason to change are constants here, not fields of
@@ -181,6 +184,7 @@ impl StoreOptions {
         options.create_if_missing(true);
         options.create_missing_column_families(true);
         options.set_paranoid_checks(true);
+        // -1 keeps all table files open, so that no read has to open one.
         options.set_max_open_files(-1);
         options.set_max_background_jobs(BACKGROUND_JOBS);
         // Waiting writers sleep. Spinning would take CPU time from the writer that they wait for.
@@ -210,6 +214,8 @@ impl StoreOptions {
         let cache = Cache::new_lru_cache(self.block_cache_bytes);
         let mut options = with_tables(hinted, Some(&cache));
         options.set_merge_operator_associative("carillon.append", concatenate);
+        // Subtract a random part, so that the replicas of a shard do not flush at the same time.
+        // `RandomState` only supplies the random number.
         let less_at_most = self.memtable_bytes as u64 / 4;
         let less = RandomState::new().hash_one(0_u8) % less_at_most.max(1);
         let flushed_bytes = self.memtable_bytes - less as usize;
@@ -219,6 +225,7 @@ impl StoreOptions {
         options.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_RATIO);
         options.set_memtable_whole_key_filtering(true);
         options.set_max_sequential_skip_in_iterations(VERSIONS_PASSED);
+        // With very large memtables, the level still holds four flushes.
         options
             .set_max_bytes_for_level_base(LEVEL_BASE_BYTES_MIN.max(4 * self.memtable_bytes as u64));
         options.set_max_bytes_for_level_multiplier(LEVEL_RATIO);
@@ -284,6 +291,7 @@ fn with_tables(mut options: Options, cache: Option<&Cache>) -> Options {
     table.set_partition_filters(true);
     table.set_metadata_block_size(BLOCK_BYTES);
     table.set_pin_top_level_index_and_filter(true);
+    // Fixed, so that an update of RocksDB does not change the files that nodes exchange.
     table.set_format_version(5);
     if let Some(cache) = cache {
         table.set_block_cache(cache);

@@ -3,6 +3,14 @@
 //! Keys and values are in one reused buffer, so `put` allocates nothing once the buffers have
 //! grown. If a key is changed several times, only its last value remains, and its appends are
 //! joined. Owned by the shard's `PendingWrites`.
+//!
+//! The *engine* is RocksDB. An open batch writes here directly. It sets a *savepoint* first, and
+//! [`Overlay::roll_back`] undoes its writes if it does not commit. Values are overwritten in place,
+//! so the savepoint keeps a copy of what they replace.
+//!
+//! The hash table has no order, and a scan should not pass all changes. A key begins with its
+//! *slot* (two bytes) and its *kind* (one byte), and most scans stay within one such prefix. So the
+//! changes are also linked in 256 *chains*, chosen by this prefix.
 
 use hashbrown::HashTable;
 
@@ -12,6 +20,7 @@ const KEEP_ENTRIES_MAX: usize = 32 * 1024;
 /// The length of the slot and the kind, with which each key begins.
 const CHAIN_BYTES: usize = 3;
 
+/// A part of `Overlay::buffer`.
 #[derive(Clone, Copy)]
 struct Span {
     at: u32,
@@ -28,12 +37,14 @@ struct PendingChange {
     /// The previous change in the same [`chain`].
     previous: Option<u32>,
     deleted: bool,
+    /// The key has had only appends here, so `value` continues the engine's value.
     is_append: bool,
 }
 
 /// The committed changes of a shard that are not in the engine yet.
 #[derive(Default)]
 pub(crate) struct Overlay {
+    /// The positions in `entries`, by the hash of their keys.
     table: HashTable<u32>,
     entries: Vec<PendingChange>,
     buffer: Vec<u8>,
@@ -47,7 +58,8 @@ pub(crate) struct Overlay {
 struct Savepoint {
     /// The number of changes at the savepoint.
     entries: usize,
-    /// Each of these before a later write: its position, itself, and its number of bytes in `values`.
+    /// One item for each later write to one of these changes: its position, the change before the
+    /// write, and the number of bytes that were saved in `values`.
     replaced: Vec<(usize, PendingChange, usize)>,
     /// The values that these writes may have overwritten.
     values: Vec<u8>,
@@ -81,6 +93,8 @@ impl Overlay {
     /// Adds bytes to the end of a key's value.
     pub(crate) fn append(&mut self, hash: u64, key: &[u8], bytes: &[u8]) {
         let at = self.position_or_insert(hash, key);
+        // An append overwrites no byte, so a rollback needs only the old length. After a deletion,
+        // `is_append` stays false: the appended bytes are then the whole value.
         self.save(at, 0);
         self.entries[at].deleted = false;
         self.extend(at, bytes);
@@ -113,6 +127,8 @@ impl Overlay {
     /// Undoes all writes since the savepoint.
     pub(crate) fn roll_back(&mut self) {
         let mut savepoint = std::mem::take(&mut self.savepoint);
+        // Undo the newest write first, so that a key with several writes ends with its oldest
+        // value.
         for (at, pending, value_bytes) in savepoint.replaced.into_iter().rev() {
             let start = savepoint.values.len() - value_bytes;
             let value = &mut self.buffer[pending.value.at as usize..][..value_bytes];
@@ -120,6 +136,7 @@ impl Overlay {
             savepoint.values.truncate(start);
             self.entries[at] = pending;
         }
+        // Remove the keys that were added since. Their bytes stay in the buffer until `clear`.
         for pending in self.entries.split_off(savepoint.entries).iter().rev() {
             let chain = chain(self.bytes(pending.key));
             self.chains[chain] = pending.previous;
@@ -132,6 +149,7 @@ impl Overlay {
         );
     }
 
+    /// Adds bytes to a value. If they do not fit, the value moves to the end of the buffer.
     fn extend(&mut self, at: usize, bytes: &[u8]) {
         let pending = &mut self.entries[at];
         let (start, len) = (pending.value.at as usize, pending.value.len as usize);
@@ -153,6 +171,7 @@ impl Overlay {
             return at;
         }
         let at = length(self.entries.len());
+        // `clear` empties the chains. They are created here, one for each result of `chain`.
         self.chains.resize(1 << u8::BITS, None);
         let pending = PendingChange {
             hash,
@@ -171,8 +190,8 @@ impl Overlay {
     }
 
     /// Returns the changes, each key once, almost in key order: sorted by the first eight bytes.
-    /// Consecutive inserts are then close together in the engine's sorted memtable, so the three
-    /// keys of a delivery cost little more than one.
+    /// Consecutive inserts are then close together in the engine's sorted memtable, so several
+    /// keys of one user cost little more than one.
     pub(crate) fn changes_near_key_order(&self) -> impl Iterator<Item = Change<'_>> {
         let mut order = Vec::from_iter(self.entries.iter().enumerate().map(|(at, pending)| {
             let key = self.bytes(pending.key);
@@ -195,6 +214,7 @@ impl Overlay {
     /// Returns the changes in `[from, to)`. Passes few others if the range has one slot and kind.
     pub(crate) fn changes_within(&self, from: &[u8], to: &[u8]) -> Vec<Change<'_>> {
         let is_within = |change: &Change<'_>| from <= change.key && change.key < to;
+        // A range with several prefixes may have keys in any chain.
         if from.len() < CHAIN_BYTES || !to.starts_with(&from[..CHAIN_BYTES]) {
             return self.changes().filter(is_within).collect();
         }

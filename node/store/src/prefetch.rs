@@ -1,6 +1,9 @@
 //! The records that were read ahead for a batch. A *dry run* applies a command on another thread and
 //! drops its writes. Its reads stay here, so that the real batch does not wait for the disk.
 //!
+//! A *batch* applies log entries in order, so each of its reads from disk would delay all later
+//! commands. Dry runs do these reads in parallel. The *engine* is RocksDB.
+//!
 //! Invariant: the engine has all commits of the shard when a prefetch starts, and only the next batch
 //! uses it. So each fetched value is the engine's.
 
@@ -20,7 +23,8 @@ const FETCHED_BYTES_MAX: usize = 4 << 20;
 pub struct Prefetch {
     pub(crate) shared: Arc<Shared>,
     pub(crate) claims: Claims,
-    /// The position of the state that the records are from.
+    /// The log position of the state that the records are from. The next batch ignores the prefetch
+    /// if the shard's position differs.
     pub(crate) applied: Option<Bytes>,
     fetched: Mutex<Fetched>,
 }
@@ -41,10 +45,12 @@ impl Prefetch {
         }
     }
 
+    /// `None` if the key was not fetched; `Some(None)` if it is known to be absent.
     fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
         self.fetched.lock().values.get(key).cloned()
     }
 
+    /// Reads a key from the shard's memory or else from the engine, and keeps it if it fits.
     fn fetch(&self, hash: u64, key: &[u8]) -> Option<Bytes> {
         let shared = &self.shared;
         let cached = shared.get_locked(&mut shared.lock(), hash, key);
@@ -60,8 +66,11 @@ impl Prefetch {
 
 /// Where a batch gets the values of the engine.
 pub(crate) enum Source<'a> {
+    /// A batch without a prefetch.
     Engine,
+    /// The real batch after a prefetch. It reads missing keys from the engine.
     Prefetched(Arc<Prefetch>),
+    /// A dry run. It adds missing keys to the prefetch.
     DryRun(&'a Prefetch),
 }
 

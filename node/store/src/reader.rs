@@ -1,4 +1,9 @@
 //! The readers of a shard's committed state.
+//!
+//! The latest commits of a shard are *pending*: they are in its memory, and not yet in the *engine*
+//! (RocksDB). A lookup asks that memory first. A scan uses only the engine, so it first writes the
+//! pending commits there. A reader with a snapshot ignores the memory, which may be newer than the
+//! snapshot.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -60,6 +65,7 @@ impl ReadView for ShardReader {
         {
             return known;
         }
+        // Unlike `get`, `get_many` fills the shard's cache, so the next call needs no read.
         self.get_many(&[key]).pop()??.last().copied()
     }
 
@@ -69,6 +75,8 @@ impl ReadView for ShardReader {
         {
             return values;
         }
+        // A snapshot is read key by key. So is a store that has failed, for which `shared` answers
+        // nothing.
         keys.iter().map(|key| self.get(key)).collect()
     }
 

@@ -2,6 +2,10 @@
 //! always match.
 //!
 //! Key: `FF FF ‖ shard id`. Value: a [`ShardRecord`].
+//!
+//! After a crash, the node replays the Raft log from this position. A shard owns a range of
+//! *slots*, and each state key begins with its slot, which is at most 4,096. So `FF FF` collides
+//! with no state key. The *meta group* is the Raft group with the shard map.
 
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode, Record};

@@ -1,4 +1,11 @@
 //! Ordered reads of committed state, with or without the changes of a batch.
+//!
+//! These functions read only the *engine* (RocksDB). The caller must first write the shard's
+//! commits that are still in memory, or pass them to [`overlaid`]. A read error does not return: it
+//! unwinds or ends the process, because a caller would mistake it for the end of the range.
+//!
+//! A key begins with its *slot* (two bytes) and its *kind* (one byte). Keys with the same three
+//! bytes are close together, so steps of an iterator often reach them faster than a seek.
 
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
@@ -18,6 +25,8 @@ const STEPS_BEFORE_SEEK: usize = 12;
 const SCANNED_KEYS_MIN: usize = 12;
 /// Number of other keys that this scan may pass for each key that it has answered.
 const STEPS_PER_KEY: usize = 3;
+/// The length of the slot and the kind, with which each key begins.
+const SLOT_AND_KIND_BYTES: usize = 3;
 
 /// The keys to visit: those in `[from, to)`.
 #[derive(Clone, Copy)]
@@ -125,7 +134,7 @@ pub(crate) fn committed_ranges(
 
 /// Whether a key is before another one, and has the same slot and kind. Few keys may be between them.
 fn is_near_before(key: &[u8], later: &[u8]) -> bool {
-    key < later && key.get(..3) == later.get(..3)
+    key < later && key.get(..SLOT_AND_KIND_BYTES) == later.get(..SLOT_AND_KIND_BYTES)
 }
 
 /// The committed values of keys. One scan answers neighbours, and the other keys are looked up.
@@ -136,6 +145,7 @@ pub(crate) fn committed_values(engine: &Engine, keys: &[&[u8]]) -> Vec<Option<By
         if run.len() >= SCANNED_KEYS_MIN {
             values.extend(first_values(engine, run));
         }
+        // The keys that no scan has answered get a placeholder now, and a lookup below.
         rest.extend(values.len()..end);
         values.resize(end, None);
     }
@@ -152,14 +162,18 @@ pub(crate) fn committed_values(engine: &Engine, keys: &[&[u8]]) -> Vec<Option<By
 }
 
 /// Scans for the values of ascending keys. Stops early if too many other keys are between them.
+/// The result then has the values of only the first keys.
 fn first_values(engine: &Engine, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
     let (mut values, mut steps) = (Vec::with_capacity(keys.len()), 0);
+    // The last key with a zero byte is its direct successor. So the scan includes the last key and
+    // nothing after it, which keeps `values.len()` a valid index in the callback.
     let (from, to, reverse) = (keys[0], &[keys[keys.len() - 1], &[0]].concat(), false);
     let flow = committed(
         engine,
         None,
         ScanRange { from, to, reverse },
         &mut |key, value| {
+            // The scan has passed these wanted keys, so they do not exist.
             while keys[values.len()] < key {
                 values.push(None);
             }
@@ -173,6 +187,7 @@ fn first_values(engine: &Engine, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
             ControlFlow::Continue(())
         },
     );
+    // A scan that has reached its end proves that the remaining keys do not exist.
     if flow.is_continue() {
         values.resize(keys.len(), None);
     }
@@ -191,6 +206,7 @@ pub(crate) fn overlaid(
     changed.sort_unstable_by(|a, b| order(a.0, b.0));
     let mut changed = changed.into_iter().peekable();
     let flow = committed(engine, None, range, &mut |key, value| {
+        // First visit the changes up to this key. A change of the key itself replaces or hides it.
         while let Some(&(changed_key, new_value)) = changed.peek() {
             let relation = order(changed_key, key);
             if relation == Ordering::Greater {

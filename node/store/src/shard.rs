@@ -2,6 +2,10 @@
 //!
 //! `ShardStore` is the exclusive writer of its slots. It may move between threads, but one thread
 //! uses it at a time. Any thread may use a `ShardReader`, which sees the committed state.
+//!
+//! A shard owns a range of *slots*, with which its keys begin. Its *applied record* has its log
+//! position, slots, merge state and *clock* (the generator of message ids). Commits are *pending*
+//! in memory until they are written to the *engine*, RocksDB.
 
 use std::sync::Arc;
 
@@ -26,7 +30,9 @@ use crate::snapshot::ShardSnapshot;
 /// writer can open its slots.
 pub struct ShardStore {
     pub(crate) shared: Arc<Shared>,
+    /// The open shards of the store, with their slots.
     pub(crate) claims: Claims,
+    /// The applied record of the last commit; `None` before the first one.
     pub(crate) record: Option<ShardRecord>,
     pub(crate) prefetch: Option<Arc<Prefetch>>,
 }
@@ -83,7 +89,8 @@ impl ShardStore {
             .unwrap_or_default()
     }
 
-    /// Starts a prefetch for the next batch.
+    /// Starts a prefetch: other threads read the records of the next batch in advance. It holds
+    /// values of the engine, so the pending commits are written there first.
     pub fn prefetch(&mut self) -> Arc<Prefetch> {
         self.shared.write_pending_or_abort();
         let applied = self.applied().cloned();
@@ -140,6 +147,7 @@ impl ShardStore {
         if shared.is_merged() {
             return Err(StoreError::Merged(shared.id));
         }
+        // Written after the deletion, pending commits would bring keys and the applied record back.
         shared.write_pending()?;
 
         let mut writes = WriteBatch::default();
@@ -153,6 +161,7 @@ impl ShardStore {
 
         shared.lock().clear_caches();
         self.record = None;
+        // The state has no write-ahead log, so only a flush makes the deletion durable.
         shared.engine.flush()
     }
 
@@ -182,6 +191,7 @@ impl Drop for ShardStore {
         self.shared.lock().clear_caches();
         let mut claims = self.claims.lock();
         claims.remove(&self.shared.id);
+        // The other shards get this one's part of the memory for caches.
         self.shared.cache_budget.divide(claims.len());
     }
 }

@@ -1,5 +1,12 @@
 //! The state that a shard's writer shares with its readers: slots, caches and pending writes.
 //!
+//! The *engine* is RocksDB. A shard owns a range of *slots*, with which its keys begin. Its
+//! *applied record* has its log position, and must reach the engine together with the changes. An
+//! *append* stores only the new end of a value, which the engine joins with its beginning.
+//!
+//! A lookup in memory returns a nested option. `None`: ask the engine. `Some(None)`: the key does
+//! not exist.
+//!
 //! Committed writes are pending at first: the shard collects the changes of several batches in
 //! memory and writes them to the engine together. So a record that changes with every message (a
 //! row, a head, a marker) is written once for many messages. This does not reduce durability: state
@@ -63,6 +70,7 @@ pub(crate) struct Shared {
 
 /// The committed changes that are not in the engine yet, and the caches.
 pub(crate) struct PendingWrites {
+    /// The changes since the last seal, including those of an open batch.
     pub(crate) overlay: Overlay,
     /// The changes before those of `overlay`, until the engine has them.
     sealed: Option<Arc<SealedWrites>>,
@@ -203,11 +211,14 @@ impl Shared {
         } else {
             self.pending.try_lock()
         };
+        // The lock is busy, or the store has failed. In the first case nothing was pending, so the
+        // write normally does nothing. In the second it aborts if the engine lacks commits.
         let Some(mut pending) = pending.filter(|_| self.engine.check().is_ok()) else {
             self.write_pending_or_abort();
             return None;
         };
         let hash = xxh3_64_with_seed(key, self.hash_seed);
+        // Only the engine can join an append with the beginning of its value.
         if pending
             .get(hash, key)
             .is_some_and(|change| change.is_append)
@@ -226,6 +237,7 @@ impl Shared {
         known.filter(|_| self.caches(key) && self.engine.check().is_ok())
     }
 
+    /// Looks for the whole value of a key in the pending writes, and then in the record cache.
     pub(crate) fn get_locked(
         &self,
         pending: &mut PendingWrites,
@@ -233,9 +245,12 @@ impl Shared {
         key: &[u8],
     ) -> Option<Option<Bytes>> {
         if let Some(changed) = pending.get(hash, key) {
+            // The changes of a merged shard are discarded, and an append is only a part of the
+            // value.
             let is_known = !self.is_merged() && !changed.is_append;
             return is_known.then(|| changed.value.map(Bytes::copy_from_slice));
         }
+        // Of an appended value, the cache has only the last byte.
         if !self.caches(key) || keys::is_appended(key) {
             return None;
         }
@@ -263,6 +278,8 @@ impl Shared {
             if let Some(value) = self.get_locked(&mut pending, hash, key) {
                 values[at] = value;
             } else {
+                // The key has a pending change that did not answer, so it is an append. The engine
+                // must get it before the read below.
                 has_appends |= pending.get(hash, key).is_some();
                 let cache = self.caches(key).then(|| pending.cache.get_mut());
                 misses.push((at, hash, cache.and_then(|cache| cache.lease(hash, key))));
@@ -319,6 +336,7 @@ impl Shared {
             return Ok(());
         }
         let mut pending = self.lock();
+        // Only one write may be sealed, so an earlier one must end first.
         self.finish_write(&mut pending)?;
         // If another thread has sealed changes meanwhile, they have all commits before this call.
         if pending.sealed.is_none() {
@@ -334,6 +352,9 @@ impl Shared {
         };
         let write = || self.write_sealed(&sealed, AtomicChange::None);
         may_block(|| MutexGuard::unlocked(pending, write))?;
+        // While the lock was free, another thread may have removed this write and sealed a newer
+        // one. `drop_sealed` reuses the buffers only of a last reference, so this one is dropped
+        // first.
         if pending
             .sealed
             .as_ref()
@@ -380,6 +401,7 @@ impl Shared {
         pending: &mut PendingWrites,
         atomic_change: AtomicChange<'_>,
     ) -> Result<(), StoreError> {
+        // An earlier sealed write goes first, and alone: `atomic_change` belongs to the last batch.
         self.finish_write_locked(pending, AtomicChange::None)?;
         self.seal(pending)?;
         debug_assert!(
@@ -391,6 +413,7 @@ impl Shared {
         self.finish_write_locked(pending, atomic_change)
     }
 
+    /// Like [`Shared::finish_write`], but keeps the lock.
     fn finish_write_locked(
         &self,
         pending: &mut PendingWrites,
@@ -418,6 +441,7 @@ impl Shared {
             pending.overlay.clear();
             self.has_pending.store(false, Ordering::Release);
         } else if !pending.record.is_empty() {
+            // The cache gets the changes now, because they no longer hide it once they are written.
             let cache = pending.cache.get_mut();
             for change in pending.overlay.changes() {
                 if keys::is_cached(change.key) || keys::is_appended(change.key) {
@@ -444,7 +468,8 @@ impl Shared {
             );
             sealed.overlay.clear();
             pending.spare = sealed.overlay;
-            // So a shard needs a second buffer only for the commits during a write.
+            // Without new commits, continue in the buffer that has already grown. So a shard needs
+            // a second buffer only for the commits during a write.
             if pending.overlay.len() == 0 {
                 std::mem::swap(&mut pending.overlay, &mut pending.spare);
             }
@@ -452,6 +477,8 @@ impl Shared {
         self.has_pending.store(has_commits, Ordering::Release);
     }
 
+    /// Writes sealed changes as one atomic batch, unless another thread has done so. A second write
+    /// would repeat the appends.
     fn write_sealed(
         &self,
         sealed: &SealedWrites,
@@ -466,6 +493,7 @@ impl Shared {
 
         self.engine.hit("store.before_write");
         let overlay = &sealed.overlay;
+        // The 2 are the applied record and `atomic_change`. The size is only a hint.
         let bytes = overlay.bytes_len()
             + sealed.record.len()
             + (overlay.len() + 2) * ENGINE_BYTES_PER_CHANGE;
@@ -504,6 +532,7 @@ impl Shared {
         Ok(())
     }
 
+    /// Whether a key is in one of the shard's slots.
     pub(crate) fn owns(&self, key: &[u8]) -> bool {
         let slots = self.slots();
         &slots.key_start()[..] <= key && key < &slots.key_end()[..]

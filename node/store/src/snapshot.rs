@@ -3,6 +3,10 @@
 //! A snapshot pins one sequence number of the engine. Every batch is one atomic write, so the
 //! snapshot's state and applied record match. The state is written to files. The applied record and
 //! the clock are sent separately.
+//!
+//! The *engine* is RocksDB. A shard owns a range of *slots*, with which its keys begin. Its
+//! *applied record* has its log position, slots, merge state and *clock* (the generator of message
+//! ids).
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -70,6 +74,8 @@ impl ShardReader {
         let pinned = match &self.snapshot {
             Some(pinned) => Arc::clone(pinned),
             None => {
+                // The latest commits may be only in memory, where the engine's snapshot misses
+                // them.
                 self.shared.write_pending()?;
                 Arc::new(PinnedSnapshot::new(engine))
             }
@@ -78,6 +84,7 @@ impl ShardReader {
             snapshot: Some(pinned),
             ..self.clone()
         };
+        // Read the record through the snapshot, because the writer may have committed more since.
         let record = reader
             .get(&self.shared.applied_key)
             .map(|value| record::decode(&value))
@@ -89,6 +96,8 @@ impl ShardReader {
 
 impl ShardSnapshot {
     pub(crate) fn new(reader: ShardReader, record: Option<ShardRecord>) -> Self {
+        // A split or a merge may have changed the shard's slots since the snapshot, so the record
+        // wins.
         let slots = record.as_ref().map(ShardRecord::slots);
         Self {
             slots: slots.unwrap_or_else(|| reader.shared.slots()),
@@ -148,6 +157,7 @@ impl ShardSnapshot {
         let mut keys = 0;
         let mut bytes = 0;
         self.each(&mut |key, value| {
+            // With the lengths, different keys and values cannot give the same stream of bytes.
             hash.update(&(key.len() as u64).to_le_bytes());
             hash.update(key);
             hash.update(&(value.len() as u64).to_le_bytes());
@@ -180,6 +190,7 @@ impl ShardSnapshot {
     ) -> Result<Vec<SnapshotFile>, StoreError> {
         let mut files = StateFiles::create(dir, file_bytes_max)?;
         let mut done = SnapshotProgress::default();
+        // Reports the progress if a file was completed since the last report.
         let mut tell = |files: usize, done: &mut SnapshotProgress| {
             if files == done.files {
                 return Ok(());
@@ -193,6 +204,8 @@ impl ShardSnapshot {
         };
 
         self.each(&mut |key, value| {
+            // `put` completes a full file before it adds the key. So the key is counted after the
+            // report.
             files.put(key, value)?;
             tell(files.written.len(), &mut done)?;
             done.keys += 1;

@@ -1,5 +1,9 @@
 //! The files that transport the state of a shard to another node. Each is a sorted table for a part
 //! of the slot range, and contains only state keys.
+//!
+//! A snapshot of a shard and the restore of a backup write them. They are RocksDB tables, so the
+//! receiver adds them to its database without rewriting any key. It first checks them against their
+//! [`SnapshotFile`] descriptions.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -89,6 +93,7 @@ impl StateFiles {
     /// [`StoreError::File`].
     pub fn finish(mut self) -> Result<Vec<SnapshotFile>, StoreError> {
         self.end_file()?;
+        // Taking the list leaves nothing for `drop` to delete.
         Ok(std::mem::take(&mut self.written))
     }
 }
@@ -104,6 +109,7 @@ impl Drop for StateFiles {
 /// Options of all state files.
 static FILE_OPTIONS: LazyLock<rocksdb::Options> = LazyLock::new(StoreOptions::snapshot_file);
 
+/// The file that is being written. Dropping it before `finish` succeeds deletes the file.
 struct OpenFile {
     path: PathBuf,
     writer: SstFileWriter<'static>,

@@ -1,4 +1,11 @@
 //! The store of a node: opening, shards, durability, and the node's own records.
+//!
+//! All shards share one RocksDB, the *engine*. A shard owns a range of *slots*, with which its keys
+//! begin. Its *applied record* has its slots and its `applied` bytes: the position in its Raft log.
+//! Commits have no write-ahead log here, so they are durable only after [`Store::flush`]. Until
+//! then the Raft log must keep their entries.
+//!
+//! Invariant: no slot has two writers. An open shard *claims* its slots in [`Store::shard`].
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -48,6 +55,7 @@ pub struct Store {
     claims: Claims,
     cache_budget: CacheBudget,
     pending_bytes_max: usize,
+    /// The random seed of the key hash in memory, so that no client can choose ids that collide.
     hash_seed: u64,
     interrupted_installs: Arc<[ShardId]>,
 }
@@ -101,7 +109,8 @@ impl Store {
             });
         }
         if record.is_none() {
-            // The slots of open shards may be newer than their records in the engine.
+            // A new shard must not take the slots of a closed one either. Open shards were checked
+            // above, and are skipped: their slots may be newer than their records in the engine.
             let written = read_records(&self.engine)?;
             let mut closed = written.iter().filter(|(by, _)| !claims.contains_key(by));
             let owner = closed.find(|(_, record)| record.slots().overlaps(slots));
@@ -155,6 +164,8 @@ impl Store {
     /// # Errors
     /// [`StoreError::Poisoned`]: the process must stop.
     pub fn flush(&self) -> Result<BTreeMap<ShardId, Bytes>, StoreError> {
+        // This also moves the commits in memory to the engine. It must precede the flush: positions
+        // that are read afterwards could include commits that the flush has missed.
         let applied = self.applied()?;
         self.engine.hit("store.before_flush");
         self.engine.flush()?;
@@ -285,6 +296,7 @@ impl Store {
     /// that it sees.
     #[must_use]
     pub fn has_snapshot_before(&self, sequence: u64) -> bool {
+        // The property is 0 without any snapshot.
         (1..sequence).contains(&self.engine.property("rocksdb.oldest-snapshot-sequence"))
     }
 
@@ -295,6 +307,7 @@ impl Store {
     /// # Errors
     /// [`StoreError::Poisoned`]: the process must stop.
     pub fn rewrite(&self, first: u16, end: u16) -> Result<bool, StoreError> {
+        // The first and the last range have open ends, so together the ranges cover all keys.
         let from = (first > 0).then(|| first.to_be_bytes());
         let to = (end < SLOTS).then(|| end.to_be_bytes());
         let is_done = self.engine.rewrite(from, to);

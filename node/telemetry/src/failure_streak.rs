@@ -1,4 +1,7 @@
 //! The state of background work that is repeated after a failure. `ListProblems` shows it.
+//!
+//! A worker records each attempt, and the diagnosis asks [`FailureStreak::error`]. That hides short
+//! streaks, so that a failure which the next retry repairs is no problem for an operator.
 
 use std::time::Duration;
 

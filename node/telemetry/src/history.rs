@@ -3,6 +3,10 @@
 //!
 //! All nodes take their samples at the same cluster times. A sample has the buckets of a histogram,
 //! because percentiles of several nodes cannot be combined.
+//!
+//! Each node records a sample for each *step* of 10 s in its memory. `GetMetricHistory` collects
+//! the samples of all nodes, and combines them with [`series`]. A sample is a flat list of numbers,
+//! its *columns*, in the order of `SERIES`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -17,6 +21,7 @@ use crate::metrics::MetricValues;
 pub const STEP_MS: i64 = 10_000;
 /// The age from which samples are removed, in milliseconds.
 const AGE_MS_MAX: i64 = 3_600_000;
+/// One bucket for each bound, and one for longer durations.
 const BUCKETS: usize = BOUNDS_MICROS.len() + 1;
 /// Samples have rates in thousandths.
 const RATE_SCALE: f64 = 1_000.0;
@@ -133,6 +138,8 @@ impl MetricHistory {
         for (_, kind) in SERIES {
             match kind {
                 Kind::Rate(read) => {
+                    // Columns are integers, so a rate is scaled. The lower bound of the time keeps
+                    // a very short step from producing a spike.
                     let increase = read(now).saturating_sub(read(before)) as f64;
                     values.push((increase * RATE_SCALE / elapsed.as_secs_f64().max(1.0)) as u64);
                 }
@@ -143,7 +150,8 @@ impl MetricHistory {
                 }
             }
         }
-        // After the clock has gone back, the newest samples are in the future.
+        // Keep the last hour. The upper bound matters after the clock has gone back: the newest
+        // samples are then in the future, and would repeat times.
         let kept = at_ms - AGE_MS_MAX + 1..at_ms;
         self.0.retain(|sample| kept.contains(&sample.at_ms));
         self.0.push_back(MetricSample { at_ms, values });
@@ -203,10 +211,12 @@ pub fn series(samples: &[MetricSample], through_ms: i64) -> GetMetricHistoryResp
         step_ms: STEP_MS as u32,
         node_counts: points.iter().map(|nodes| nodes.len() as u32).collect(),
         series,
+        // Only the caller knows which nodes have not answered.
         unreachable_node_ids: Vec::new(),
     }
 }
 
+/// The sample of an older release lacks the last columns, and adds nothing to them.
 fn sum(nodes: &[&[u64]], column: usize) -> u64 {
     nodes.iter().filter_map(|values| values.get(column)).sum()
 }
@@ -232,6 +242,7 @@ fn percentile_ms(nodes: &[&[u64]], first_column: usize, share: f64) -> f64 {
         rank -= count;
         lower_us = upper_us;
     }
+    // The rank is in the last bucket, which has no upper bound. Report its lower bound.
     lower_us / 1_000.0
 }
 

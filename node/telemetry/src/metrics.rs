@@ -2,6 +2,9 @@
 //!
 //! Each metric has one row in a table, here or by the module that counts it. Values that another
 //! module already has are copied from [`MetricValues`] for each scrape.
+//!
+//! A row of `metrics!` is `field: Type = (name, help, labels or buckets)`. The macro declares the
+//! struct, and a function `register` that creates it in a registry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -171,6 +174,7 @@ impl ConnectionMetrics {
 impl PortMetrics {
     /// Counts a refused connection. Returns the new total.
     pub fn connection_refused(&self) -> u64 {
+        // `inc` returns the value before the increase.
         self.connections_refused.inc() + 1
     }
 
@@ -210,6 +214,7 @@ macro_rules! metric_values {
                 let mut own = registry();
                 $(carillon_metrics::register(&mut own, ($name, $help), $metric::new(self.$field));)+
                 let mut text = String::new();
+                // Only `encode` writes the final `# EOF`, so it must come last.
                 encode_registry(&mut text, registered)?;
                 encode(&mut text, &own)?;
                 Ok(text)

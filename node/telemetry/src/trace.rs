@@ -1,5 +1,8 @@
 //! Exports the path of a sample of messages as OpenTelemetry spans.
 //!
+//! The path has four *stages*, often on different nodes: send, replicate, deliver (to the inboxes)
+//! and push (to the streams). The send is the root span, and the others are its children.
+//!
 //! Messages carry no trace context. The trace id, the id of the root span and the sampling decision
 //! derive from the message id, so all nodes agree without communication. An unsampled message costs
 //! one hash at each stage. A span is created when its stage has ended.
@@ -85,6 +88,7 @@ impl Sampler {
 
     /// The id of the root span, which represents the send.
     fn root(&self, message: MessageId) -> SpanId {
+        // Another seed than in `trace` makes the two ids independent. The span id 0 is invalid.
         let hash = xxh3_64_with_seed(&message.0.to_be_bytes(), self.seed.wrapping_add(1));
         SpanId::from_bytes(hash.max(1).to_be_bytes())
     }
@@ -253,6 +257,7 @@ impl Tracer {
             return;
         };
         let root = self.sampler.root(message);
+        // Only the first send has the root's id: a trace must not have two spans with one id.
         let (span, parent) = if duplicate {
             (random_span(), root)
         } else {
@@ -324,6 +329,7 @@ impl Tracer {
         });
     }
 
+    /// Records a child of the message's root span. Only a sampled message builds its attributes.
     fn stage(
         &self,
         name: &'static str,
@@ -352,7 +358,8 @@ impl Tracer {
         reason = "traces must match the machine's logs"
     )]
     fn queue_span(&self, stage: Stage) {
-        // Drop the span here if the queue is full, so that the loss is counted.
+        // The processor would drop a span without counting it if its queue is full. `waiting` is at
+        // least the length of that queue, so this check drops and counts the span first.
         if self.waiting.fetch_add(1, Ordering::Relaxed) >= QUEUE_SPANS_MAX {
             self.waiting.fetch_sub(1, Ordering::Relaxed);
             self.dropped.inc();
@@ -361,6 +368,7 @@ impl Tracer {
 
         let end_time = SystemTime::now();
         let mut links = SpanLinks::default();
+        // Link to the call that this task runs. Outside of a traced call there is none.
         let call = CALL.try_with(|call| Link::with_context(sampled(call.trace, call.span)));
         links.links.extend(call.ok());
         self.processor.on_end(SpanData {

@@ -2,6 +2,9 @@
 //!
 //! For example, `clients.locked_profile_fields` lists at most [`LOCKED_FIELDS_MAX`] values of
 //! [`ProfileField`]. The rules that give these values a meaning are in `carillon-core`.
+//!
+//! They are in this crate so that the configuration need not depend on `carillon-core`. The numbers
+//! of the variants are their stored form, and must not change.
 
 use std::fmt;
 

@@ -9,6 +9,9 @@
 //!
 //! User ids contain neither ',' nor '/', so texts and keys that combine ids separate them with
 //! these characters: `direct:a,b` names exactly one pair of users.
+//!
+//! A *slot* is one of 4,096 hash values of an id, and decides which shard stores its data. A
+//! *thread* has the replies to one message, its *root*, in another conversation, its *parent*.
 
 use std::fmt;
 
@@ -26,6 +29,7 @@ pub const USER_ID_BYTES_MAX: usize = 128;
 pub const ID_BYTES_MAX: usize = 64;
 /// The maximum length of a conversation id, in bytes: that of a thread in a direct conversation.
 pub const CONVERSATION_ID_BYTES_MAX: usize =
+    // The two single bytes are the commas in `thread:7,direct:a,b`.
     THREAD_PREFIX.len() + ROOT_DIGITS_MAX + 1 + DIRECT_PREFIX.len() + 2 * USER_ID_BYTES_MAX + 1;
 /// The maximum number of digits of the root in a thread's id.
 const ROOT_DIGITS_MAX: usize = 16;
@@ -157,6 +161,8 @@ fn check_user(id: &[u8]) -> Result<(), ParseIdError> {
     USER_CHARACTERS.check("user id", id, USER_ID_BYTES_MAX)
 }
 
+// Declares a text id from its name, its name in errors, its maximum length and its check. The
+// optional last argument is a method that returns the cluster version which an id needs.
 macro_rules! text_id {
     ($(#[$doc:meta])* $name:ident, $what:literal, $max:expr, $check:expr $(, $version:ident)?) => {
         $(#[$doc])*
@@ -210,11 +216,14 @@ macro_rules! text_id {
         impl Decode for $name {
             #[inline]
             fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+                // Values from outside the state, such as page tokens, get the full check. They are
+                // copied, so that an id does not keep a large buffer alive.
                 let id = if reader.checks_ids() {
                     $name::parse(Bytes::copy_from_slice(reader.slice()?)).ok()
                 } else {
                     $name::from_stored(reader.bytes()?)
                 };
+                // Tell the reader if only a newer cluster version knows this kind of id.
                 $(reader.need_version(id.as_ref().map_or(0, |id| id.$version().0));)?
                 id.ok_or_else(|| reader.corrupt(concat!("the ", $what, " is invalid")))
             }
@@ -303,11 +312,14 @@ pub fn parent_of(id: &str) -> &str {
     split_thread(id.as_bytes()).map_or(id, |(_, parent)| &id[id.len() - parent.len()..])
 }
 
+/// Validates any form of a conversation id. A thread is valid if its parent is.
 fn check_conversation(mut id: &[u8]) -> Result<(), ParseIdError> {
     if id.starts_with(THREAD_PREFIX.as_bytes()) {
         (_, id) = split_thread(id).ok_or(ParseIdError::NotThread)?;
     }
     let check_group = |id| GROUP_CHARACTERS.check("conversation id", id, ID_BYTES_MAX);
+    // `@bob` is a short form that the gateway expands. It is never valid here, but gets its own
+    // error.
     if let Some(user) = id.strip_prefix(b"@") {
         check_user(user)?;
         return Err(ParseIdError::NoCaller);

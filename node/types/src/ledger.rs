@@ -1,5 +1,8 @@
 //! The entries of the ledger: the changes of accounts that a restore must not undo (decision 0144).
 //!
+//! The ledger is in an object store, outside of any backup. If a user is banned after a backup, a
+//! restore of that backup applies the entry again, so the ban holds.
+//!
 //! The command that makes such a change also stores its entry, as a job. The shard's
 //! leader uploads the entry later, so an outage of the store delays no ban.
 //!

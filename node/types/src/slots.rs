@@ -2,6 +2,8 @@
 //!
 //! Every key on disk begins with its slot, so the hash function and the number of slots never
 //! change.
+//!
+//! Related ids share a slot, so that no split separates them and one command can change both.
 
 use std::fmt;
 
@@ -38,7 +40,8 @@ impl Slot {
     #[inline]
     pub fn of(id: &[u8]) -> Slot {
         let mut id = split_pair(id, THREAD_PREFIX).map_or(id, |(_, parent)| parent);
-        // A user id can have the prefix, too.
+        // A user id may itself begin with `posts:`. The user `posts:a` and their posts
+        // `posts:posts:a` must share a slot, so all such prefixes are removed.
         while let Some(author) = id.strip_prefix(POSTS_PREFIX.as_bytes()) {
             id = author;
         }

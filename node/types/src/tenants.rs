@@ -1,6 +1,7 @@
 //! Tenants: the customers of one app, whose users never reach each other (decision 0125).
 //!
-//! A tenant is a prefix of ids. It has no record.
+//! A tenant is a prefix of ids. It has no record. With the separator `.`, the user `acme.ann` and
+//! the group `acme.team` are of the tenant `acme.`.
 //!
 //! Invariant: all users of a conversation are of its tenant. Only broadcasts span tenants.
 
@@ -12,7 +13,8 @@ use crate::ids::{ConversationId, UserId, parent_of};
 
 /// The maximum length of a tenant's name, in bytes. A UUID fits, and so does a generated group id.
 pub const TENANT_BYTES_MAX: usize = 38;
-/// The punctuation that both user ids and group ids may contain. Batches store the index.
+/// The punctuation that both user ids and group ids may contain. The Raft log stores the index (see
+/// [`Tenancy::bits`]), so the order must not change.
 const SEPARATORS: &[u8; 3] = b"._-";
 
 /// How a cluster divides its ids into tenants. By default all ids are of one tenant.
@@ -33,7 +35,8 @@ impl Tenancy {
         SEPARATORS.contains(&byte).then_some(Tenancy { separator })
     }
 
-    /// The tenancy in two bits, for the header of a batch.
+    /// The tenancy in two bits: 0 for none, or the separator's index plus 1. Each batch of commands
+    /// in the log has them, so that all replicas apply it alike, whatever their configuration is.
     pub fn bits(self) -> u8 {
         let index = SEPARATORS
             .iter()
@@ -59,6 +62,7 @@ impl Tenancy {
             return Some(Tenant::default());
         };
         let (name, _) = id.split_once(separator)?;
+        // A user id allows more characters, but a tenant must also be able to name its groups.
         let fits_group_id = |byte: u8| byte.is_ascii_alphanumeric() || SEPARATORS.contains(&byte);
         let is_valid =
             (1..=TENANT_BYTES_MAX).contains(&name.len()) && name.bytes().all(fits_group_id);
@@ -71,8 +75,8 @@ impl Tenancy {
         tenant.is_some_and(|tenant| tenant.has(other.as_str()))
     }
 
-    /// The tenant whose name index and push tokens have this user or group. An id without a tenant
-    /// is in lists that no user searches.
+    /// The tenant under which the search for names, and the push tokens, list this user or group.
+    /// An id without a tenant gets the empty prefix, whose lists no user searches.
     pub fn index_of(self, id: &str) -> Tenant<'_> {
         self.tenant_of(id).unwrap_or_default()
     }
@@ -105,6 +109,8 @@ impl<'a> Tenant<'a> {
 }
 
 /// The user ids and group ids of which a conversation id consists. A broadcast has none.
+/// `direct:a,b` has `a` and `b`, and a thread has those of its parent. `@b` is a client's short
+/// form for its direct conversation with `b`.
 pub fn ids_in(conversation: &str) -> impl Iterator<Item = &str> {
     let conversation = parent_of(conversation);
     let ids = match (conversation.strip_prefix('@'), conversation.split_once(':')) {

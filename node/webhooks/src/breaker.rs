@@ -1,6 +1,8 @@
 //! A circuit breaker: after repeated failures, it stops the reviews of one sender for a while, so
 //! that this sender cannot keep the application backend busy.
 //!
+//! A *review* is a request in which the backend accepts or rejects a message before it is stored.
+//!
 //! While closed, it allows all requests. After [`FAILURES_MAX`] consecutive failures it opens and
 //! allows none until [`OPEN_FOR`] after the last failure. Then it allows one trial at a time. A
 //! response closes it; a failure keeps it open for the same time again.

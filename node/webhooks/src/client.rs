@@ -1,6 +1,10 @@
 //! HTTP client for the application backend. It signs requests as the Standard Webhooks
 //! specification requires (<https://www.standardwebhooks.com>), so that backends can verify them
 //! with existing libraries.
+//!
+//! The workers of events use [`WebhookClient::post`], which classifies the response. Reviews and
+//! notifications use `ask` and `post_body`, and tests and manual retries use `post_once`. No method
+//! retries: that is up to the caller.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -48,6 +52,7 @@ pub struct WebhookClient {
     address: String,
     secret_file: PathBuf,
     timeout: Duration,
+    /// The recent failures of [`Self::post`], from which [`Self::outage`] is derived.
     failures: Mutex<Failures>,
 }
 
@@ -108,7 +113,8 @@ impl WebhookClient {
             Ok((status, _)) => outcome_of(status),
             Err(error) => PostOutcome::Retry(None, format!("{error:#}")),
         };
-        // Only events that wait make an outage: a rejection is an answer, and tests do not count.
+        // Only a request that must be retried counts towards an outage. A rejection shows that the
+        // backend answers. The other methods record nothing, so a failed test is no outage.
         let cause = matches!(outcome, PostOutcome::Retry(..)).then_some(result.message);
         self.failures.lock().record(events, cause, Instant::now());
         outcome
@@ -134,6 +140,7 @@ impl WebhookClient {
     /// Posts one event once, waits at most until `deadline`, and describes the result.
     pub async fn post_once(&self, event: v1::WebhookEvent, deadline: Instant) -> v1::WebhookResult {
         let left = deadline.saturating_duration_since(Instant::now());
+        // Whole milliseconds, because the text of a timeout shows the limit.
         let limit = Duration::from_millis(millis(left).into()).min(self.timeout);
         let id = format!("{:032x}", rand::random::<u128>());
         match events::to_json(&[event]) {
@@ -147,14 +154,15 @@ impl WebhookClient {
         }
     }
 
-    /// The address and the cause, once all events of [`Self::post`] must be retried, and while the
-    /// last of them keeps failing.
+    /// The address and the cause, while the requests of [`Self::post`] have been failing for some
+    /// seconds. It ends when the event that has failed last is done.
     pub fn outage(&self) -> Option<String> {
         let outage = self.failures.lock().outage(Instant::now())?;
         Some(format!("the webhook {} {outage}", self.address))
     }
 
     /// Sends a request with a time limit, and records how it has ended.
+    /// Returns the response for the code, and its description for people.
     async fn attempt(
         &self,
         id: &str,
@@ -239,6 +247,7 @@ fn millis(time: Duration) -> u32 {
     u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
 }
 
+/// Reads the signing key: base64 after `whsec_`, or else the text itself.
 fn read_secret(file: &Path) -> anyhow::Result<hmac::Key> {
     let text = std::fs::read_to_string(file)
         .with_context(|| format!("cannot read the webhook secret {}", file.display()))?;

@@ -13,7 +13,8 @@ use tokio::time::Instant;
 
 /// Maximum length of a part of a path that is shown, in bytes.
 const WORD_BYTES_MAX: usize = 24;
-/// Maximum number of digits, capitals and other characters in it. Random texts have more.
+/// Maximum number of characters in such a part other than lower-case letters, `-`, `_` and `.`.
+/// Words such as `v1` have few, and random secrets have more.
 const ODD_CHARACTERS_MAX: usize = 2;
 /// Requests that have failed for this time, without a success, are an outage.
 const OUTAGE_MIN: Duration = Duration::from_secs(5);
@@ -61,6 +62,7 @@ pub(crate) fn of_error(error: &anyhow::Error, is_timeout: bool) -> (Outcome, Str
     let mut causes = error.chain();
     let of_system = causes.find_map(|cause| cause.downcast_ref::<std::io::Error>());
     // The connector's error type is private, so only its text names the step that has failed.
+    // A failure to connect that names neither DNS nor TCP can only be the TLS handshake.
     let (outcome, advice) = if is_timeout {
         let advice = "check the firewalls, and the load of the application backend";
         (Outcome::TimedOut, advice)
@@ -120,6 +122,8 @@ impl Failures {
                     .map_or_else(String::new, |event| event.id.clone()),
                 is_partial: recent.is_some_and(|streak| streak.is_partial),
             }),
+            // The backend has answered. That ends a streak, unless it is already an outage and the
+            // request lacked the event that has failed last. The outage is then partial.
             None => recent
                 .filter(|streak| streak.is_outage(now))
                 .filter(|streak| events.iter().all(|event| event.id != streak.event_id))

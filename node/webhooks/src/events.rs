@@ -1,4 +1,11 @@
 //! The posted events of `carillon.v1`, and their JSON encoding.
+//!
+//! A node may post an event more than once, and the backend drops duplicates by the event's id. So
+//! an id is derived from what has happened, such as `message_created/team/7`, and never from the
+//! attempt.
+//!
+//! The *history generation* is a text that changes when the cluster's data is *rewound*, as by a
+//! restore. A *stored* event is one that a shard keeps until the backend has answered.
 
 use std::sync::LazyLock;
 
@@ -100,6 +107,7 @@ pub fn set_generation(event: &mut v1::WebhookEvent, generation: &str) {
 
 /// Parses the id of a stored event. Returns it with its history generation, which may be empty.
 pub fn parse_id(id: &str) -> Option<(EventId, &str)> {
+    // An id without a generation parses as a whole. Otherwise its last part is the generation.
     if let Some(event) = EventId::parse(id) {
         return Some((event, ""));
     }

@@ -1,5 +1,9 @@
 //! Finds out whether the review webhook works, with a request that no sender can influence.
 //!
+//! The backend reviews messages before they are stored. While it is down, the failure policy may
+//! accept them unreviewed. A sender could craft a message on which the backend fails, so a failed
+//! review proves no outage. Only a failed *probe*, a fixed harmless message, does.
+//!
 //! A probe follows each failed review. While probes fail, they are repeated.
 //!
 //! Owner of the state: the task of [`Prober::run`], which sends one probe at a time.
@@ -72,6 +76,8 @@ impl Prober {
         let begun = self.begun.load(Ordering::Acquire);
         let mut last = self.last.subscribe();
         self.wanted.notify_one();
+        // A success counts only if its probe began after this call. An earlier one may precede the
+        // outage.
         let is_recent = |probe: &Probe| probe.failure.is_some() || probe.number > begun;
         let probe = last.wait_for(is_recent).await;
         probe.ok().and_then(|probe| probe.failure.clone())
@@ -119,8 +125,10 @@ impl Prober {
 }
 
 /// Makes two attempts, because the backend may just have closed an idle connection.
+/// `limit` is the timeout of both together. `None` means success.
 async fn probe(client: &WebhookClient, body: &Bytes, limit: Duration) -> Option<RequestFailure> {
     let attempts = async {
+        // The `?` returns `None` if the first attempt succeeds.
         request(client, body).await.err()?;
         request(client, body).await.err()
     };

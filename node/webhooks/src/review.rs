@@ -139,6 +139,7 @@ impl Review {
         }
 
         let deadline = Instant::now() + shared.limit;
+        // The sender's permit comes first, so that one sender takes few of the node's permits.
         let Ok(Ok(own)) = timeout_at(deadline, sender.permits.clone().acquire_owned()).await else {
             return ReviewOutcome::Failed(
                 "earlier messages of the caller are still being reviewed; send this one again",
@@ -149,7 +150,8 @@ impl Review {
                 "the reviews of the caller's last messages have failed; wait some seconds",
             );
         }
-        // Senders can use up these permits, so their lack is no outage.
+        // Senders can use up the node's permits on purpose. So their lack is no outage, and the
+        // failure policy must not accept the message.
         let Ok(Ok(of_node)) = timeout_at(deadline, self.permits.clone().acquire_owned()).await
         else {
             return ReviewOutcome::Unavailable;
@@ -187,6 +189,8 @@ impl Review {
             };
             // The next message must wait if this failure begins an outage.
             prober.check().await;
+            // Only without a connection has the backend not seen the message, so a retry is
+            // harmless.
             if failure.kind != FailureKind::NoConnection {
                 return Err(failure.why);
             }
@@ -220,6 +224,7 @@ impl Shared {
         })
     }
 
+    /// Decides on a message during an outage, without the backend.
     fn by_policy(&self, sender: &Sender) -> ReviewOutcome {
         self.metrics.unanswered.inc();
         match self.failure_policy {
@@ -228,6 +233,8 @@ impl Shared {
         }
     }
 
+    /// Sends the request. After a failure, a probe decides whether the backend or the message is
+    /// the cause.
     async fn review(&self, sender_id: &str, sender: &Sender, body: &Bytes) -> ReviewOutcome {
         let was_working = self.prober.failure().is_none();
         let RequestFailure { kind, why } = match request(&self.client, body).await {
@@ -239,12 +246,16 @@ impl Shared {
             Err(failure) => failure,
         };
 
-        // An outage does not explain a 413, and a 400 for the probe does not explain a 500.
+        // A failed probe excuses the message only if both have failed alike: both with a final
+        // status such as 400, or both otherwise. A backend that is down does not explain a 413 for
+        // the message. A 400 for the probe does not explain a 500 for the message.
         let is_rejected = kind == FailureKind::Rejected;
         let probe = self.prober.check().await;
         if probe.is_some_and(|probe| (probe.kind == FailureKind::Rejected) == is_rejected) {
-            if was_working && !matches!(kind, FailureKind::NoConnection | FailureKind::Unavailable)
-            {
+            // Without a connection, or with a proxy's 503, the backend has not seen the message.
+            let was_seen = !matches!(kind, FailureKind::NoConnection | FailureKind::Unavailable);
+            // The message may have caused the outage, so its sender is held.
+            if was_working && was_seen {
                 tracing::warn!(
                     sender = sender_id,
                     error = why,
@@ -252,7 +263,8 @@ impl Shared {
                 );
                 let now = Instant::now();
                 *sender.held_until.lock() = Some(now + HOLD_TIME);
-                // Otherwise the retries of an SDK would stop the backend after each restart.
+                // SDKs retry until they get a rejection. Without one, a message that crashes the
+                // backend would do so again after each restart.
                 if sender.breaker.lock().failed(now) != BreakerTransition::StaysClosed {
                     return ReviewOutcome::Rejected(KEEPS_FAILING.to_owned());
                 }
@@ -280,12 +292,15 @@ impl Shared {
 }
 
 impl Senders {
+    /// Returns the state of a sender, and creates it if needed.
     fn get(&mut self, id: &str) -> Arc<Sender> {
         if let Some(sender) = self.by_id.get(id) {
             return sender.clone();
         }
         if self.by_id.len() >= self.kept + IDLE_SENDERS_MAX {
             let now = Instant::now();
+            // Keep senders with a review in flight (which has a reference), and those whose removal
+            // would lift a hold or an open breaker.
             self.by_id.retain(|_, sender| {
                 Arc::strong_count(sender) > 1
                     || sender.is_held(now)

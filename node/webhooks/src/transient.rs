@@ -160,10 +160,12 @@ impl Poster {
                 continue;
             }
             let began = Instant::now();
+            // One try only: retries here would delay the events of all users.
             let is_accepted = self.post(&shared, 1).await;
             if is_accepted && !self.client.is_slow(began.elapsed()) {
                 continue;
             }
+            // Any user of the request may be the cause, so each gets their own queue.
             own.retain(|_, queue| !queue.is_closed());
             for user in shared.iter().map(user_of) {
                 if own.len() < OWN_QUEUES_MAX && !own.contains_key(user) {
@@ -173,7 +175,8 @@ impl Poster {
                 }
             }
             if !is_accepted {
-                // Events remain only if the requests of many users fail, as in an outage.
+                // The failed events are retried in these queues. Some remain only if
+                // `OWN_QUEUES_MAX` is reached, as in an outage. They are retried here, together.
                 let rest = self.divert(&own, shared);
                 if !rest.is_empty() && !self.post(&rest, TRIES_MAX).await {
                     self.dropped.inc_by(rest.len() as u64);
@@ -192,6 +195,7 @@ impl Poster {
             };
             match queue.try_send(event) {
                 Ok(()) => {}
+                // The user's task has ended, so they share requests again.
                 Err(TrySendError::Closed(event)) => rest.push(event),
                 Err(TrySendError::Full(_)) => {
                     self.dropped.inc();
@@ -210,6 +214,8 @@ impl Poster {
                 Ok(0) => return,
                 Ok(_) => {}
                 Err(_) => {
+                    // No request has failed or been slow for a while. Closing the queue returns the
+                    // user to the shared requests.
                     waiting.close();
                     // An event may have arrived just before.
                     if waiting.recv_many(&mut batch, EVENTS_MAX).await == 0 {
@@ -230,6 +236,7 @@ impl Poster {
     }
 
     /// Posts events up to `tries` times. Returns whether the backend has accepted them.
+    /// A rejection ends the tries. Unlike stored events, these become no dead letters.
     async fn post(&self, events: &[WebhookEvent], tries: u32) -> bool {
         let id = format!("{:032x}", rand::random::<u128>());
         let mut backoff = BACKOFF;

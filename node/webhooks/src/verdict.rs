@@ -1,5 +1,10 @@
 //! One request to the review webhook, and what its response means.
 //!
+//! The application backend *reviews* a message before it is stored. Its *verdict* accepts, changes
+//! or rejects the message. The module `review` decides by the [`FailureKind`] whether a failure is
+//! an outage. During one, the configured *failure policy* may accept a message, which the backend
+//! then reviews *late*.
+//!
 //! Has no state.
 
 use std::sync::LazyLock;
@@ -96,6 +101,8 @@ pub(crate) async fn request(
     Err(RequestFailure { kind, why })
 }
 
+/// Reads the body of a successful response. An empty one accepts the message. An unknown field is
+/// an error, so a misspelled rejection does not accept a message.
 fn verdict(answer: &Bytes) -> anyhow::Result<ReviewOutcome> {
     if answer.trim_ascii().is_empty() {
         return Ok(ReviewOutcome::Accepted);

@@ -1,5 +1,9 @@
 //! Finds the due jobs of a shard, and claims them while they run.
 //!
+//! A *slot* is one of the hash values that a shard owns. A replica is *active* while it leads the
+//! shard and may do background work. A *wakeup* is a slot with a priority and a time. A *bad block*
+//! is a part of the state that the local disk cannot read.
+//!
 //! A *job* is a record in the shard's state, such as a pending notification or a timer. Its key has a slot, a
 //! priority and the time at which it is due. Scanning all slots would be slow. So the leader keeps a
 //! *schedule* in memory of when each slot may next have a due job, and reads only those slots. A
@@ -70,6 +74,7 @@ impl ShardJobs {
     }
 
     /// Makes the workers read all slots of the shard.
+    /// The shard calls this when the schedule may lack jobs, as after a merge, or on a new leader.
     pub fn restart(&self) {
         let mut state = self.state.lock();
         state.schedule = JobSchedule::default();
@@ -85,6 +90,7 @@ impl ShardJobs {
     pub fn note(&self, wakeups: &[Wakeup], earliest: TimestampMs) {
         let mut state = self.state.lock();
         for mut wakeup in wakeups.iter().copied() {
+            // The scan must start at the job's own time, so this precedes the delay to `earliest`.
             state.include(wakeup);
             wakeup.due.at = wakeup.due.at.max(earliest);
             let next_at = state.schedule.next_at(wakeup.due.priority);
@@ -123,6 +129,7 @@ impl ShardJobs {
         if self.state.lock().unread.remove(&priority) {
             let used =
                 unless_bad_block(|| Vec::from_iter(read::used_slots(view, slots(), Slot(0))));
+            // If a bad block hides which slots have data, all are scanned.
             let used = used.unwrap_or_else(|| slots().slots().collect());
             self.state.lock().schedule.note_slots(priority, used);
         }
@@ -148,6 +155,7 @@ impl ShardJobs {
             };
             let Some(found) = unless_bad_block(|| read::due_jobs(view, start, now, rest, skips))
             else {
+                // This also restores the start of the scan, which `take_slot` has removed.
                 self.note(&[start], now.later(BAD_BLOCK_RECHECK_MS));
                 continue;
             };
@@ -161,7 +169,9 @@ impl ShardJobs {
             if has_skipped.get() {
                 self.note_slot(slot, priority, clock::now().max(now).later(RECHECK_MS));
             }
-            // A timer that keeps failing keeps its time. So slots take turns with their timers.
+            // A timer that keeps failing keeps its time, so its slot would always be the earliest.
+            // With `now`, the slot goes behind the others that wait. Other jobs keep the order of
+            // their times.
             let takes_turns = Priority::TIMERS.contains(&priority);
             let earliest = if takes_turns { now } else { TimestampMs(0) };
             self.note(found.next.as_slice(), earliest);
@@ -191,7 +201,8 @@ impl ShardJobs {
             claimed.remove(&job);
         }
         let slot = state.schedule.take(priority, slots, now)?;
-        // The result of the scan, and the jobs that are set meanwhile, give the next start.
+        // `include` only lowers a start, so it is reset to the maximum here. The first job that the
+        // scan finds, and the jobs that are set meanwhile, then give the next start.
         let start = state.starts.insert((slot, priority), TimestampMs(i64::MAX));
         let at = start.unwrap_or(TimestampMs(0));
         let due = Due { priority, at };
@@ -203,6 +214,7 @@ impl ShardJobs {
 pub struct Claim {
     /// The job.
     pub job: DueJob,
+    /// The job may still exist, so the drop must schedule another scan of its slot.
     needs_recheck: bool,
     shard: Arc<ShardJobs>,
 }
@@ -214,8 +226,8 @@ impl Claim {
         self.shard.note_slot(slot, due.priority, due.at);
     }
 
-    /// Ends the claim after the job's command. Reads the store, so it may block. That one key costs
-    /// a tenth of the scan that it saves.
+    /// Ends the claim after the job's command. If the job's key is gone, its slot needs no further
+    /// scan. That lookup costs a tenth of the scan. Reads the store, so it may block.
     pub fn finish(mut self, view: &impl ReadView) {
         let DueJob { slot, due, job } = &self.job;
         let exists = || view.get(&SlotKeys(*slot).job(*due, job)).is_some();

@@ -1,4 +1,8 @@
 //! The replicas of this node, as a worker sees them. `carillon-shard` implements both traits.
+//!
+//! A *worker* does background work for shards, such as webhooks and notifications. These traits let
+//! its crate read a replica without a dependency on `carillon-shard`. A *job* is a record in the
+//! shard that says when some work is due.
 
 use std::io;
 use std::sync::Arc;
@@ -30,8 +34,9 @@ pub trait LocalReplica: Send + Sync {
     /// Reads the shard's state. A read may wait for the disk.
     fn reader(&self) -> &ShardReader;
 
-    /// Whether this replica does the shard's background work: it leads, and the cluster is no
-    /// standby, is not demoted, and does not wait for its ledger.
+    /// Whether this replica does the shard's background work: it leads, and the cluster accepts
+    /// writes. A standby and a demoted cluster do not. After a restore, the work also waits until
+    /// the *ledger*, with the bans and erasures since the backup, is applied again.
     fn is_active(&self) -> bool;
 
     /// The shard's jobs. Only an active replica may run them.
@@ -40,7 +45,8 @@ pub trait LocalReplica: Send + Sync {
     /// Whether a user of this shard may have a session on any node.
     fn may_be_online(&self, user: &UserId) -> bool;
 
-    /// Reads the rows that may count in a user's badge.
+    /// Reads the conversations of a user's list that may count in the badge, the total unread
+    /// count.
     fn unread_rows(&self, user: &UserId) -> UnreadRows;
 
     /// Like [`Self::unread_rows`] for many users, in their order.

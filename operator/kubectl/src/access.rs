@@ -1,5 +1,8 @@
 //! Access to a cluster's admin API through a temporary port-forward, with the certificates from the
 //! operator's Secret. Nothing is written to disk.
+//!
+//! Only a user who may read that Secret and forward ports gets access, so the roles of Kubernetes
+//! decide who is an admin. In all functions, `given` has the global options of the command line.
 
 use carillon_client::{ClientError, Credentials};
 use carillon_crds::ImCluster;
@@ -62,6 +65,7 @@ impl AdminConnection {
                     .certificate(certificate, key)
             }
         };
+        // The local port 0 is any free port.
         let forward = Forward::open_at(connection, name, member, ADMIN_PORT, 0).await?;
         Ok(Self {
             seen,
@@ -79,11 +83,12 @@ impl AdminConnection {
 
 /// Adds the state of the port-forward to the error of a call.
 pub(super) fn explained(forward: &Forward, name: &str, error: anyhow::Error) -> anyhow::Error {
-    let silent = matches!(
+    // Any other error is an answer of the cluster, so the port-forward has worked.
+    let is_unanswered = matches!(
         error.downcast_ref::<ClientError>(),
         Some(ClientError::Unavailable { .. } | ClientError::Timeout { .. })
     );
-    if !silent {
+    if !is_unanswered {
         return error;
     }
     let what = match forward.trouble() {

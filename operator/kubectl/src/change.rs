@@ -1,5 +1,13 @@
 //! Frequent changes of the spec. Each one is a merge patch. If it violates a rule, the API server
 //! rejects it with the rule's message.
+//!
+//! The commands only change the ImCluster, and the operator does the work. With `--wait` they
+//! follow it until the cluster matches the spec.
+//!
+//! A *standby* is a read-only copy of another cluster, its *source*. In a *switchover*, the source
+//! is *demoted* (stops all writes) and the standby is then *promoted*. A *failover* promotes it at
+//! once, and may lose data. `spec.role` names only the goal, so its effect depends on the present
+//! role.
 
 use std::process::ExitCode;
 
@@ -123,6 +131,7 @@ pub(super) async fn restore(
 
     let found = connection.all::<ImBackup>().get_opt(backup).await;
     let found = found.map_err(|error| connection.resource_error("get", "imbackups", error))?;
+    // A backup with `purge` is being deleted together with its files.
     let complete = found.filter(|found| !found.spec.purge).and_then(|found| {
         let status = found
             .status
@@ -146,6 +155,8 @@ pub(super) async fn restore(
     confirm::require(name, arguments.confirm.as_deref(), &warning)?;
 
     // In a merge patch, null removes a field that an earlier restore may have set.
+    // `replacesCluster` confirms the restore for this cluster ID only. The restored cluster gets
+    // another ID, so a spec that keeps the field never restores twice.
     let restore = json!({
         "store": source.store,
         "backup": stored_name,
@@ -214,6 +225,7 @@ fn role_patch(cluster: &ImCluster, expected: &[RoleStatus], role: Role) -> anyho
             format!("nothing was changed: the cluster's role is {actual:?}"),
             "run `promote` for the standby, and `demote` for its source",
         )),
+        // A cluster that has not reported a role yet is not checked.
         _ => Ok(json!({ "role": role })),
     }
 }
@@ -239,6 +251,7 @@ pub(super) async fn promote(
             format!("promoting {name} when its source is demoted"),
         )
     };
+    // Only a standby that still waits can cancel. A promotion may be repeated at any stage.
     let expected: &[RoleStatus] = if arguments.cancel {
         &[Standby]
     } else {
@@ -347,7 +360,9 @@ async fn change(
     if output == Output::Table {
         output::line(what)?;
     }
-    // Compare with the stored spec, in which the API server has filled in defaults.
+    // If another client reverts the change, the cluster becomes Ready without it. So the wait fails
+    // when a patched field changes. It compares with the stored spec, in which the API server has
+    // filled in defaults.
     let stored = as_json(&changed)?["spec"].take();
     let check = |now: &ImCluster| {
         let Some(field) = changed_field(&spec, &stored, &as_json(now)?["spec"]) else {

@@ -1,4 +1,8 @@
 //! `carillon kubernetes port-forward | chat | bench`: client access to a cluster from this machine.
+//!
+//! Each command opens a port-forward to a member (a Pod of the cluster) through the API server. The
+//! client still speaks TLS with the node, so it needs the cluster's CA and a token. `given` has the
+//! global options of the command line.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -123,6 +127,7 @@ fn describe_change(before: &State, now: &State) -> Option<String> {
         return new.then(|| format!("cannot forward a connection: {trouble}"));
     }
     let through = now.through.as_ref()?;
+    // After a problem, the same Pod is reported again, to show that forwarding works.
     (now.through != before.through || before.trouble.is_some())
         .then(|| format!("forwarding connections to {through}"))
 }
@@ -167,6 +172,7 @@ pub(super) async fn bench(
 }
 
 /// Opens a port-forward. Returns it with the address and the credentials for a client.
+/// The caller must keep the [`Forward`], because dropping it closes the port.
 async fn forward_for_client(
     connection: &Connection,
     name: &str,

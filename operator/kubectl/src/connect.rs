@@ -15,9 +15,11 @@ use serde_json::Value;
 use super::pods::selector;
 use carillon_cli::failure::{advised, because};
 
-/// Number of events in one page. They have no order.
+/// Number of events in one page. The API server does not sort them by time, so finding the newest
+/// ones needs all pages.
 const EVENTS_PAGE: u32 = 500;
-/// Maximum number of pages. The API server deletes events after an hour.
+/// Maximum number of pages; further events are left out. The API server deletes events after an
+/// hour, so this is rare.
 const EVENT_PAGES_MAX: usize = 20;
 
 /// A namespace on an API server.
@@ -48,7 +50,8 @@ impl Connection {
             }
             None => Config::infer().await.map_err(not_configured)?,
         };
-        // kube reads HTTPS_PROXY, but ignores NO_PROXY.
+        // kube reads HTTPS_PROXY, but ignores NO_PROXY. So remove the proxy if NO_PROXY exempts the
+        // API server. A proxy from the kubeconfig stays.
         let proxies = Matcher::from_env();
         let is_from_variable = ["HTTPS_PROXY", "https_proxy"]
             .into_iter()
@@ -179,6 +182,7 @@ fn is_unknown_resource(message: &str) -> bool {
 pub(super) fn is_forbidden(error: &kube::Error) -> bool {
     match error {
         kube::Error::Api(status) => status.code == 403,
+        // A port-forward is an upgraded connection, whose rejection has this form.
         kube::Error::UpgradeConnection(UpgradeConnectionError::ProtocolSwitch(status)) => {
             status.as_u16() == 403
         }
@@ -201,6 +205,7 @@ fn not_configured(error: impl Into<anyhow::Error>) -> anyhow::Error {
 }
 
 /// Time of the last occurrence of an event, in microseconds since 1970.
+/// An event of the older API may have neither time. It gets 0, and sorts first.
 pub(super) fn last_occurred_us(event: &Event) -> i64 {
     let series = event
         .series

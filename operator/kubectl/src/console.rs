@@ -2,6 +2,9 @@
 //!
 //! The browser speaks TLS with the member itself, so the session's cookie is never unencrypted. The
 //! price is a warning: browsers do not know the cluster's CA.
+//!
+//! A *member* is a Pod of the cluster. The command asks the admin API of the member behind the port
+//! for a link that signs in. `given` has the global options of the command line.
 
 use std::io::{self, IsTerminal as _};
 use std::process::Stdio;
@@ -87,6 +90,7 @@ pub(super) async fn run(
                 }
             }
         }
+        // Without a terminal, or after its input has ended, keep forwarding until Ctrl-C.
         std::future::pending::<anyhow::Result<()>>().await
     };
     tokio::select! {
@@ -99,6 +103,7 @@ pub(super) async fn run(
 async fn require_console(connection: &Connection, name: &str) -> anyhow::Result<()> {
     let is_wanted = connection.cluster(name).await?.spec.console.is_some();
     let pods = connection.member_pods(name).await?;
+    // Without any Pod, the port-forward reports the better error.
     if pods.iter().any(has_console) || (is_wanted && pods.is_empty()) {
         return Ok(());
     }

@@ -52,6 +52,7 @@ struct Backend {
     signer: Signer,
     /// The value of the header `Host` in requests of the page.
     host: String,
+    /// The port-forward to the web port of a ready Pod.
     members: Forward,
     client: reqwest::Client,
 }
@@ -92,6 +93,7 @@ pub(super) async fn run(connection: &Connection, name: &str, output: Output) -> 
         members: Forward::open(connection, name, WEB_PORT, 0).await?,
         client: reqwest::Client::builder()
             .tls_certs_only(reqwest::Certificate::from_pem_bundle(ca.as_bytes())?)
+            // A WebSocket needs the upgrade of HTTP/1.1.
             .http1_only()
             .no_proxy()
             .build()?,
@@ -106,6 +108,8 @@ pub(super) async fn run(connection: &Connection, name: &str, output: Output) -> 
     }
 }
 
+/// The port of the first allowed origin on localhost. The nodes reject pages from other origins, so
+/// the command cannot choose a free port.
 fn local_port(cluster: &ImCluster) -> Option<u16> {
     let mut origins = cluster.spec.web.iter().flat_map(|web| &web.origins);
     origins.find_map(|origin| origin.strip_prefix(LOCAL_ORIGIN)?.parse().ok())
@@ -157,6 +161,8 @@ async fn proxy(State(backend): State<Arc<Backend>>, mut request: Parts, body: By
             return (StatusCode::BAD_GATEWAY, reason).into_response();
         }
     };
+    // An ordinary response is streamed back. After a 101, both connections become WebSockets, and a
+    // task copies their bytes. The page's side upgrades only after it has got the response.
     let upgrade = request.extensions.remove::<OnUpgrade>();
     let Some(page) = upgrade.filter(|_| answer.status() == StatusCode::SWITCHING_PROTOCOLS) else {
         return Response::<reqwest::Body>::from(answer).map(Body::new);
@@ -217,6 +223,8 @@ impl Signer {
     }
 }
 
+/// Finds the secret of the key `demo` in a JSON Web Key Set. Nodes accept no token of a retired
+/// key.
 fn demo_key(jwks: &[u8]) -> Option<EncodingKey> {
     let jwks: Value = serde_json::from_slice(jwks).ok()?;
     let keys = jwks["keys"].as_array()?.iter();

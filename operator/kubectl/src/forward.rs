@@ -1,6 +1,9 @@
 //! A local port that forwards to a port of any ready member, through the API server. The admin
 //! port and the console's port also lead to members that are not ready, if there is no other.
 //!
+//! A *member* is a Pod of the cluster. `kubectl port-forward` stays with one Pod, and ends with it.
+//! This one chooses a Pod for each connection, so it survives a rolling restart.
+//!
 //! A task owns the listener and one task for each connection. All of them end when the [`Forward`]
 //! is dropped. Each connection goes to one Pod and closes with it; the next connection goes to
 //! another one. There are at most [`CONNECTIONS_MAX`] connections. Further ones wait to be
@@ -123,6 +126,7 @@ impl Forward {
                 "check the cluster with: kubectl carillon status NAME",
             )
         })?;
+        // The connection was needed only to choose the member.
         forwarder.abort();
         Ok(member)
     }
@@ -148,6 +152,7 @@ async fn serve(listener: TcpListener, route: Arc<PodRoute>) {
     let seats = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut running = JoinSet::new();
     while let Ok(seat) = seats.clone().acquire_owned().await {
+        // Remove finished tasks, so that the set does not grow.
         while running.try_join_next().is_some() {}
         let accepted = match listener.accept().await {
             Ok((accepted, _)) => accepted,
@@ -185,6 +190,7 @@ struct PodRoute {
     pods: Api<Pod>,
     members: ListParams,
     port: u16,
+    /// Orders the Pods: the last one that worked comes first, and those that failed last.
     choice: Mutex<Choice>,
     state: watch::Sender<State>,
 }
@@ -217,6 +223,7 @@ impl PodRoute {
         let Some(mut remote) = forwarder.take_stream(self.port) else {
             return;
         };
+        // The kubelet reports on a separate channel if it cannot reach the port in the Pod.
         let remote_error = forwarder.take_error(self.port);
         let remote_error = async {
             match remote_error {

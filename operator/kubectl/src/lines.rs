@@ -2,6 +2,9 @@
 //! several members. Pure.
 //!
 //! Invariant: no line is longer than [`LINE_BYTES_MAX`]. Longer ones are split.
+//!
+//! The command `logs` requests lines of the form `2026-11-28T10:00:00.5Z text`. A *member* is a Pod
+//! of the cluster. The bytes arrive in pieces that may end within a line.
 
 use k8s_openapi::jiff::Timestamp;
 
@@ -27,8 +30,8 @@ pub(super) struct Splitter {
 }
 
 impl Splitter {
-    /// Creates a splitter that omits lines up to `known`. A log can only be resumed at a whole
-    /// second.
+    /// Creates a splitter that omits lines up to `known`. Kubernetes resumes a log only at a whole
+    /// second, so it repeats some lines that were already shown.
     pub(super) fn after(known: Timestamp) -> Self {
         Self {
             at: known,
@@ -74,6 +77,8 @@ impl Splitter {
         self.at
     }
 
+    /// Takes the collected bytes as a line. `None` if it was already read before the log was
+    /// resumed.
     fn line(&mut self) -> Option<Line> {
         let bytes = std::mem::take(&mut self.partial);
         let text = String::from_utf8_lossy(&bytes);

@@ -158,6 +158,7 @@ async fn show(
     let mut tasks = JoinSet::new();
     let mut logs = Vec::new();
     for member in members {
+        // Each log has its own queue, because the merge needs the next line of each.
         let (sender, receiver) = mpsc::channel::<MemberLine>(QUEUE_LINES_MAX);
         logs.push(receiver);
         let (api, parameters) = (connection.all::<Pod>(), parameters.clone());
@@ -246,6 +247,7 @@ async fn follow(
     let changes = watcher(api.clone(), wanted).default_backoff();
     let mut changes = std::pin::pin!(changes.applied_objects());
     let (sender, mut said) = mpsc::channel::<MemberLine>(QUEUE_LINES_MAX);
+    // The run that is followed for each member. Most changes of a Pod start no new run.
     let mut followed: BTreeMap<String, Run> = BTreeMap::new();
     let mut tasks = JoinSet::new();
     loop {
@@ -314,8 +316,10 @@ async fn follow_run(
         match read(api, member, &parameters, sender, &mut splitter).await {
             Err(error) if is_forbidden(&error) => return Err(error),
             _ if sender.is_closed() => return Ok(()),
+            // After any other error or end, the state of the Pod below decides whether to resume.
             _ => {}
         }
+        // The time is still the epoch if no line has arrived. The start then stays as it was.
         if splitter.at() > Timestamp::UNIX_EPOCH {
             from = Begin::After(splitter.at());
         }
@@ -325,6 +329,7 @@ async fn follow_run(
             Ok(Some(pod)) if run_of(&pod).as_ref() == Some(run) && is_running(&pod) => {}
             // The API server is unreachable.
             Err(_) => {}
+            // This run has ended. The watch starts another task for the next one.
             Ok(_) => return Ok(()),
         }
     }
@@ -340,6 +345,7 @@ fn parameters(from: Begin) -> LogParams {
         Begin::Start => {}
         Begin::Ago(ago) => {
             let seconds = ago.as_secs_f64().ceil() as i64;
+            // The API accepts only whole, positive seconds.
             parameters.since_seconds = Some(seconds.max(1));
         }
         Begin::After(at) => parameters.since_time = Some(at),
@@ -348,6 +354,7 @@ fn parameters(from: Begin) -> LogParams {
 }
 
 /// Reads a log to its end, or until the receiver is closed.
+/// Only a failure to open the log is an error. A stream that breaks counts as its end.
 async fn read(
     api: &Api<Pod>,
     member: &str,

@@ -4,6 +4,9 @@
 //!
 //! The program has no state. A change is a merge patch of a single field, so it does not undo
 //! changes by others.
+//!
+//! Some commands instead reach the nodes through a port-forward. A *member* is a Pod of the cluster
+//! with its volumes.
 
 mod access;
 mod change;
@@ -155,7 +158,8 @@ struct NameArguments {
     name: String,
 }
 
-/// Runs `carillon kubernetes …`.
+/// Runs `carillon kubernetes …`. `given` has the global options, such as credentials. Commands
+/// with an exit code of their own return it; all others end with success.
 #[expect(clippy::too_many_lines, reason = "one row for each command")]
 async fn run(
     arguments: KubernetesArguments,
@@ -167,6 +171,7 @@ async fn run(
         context,
         command,
     } = arguments;
+    // `plan` reads a file that may name a namespace, which only an explicit option contradicts.
     let has_namespace = namespace.is_some();
     let connection = Connection::open(context, namespace).await?;
 

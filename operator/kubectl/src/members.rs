@@ -1,6 +1,10 @@
 //! Commands that go to the cluster itself: drains, cordons and leadership transfers by member name,
 //! and all of `carillon admin`.
 //!
+//! A *member* is a Pod with its volumes. The admin API knows only node IDs, so the status of the
+//! ImCluster translates the names. A *drain* moves clients and leaders away from a node, and a
+//! *cordon* keeps new replicas away from it.
+//!
 //! The operator drains and restarts members by its own plan, and ends other drains within half a
 //! minute. So this program starts a drain only while the operator is paused. The operator keeps a
 //! cordon until it restarts the member.
@@ -72,6 +76,8 @@ pub(super) async fn admin(
     output: Output,
 ) -> anyhow::Result<ExitCode> {
     let reached = AdminConnection::open(connection, &arguments.name, given).await?;
+    // A running operator would undo a switchover or a demotion that the spec does not have.
+    // Emergency commands, such as a failover, pass.
     if arguments.admin.is_planned_role_change() && !reached.seen.spec.paused {
         let name = &arguments.name;
         return Err(advised(
@@ -93,6 +99,7 @@ pub(super) async fn drain(
     let MemberDrainArguments { member, options } = arguments;
     let reached = AdminConnection::open(connection, &member.name, given).await?;
     let selector = selector(&reached.seen, &member.member)?;
+    // Cancelling a drain, or showing its progress, needs no pause.
     if options.begins() {
         require_paused(&reached.seen, &member.member)?;
     }
@@ -117,7 +124,8 @@ pub(super) async fn cordon(
         NodeState::Active
     };
     let client = arguments.actor.client(&reached.cluster)?;
-    let done = membership::set(&client, &selector, state, false, output).await;
+    let force = false;
+    let done = membership::set(&client, &selector, state, force, output).await;
     done.map_err(|error| reached.explained(error))?;
     if cordoned && output == Output::Table {
         let MemberArguments { name, member, .. } = arguments;
@@ -155,6 +163,7 @@ fn require_paused(cluster: &ImCluster, member: &str) -> anyhow::Result<()> {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     let status = cluster.status.as_ref();
     let observed = status.and_then(|status| status.observed_generation);
+    // The operator may still act on the earlier spec until it has observed this generation.
     if cluster.spec.paused && observed == cluster.metadata.generation {
         return Ok(());
     }

@@ -2,6 +2,9 @@
 //!
 //! The API server validates the file and adds the defaults in a dry run. The operator's own code
 //! derives the changes of the members, and the cluster those of the shards.
+//!
+//! A *member* is a Pod with its volumes, and a *node* is the process in it. The cluster knows nodes
+//! only by ID, so the plan translates these to the names of members.
 
 mod manifest;
 
@@ -79,6 +82,7 @@ pub(super) async fn run(
 
     // Only a running cluster can predict its changes. The other cases get a short answer.
     let hibernated = cluster.spec.hibernated;
+    // The second case is a file that wakes a cluster whose Pods are all stopped.
     if hibernated || (cluster.is_hibernating() && objects.pods.is_empty()) {
         let text = if hibernated {
             format!(
@@ -111,6 +115,7 @@ pub(super) async fn run(
     Ok(())
 }
 
+/// Reads the Pods and volume claims of the cluster. The preview needs no other objects.
 async fn objects(connection: &Connection, name: &str) -> anyhow::Result<Objects> {
     let own = ListParams::default().labels(&format!("{CLUSTER_LABEL}={name}"));
     let claims = connection.all::<PersistentVolumeClaim>().list(&own).await;
@@ -150,6 +155,7 @@ impl ChangePlan {
             cluster: client.get_cluster().await?,
             nodes: client.list_nodes().await?,
             shards: client.list_shards(None).await?,
+            // Moves and drains in progress are not queried.
             moves: 0,
             drains: BTreeMap::new(),
         };
@@ -165,6 +171,7 @@ impl ChangePlan {
             risks: risks(cluster, &members, answers.cluster.replication_factor),
             members,
         };
+        // A restore replaces all shards, so there is no placement to predict.
         if planned.members.restores {
             return Ok(planned);
         }
@@ -176,7 +183,9 @@ impl ChangePlan {
             added_node_zones: members.new_zones.clone(),
             ..PlanPlacementRequest::default()
         };
-        // Rules may name the new members, and only the cluster knows the IDs of their nodes.
+        // Placement rules may name the new members, and only the cluster knows which IDs their
+        // nodes would get. So a first dry run only fetches the IDs, and the second one has the
+        // rules.
         let mut joining_ids = Vec::new();
         if request.added_nodes > 0 {
             joining_ids = client.call(request.clone()).await?.added_node_ids;
@@ -196,7 +205,8 @@ impl ChangePlan {
         Ok(planned)
     }
 
-    /// The member of a node; `None` for the ID 0.
+    /// The name of a node's member. `None` for the ID 0, by which a move says that it has no source
+    /// (a new replica) or no target (a removed one).
     fn member(&self, node_id: u64) -> Option<String> {
         let name = self.names.get(&node_id).map(ToString::to_string);
         name.or_else(|| (node_id != 0).then(|| format!("node {node_id}")))
@@ -352,6 +362,7 @@ impl ChangePlan {
     }
 }
 
+/// Warnings about a change that is valid, but may not do what the user expects.
 fn risks(cluster: &ImCluster, members: &Preview, current_factor: u32) -> Vec<String> {
     let (spec, mut risks) = (&cluster.spec, Vec::new());
     let factor = spec.replication_factor;
@@ -369,6 +380,7 @@ fn risks(cluster: &ImCluster, members: &Preview, current_factor: u32) -> Vec<Str
         .status
         .as_ref()
         .and_then(|status| status.current_version.as_ref());
+    // An explicit image overrides the version. If no member restarts, the image has not changed.
     if let Some(running) = running.filter(|running| **running != spec.version)
         && spec.image.is_some()
         && members.restarted.is_empty()

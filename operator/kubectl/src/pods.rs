@@ -1,5 +1,8 @@
 //! The Pods of members: which are ready, which one to try next, and why the others are not ready.
 //! Pure.
+//!
+//! A *member* is a Pod of the cluster with its volumes, and its *node* is the Carillon process in
+//! it. The port-forward of the kubectl plugin uses this module to choose its target.
 
 use std::collections::BTreeSet;
 
@@ -54,6 +57,7 @@ pub(super) fn reachable(pods: &[Pod], port: u16) -> Vec<String> {
     ready
 }
 
+/// The node has passed its startup probe and is not being deleted. It need not be ready.
 fn is_live(pod: &Pod) -> bool {
     pod.metadata.deletion_timestamp.is_none()
         && container(pod).is_some_and(|node| node.started == Some(true))
@@ -146,6 +150,7 @@ impl Choice {
     /// Returns the ready Pods in the order in which to try them.
     pub(super) fn order(&self, serving: &[String]) -> Vec<String> {
         let mut order = serving.to_vec();
+        // `false` sorts first, and the sort keeps the given order among equals.
         order.sort_by_key(|pod| (Some(pod) != self.last.as_ref(), self.failed.contains(pod)));
         order
     }

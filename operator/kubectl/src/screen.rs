@@ -2,6 +2,10 @@
 //! problems with their runbooks, conditions and the last events.
 //!
 //! The command reads the resource and its events. A pure function decides what to show.
+//!
+//! The operator writes all of it into the status, so the command also works while the nodes are
+//! down. A *member* is a Pod with its volumes. *Ready* means that the cluster matches its spec, and
+//! *Available* that it serves clients. Either can hold without the other.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -124,7 +128,8 @@ fn facts(cluster: &ImCluster, status: &ImClusterStatus, now_s: i64, paint: Paint
     if let Some(target) = &status.target_version
         && status.current_version.as_ref() != Some(target)
     {
-        // The image may have another release than the spec says.
+        // A Ready cluster has no upgrade in progress. If the versions still differ, `spec.image`
+        // has another release than `spec.version` says.
         facts.push(if is_ready(cluster) {
             format!("spec.version is {target}")
         } else {
@@ -200,7 +205,8 @@ fn health(cluster: &ImCluster, status: &ImClusterStatus, paint: Paint) -> String
         return paint.good("hibernated; `kubectl carillon wake` starts it");
     }
     if is_ready(cluster) {
-        // A cluster that accepts no writes is never available.
+        // A cluster that accepts no writes is never Available. For these three roles that is
+        // intended, and no outage.
         let outage = of("Available").filter(|condition| {
             condition.status != "True"
                 && !["Standby", "Demoted", "Replaced"].contains(&condition.reason.as_str())
@@ -304,6 +310,7 @@ fn problems(status: &ImClusterStatus, now_s: i64, paint: Paint) -> Vec<String> {
 /// Returns the problems, conditions of concern, and the last events.
 fn foot(cluster: &ImCluster, events: &[Event], now_s: i64, paint: Paint) -> Vec<String> {
     let conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+    // A hibernated cluster is unavailable on purpose, so conditions with that reason are hidden.
     let concern = |condition: &&Condition| {
         let is =
             |(kind, status): &(&str, &str)| condition.type_ == *kind && condition.status == *status;

@@ -1,4 +1,8 @@
 //! Waits until a cluster matches its spec, and shows each step of the operation once.
+//!
+//! It watches the conditions that the operator writes. *Ready* means that the cluster matches its
+//! spec. *Stalled* means that the operator cannot continue until a person corrects something. Both
+//! count only for the current generation of the spec, so an old status ends no wait.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -106,6 +110,7 @@ pub(super) async fn until_ready(
                 return Ok(cluster);
             }
 
+            // A stall keeps its start across updates of the status, and ends with its condition.
             let since = stall.map_or_else(Instant::now, |(since, _)| since);
             stall = cluster
                 .true_condition("Stalled")
@@ -159,6 +164,7 @@ fn describe_progress(cluster: &ImCluster) -> String {
         .conditions
         .iter()
         .find(|condition| condition.type_ == "Ready");
+    // If a Pod cannot start, its reason helps more than the summary of the operation.
     let is_stuck = ready.is_some_and(|ready| ready.reason == "PodNotStarting");
     if let Some(operation) = status.operation.as_ref().filter(|_| !is_stuck) {
         return operation.summary.clone();

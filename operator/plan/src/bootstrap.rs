@@ -3,6 +3,11 @@
 //!
 //! The *bootstrap members* are the first ones, one for each replica. They create the cluster together, and
 //! all later members join it.
+//!
+//! A *member* is a Pod with a data volume, and perhaps a second, *warm* volume; its *node* is the
+//! process in the Pod. A claim is *marked* with the ID of the node whose data it has. It is
+//! *released* when the operator has decided to delete it. These functions only add steps to the
+//! plan, and *blockers* that tell the user why something waits.
 
 use crate::cluster_role;
 use crate::desired::DesiredState;
@@ -15,6 +20,8 @@ use crate::steps::{BlockerKind, OperationKind, Plan, Start, Step};
 pub fn clear_ended(observed: &ObservedState, plan: &mut Plan) {
     for (member, pod) in &observed.pods {
         let host = pod.host.as_ref().map(|name| observed.hosts.get(name));
+        // A forced deletion is safe only if the process cannot run: its Kubernetes node is deleted,
+        // or an administrator has declared it out of service. A Pod without a host is never forced.
         let host_gone = host.is_some_and(|host| host.is_none_or(|host| host.out_of_service));
         let (force, why) = if pod.terminating && host_gone {
             (true, "its Kubernetes node no longer exists")
@@ -50,6 +57,7 @@ pub fn seal(observed: &ObservedState, plan: &mut Plan) {
 }
 
 /// The bootstrap members create the cluster together. All of them must start once.
+/// The caller has found no cluster ID yet.
 pub fn create_cluster(
     desired: &DesiredState,
     observed: &ObservedState,
@@ -106,6 +114,7 @@ pub fn bootstrap_members(
     for index in 0..desired.replication_factor {
         let name = MemberName::new(&desired.cluster, index);
         let start = Start::Bootstrap {
+            // Node IDs begin at 1, and the numbers of members at 0.
             node: NodeId(u64::from(index) + 1),
         };
         match members.get(&name) {
@@ -129,10 +138,12 @@ pub fn recreate_missing(
     plan: &mut Plan,
 ) {
     for member in &members.all {
+        // The replicas of a lost node are rebuilt elsewhere, and a finished drain has moved them.
         let has_replicas = member.node.is_some_and(|node| {
             node.state != NodeState::Lost && !node.drain.as_ref().is_some_and(|d| d.done)
         });
-        // A lost node may return between the release of its claim and the end of its Pod, and get
+        // Of the members that leave, only these two kinds can start from their volumes. A released
+        // claim counts: a lost node may return between the release and the end of its Pod, and get
         // replicas.
         let has_volume = matches!(
             member.disposition,
@@ -200,6 +211,7 @@ pub fn add_members(
         );
     }
 
+    // The total is limited to twice the desired number, in case a tool deletes each new claim.
     let room = members.room(desired, observed);
     if room < missing.saturating_sub(waiting) {
         plan.blocker(

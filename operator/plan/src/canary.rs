@@ -8,6 +8,9 @@
 //! * A canary with clients expires at the end of its soak, so it does not depend on the operator.
 //! * The operator clears only a canary that it has set.
 //! * A rollback has no canary.
+//!
+//! A *member* is a Pod with its volumes, and a *revision* is the hash of the spec that a Pod runs.
+//! A member is *outdated* if that is not the desired one, and *changed* otherwise.
 
 use crate::desired::DesiredState;
 use crate::members::{Member, Members};
@@ -28,7 +31,8 @@ pub fn rolled_out(desired: &DesiredState, observed: &ObservedState) -> Vec<Revis
     let Some(ready) = pods.values().find(|pod| pod.ready_since_s.is_some()) else {
         return all;
     };
-    // The Pod of a canary may be the last one that a hibernation stops.
+    // Each claim must have a Pod. Otherwise a canary that a hibernation stops last would be the
+    // only Pod, and its revision would look rolled out.
     let is_complete = names.all(|name| pods.contains_key(name))
         && pods.values().all(|pod| pod.revision == ready.revision);
     if is_complete {
@@ -50,13 +54,15 @@ pub fn plan(
     plan: &mut Plan,
 ) {
     let managed = cluster.canary.as_ref().filter(|canary| canary.is_managed);
-    // After the spec is corrected, the failed Pod still runs for a while.
+    // A canary without clients is a failed one. After the spec is corrected, its Pod is outdated,
+    // but still runs for a while. Clients must stay away until it restarts.
     let awaits_restart = |canary: &Canary| {
         let mut outdated = members.staying().filter(|member| member.outdated(desired));
         canary.clients.is_empty()
             && outdated.any(|member| member.node.is_some_and(|node| node.id == canary.node))
     };
     match (canary_step(desired, observed, members), managed) {
+        // The cluster has this canary already. The duration is not compared, because it shrinks.
         (Some(Step::SetCanary { node, clients, .. }), Some(canary))
             if canary.node == node && canary.clients == clients => {}
         (Some(step), _) => plan.step(step),
@@ -84,7 +90,8 @@ fn canary_step(
     let is_first = changed.len() <= outdated.len();
     let (blocker, _) = soaking(desired, observed, members).filter(|_| is_first)?;
 
-    // A failed Pod counts as soaking again whenever it was not ready.
+    // After a restart, a failed Pod is not ready for long enough, so `soaking` reports a soak
+    // instead of the failure. A single changed member is therefore checked with any blocker.
     if (blocker == BlockerKind::CanaryFailed || changed.len() == 1)
         && let Some(member) = changed.iter().find(|member| has_failed(member))
     {
@@ -96,6 +103,7 @@ fn canary_step(
         });
     }
 
+    // The canary is the changed member that has been ready longest. It gets the rest of its soak.
     let ready = changed
         .into_iter()
         .filter_map(|member| Some((member.pod?.ready_since_s?, member)));

@@ -1,6 +1,15 @@
 //! Promotes and demotes a cluster as its spec says. In all other respects a standby is an ordinary
 //! cluster.
 //!
+//! A *standby* is a read-only cluster that replays the log archive of its *source*. In a
+//! *switchover*, the source is *demoted*: it stops all writes and archives a final checkpoint. The
+//! standby is *promoted* when it has that, so nothing is lost. A *failover* promotes it without
+//! waiting. The source is then *replaced*.
+//!
+//! `spec.role: Standby` on a cluster that accepts writes is ambiguous. If the spec has just
+//! changed, it asks for a demotion. If the cluster was a standby, it was promoted without the spec,
+//! and must keep serving. The status stores [`was_standby`] to tell the two apart.
+//!
 //! Invariants:
 //! * A failover is never cancelled, turned into a switchover, or followed by a demotion that the
 //!   spec has not asked for since. It may have been requested in an emergency, without the spec.
@@ -16,6 +25,7 @@ use crate::steps::{BlockerKind, OperationKind, Plan, RoleChange, Step};
 pub fn was_standby(desired: &DesiredState, observed: &ObservedState) -> bool {
     match observed.cluster.as_ref().map(|cluster| &cluster.role) {
         Ok(ClusterRole::Standby { .. } | ClusterRole::Promoting) => true,
+        // A promoted standby keeps the flag until the spec names another role.
         Ok(_) => expects_standby(desired) && desired.role == Role::Standby,
         Err(_) => expects_standby(desired),
     }
@@ -23,6 +33,7 @@ pub fn was_standby(desired: &DesiredState, observed: &ObservedState) -> bool {
 
 /// Whether the cluster should be a standby already. A primary then is an error, and is not demoted.
 fn expects_standby(desired: &DesiredState) -> bool {
+    // A new ImCluster has no stored value. If it asks for a standby, it expects to find one.
     desired.was_standby.unwrap_or(desired.role == Role::Standby)
 }
 
@@ -56,6 +67,7 @@ pub fn plan(desired: &DesiredState, role: &ClusterRole, plan: &mut Plan) {
             wanted.map(RoleChange::Promote)
         }
         (ClusterRole::Standby { promotion, .. }, None) => {
+            // Only a switchover is cancelled; a failover continues.
             (*promotion == Some(Promotion::Switchover)).then_some(RoleChange::CancelPromotion)
         }
         (ClusterRole::Primary, None) if !expects_standby(desired) => Some(RoleChange::Demote),

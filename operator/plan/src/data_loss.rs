@@ -1,5 +1,10 @@
 //! Tells the user what to do when the cluster has lost too many volumes to heal itself. The
 //! operator never recovers or restores a cluster on its own: both can lose messages.
+//!
+//! The plan calls [`report`] while the cluster is unreachable, or its meta group has no leader. A
+//! *member* is a Pod with its volumes. A *blocker* is a reason that the status shows to the user. A
+//! *recovery* continues from the surviving replicas without a quorum; a *restore* starts from a
+//! backup.
 
 use crate::desired::DesiredState;
 use crate::members::{Member, Members};
@@ -22,6 +27,7 @@ pub fn advice(desired: &DesiredState) -> String {
 }
 
 /// Reports a loss that the marks of the claims or the errors of the nodes show.
+/// A Pod has `lacks_data` if its node has exited because its volume is empty.
 pub fn report(
     desired: &DesiredState,
     observed: &ObservedState,
@@ -51,6 +57,7 @@ pub fn report(
         );
         plan.blocker(BlockerKind::DataLost, None, reason);
     } else if 2 * survivors <= replicas as usize {
+        // Even if each survivor has a replica of a shard, they are no majority of its replicas.
         let reason = format!(
             "most members have lost their volumes. If you cannot get them back, {}, or {RESTORE}",
             recovery_advice(desired)

@@ -1,4 +1,11 @@
 //! The desired state, with all defaults and the operator's own settings filled in.
+//!
+//! The operator derives it from an ImCluster, and the plan compares it with the observed state. The
+//! plan has no memory, so some fields bring back earlier results that the status has stored.
+//!
+//! A *member* is a Pod with its volumes. A *revision* is the hash of the settings whose change
+//! needs a restart. The first member with a new revision is the *canary*. It *soaks*: it must run
+//! without a failure for a while before the next one changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +28,8 @@ pub struct DesiredState {
     /// Other revisions that match the spec, too: an earlier operator has built them. Their Pods
     /// are not outdated while they run.
     pub tolerated: BTreeSet<Revision>,
-    /// The last result of [`rolled_out`](crate::rolled_out).
+    /// The last revisions that all members have run: the stored result of
+    /// [`rolled_out`](crate::rolled_out). A return to one of them is a rollback.
     pub rolled_out: Vec<Revision>,
     /// Size of the data volume of each member.
     pub volume: Size,
@@ -40,8 +48,9 @@ pub struct DesiredState {
     /// The first members start from a backup.
     pub restores: bool,
     pub role: Role,
-    /// The last result of [`was_standby`](crate::was_standby); `None` until the cluster has
-    /// answered the operator for this ImCluster.
+    /// Whether the cluster was a standby, so that [`Role::Standby`] asks for no demotion. It is the
+    /// stored result of [`was_standby`](crate::was_standby); `None` until the cluster has answered
+    /// the operator for this ImCluster.
     pub was_standby: Option<bool>,
     /// Why the requested version is not rolled out. `revision` then belongs to the running version.
     pub unsupported_upgrade: Option<String>,
@@ -49,6 +58,8 @@ pub struct DesiredState {
 }
 
 /// The role that the spec asks for.
+/// A *standby* is a read-only copy of another cluster, its source. It *switches over* after the
+/// source is demoted (has stopped all writes), or *fails over* at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// A standby switches over.
@@ -65,7 +76,8 @@ pub struct Placement {
     pub shards: ShardSettings,
     /// The rules by name, with the names of their members.
     pub rules: BTreeMap<String, Rule<String>>,
-    /// The last result of [`Capacity::rule_members`](crate::Capacity::rule_members).
+    /// For each name in the rules, the member that has its place now, as after a replacement. It is
+    /// the stored result of [`Capacity::rule_members`](crate::Capacity::rule_members).
     pub rule_members: BTreeMap<String, MemberName>,
     /// The number of replicas that every shard had when the cluster last answered.
     pub last_replicas: Option<u32>,
@@ -117,6 +129,8 @@ impl DesiredState {
     }
 
     /// Whether the plan only stops the Pods, or has stopped them, for a hibernation.
+    /// An *endangered* member delays that: its claim was deleted, so Kubernetes would delete the
+    /// volume with the Pod, before its data has moved.
     pub fn stops(&self, observed: &ObservedState) -> bool {
         self.hibernated && !self.paused && endangered(observed).is_none()
     }

@@ -5,6 +5,10 @@
 //! * While the Pods stop, and until the spec wakes them, no step changes a volume or a node.
 //! * The Pods stop whatever the health of the cluster. Only a volume that would be deleted with its
 //!   Pod delays that.
+//!
+//! Such a volume is *endangered*: its claim was deleted, and Kubernetes keeps it only while its Pod
+//! exists. The ordinary plan then runs until the data has moved. A *blocker* tells the user what
+//! the operator waits for.
 
 use crate::bootstrap;
 use crate::observed::{HostName, ObservedState, endangered};
@@ -22,8 +26,10 @@ pub fn report_delay(observed: &ObservedState, plan: &mut Plan) {
 pub fn stop(observed: &ObservedState, plan: &mut Plan) {
     bootstrap::clear_ended(observed, plan);
     let mut pods = Vec::new();
+    // Inactive Pods run on the volumes from before or after a restore, and must stop, too.
     for (member, pod) in observed.pods.iter().chain(&observed.inactive.pods) {
         plan.operation(OperationKind::Hibernating, None, "stopping all Pods", None);
+        // `clear_ended` may have planned the deletion already.
         if !pod.terminating && !plan.deletes(member) {
             pods.push((member.clone(), pod.uid.clone()));
         }
@@ -41,6 +47,7 @@ pub fn stop(observed: &ObservedState, plan: &mut Plan) {
         };
         plan.blocker(kind, Some(member), reason);
     }
+    // One step stops all Pods. Stopped one by one, each would move its work to the next.
     if !pods.is_empty() {
         plan.step(Step::StopPods { pods });
     }

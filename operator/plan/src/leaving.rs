@@ -5,6 +5,12 @@
 //! Each step follows from the observed state, so the order survives restarts of the operator. Until
 //! the claim is released, the removal can be cancelled: [`crate::rolling_update`] makes the node
 //! active again. A lost node is not drained, because the cluster rebuilds its replicas.
+//!
+//! A *member* is a Pod with a data volume, and perhaps a second, *warm* volume. Its *node* is the
+//! process in the Pod, and a *host* is a Kubernetes node. To *decommission* a node is to move its
+//! replicas to others. The *release* is an annotation of the claim. It precedes the removal of the
+//! node, so that no restarted operator reuses a volume whose node the cluster no longer knows. A
+//! member with a `move_reason` is replaced by a new one, its *successor*.
 
 use crate::desired::DesiredState;
 use crate::members::{Member, MemberDisposition, Members};
@@ -33,13 +39,16 @@ pub fn plan(
     let needed = desired.replicas_needed(observed) as usize;
 
     for member in members.leaving() {
-        // If it makes room, other leaving members take its replicas.
+        // The member that breaks a deadlock may drain although too few members stay: other leaving
+        // members take its replicas.
         let may_drain = active >= needed || makes_room == Some(&member.name);
         match member.node {
             None => delete_objects(member, observed, plan),
             Some(node) if is_removable(node) && !node.up => {
                 remove_node(member, node, observed, plan)
             }
+            // A move keeps the old replicas until the successor serves. A started removal
+            // continues.
             Some(node)
                 if member.move_reason.is_some()
                     && is_in_service(Some(node.state))
@@ -70,6 +79,8 @@ fn makes_room<'a>(
     in_service: usize,
 ) -> Option<&'a MemberName> {
     let factor = desired.replicas_needed(observed) as usize;
+    // `room` is the number of members that may still be added. A decommission in progress will free
+    // a place, so it is no deadlock.
     let is_stuck = in_service < factor
         && members.staying().count() < factor
         && members.room(desired, observed) == 0
@@ -78,7 +89,8 @@ fn makes_room<'a>(
             .all(|member| member.node_state() != Some(NodeState::Decommissioning));
 
     let is_usable = |member: &&Member<'_>| member.up() && is_in_service(member.node_state());
-    // A new member whose claim was deleted before its Pod started never comes up.
+    // A new member whose claim was deleted before its Pod started never comes up. It has no
+    // replicas, so it can leave without running.
     let is_empty = |member: &&Member<'_>| {
         is_in_service(member.node_state()) && member.node.is_some_and(|node| node.replicas == 0)
     };
@@ -98,6 +110,7 @@ fn makes_room<'a>(
     (is_stuck && has_enough).then_some(&emptiest.name)
 }
 
+/// The node is neither lost nor being decommissioned, so it keeps its replicas.
 fn is_in_service(state: Option<NodeState>) -> bool {
     matches!(
         state,
@@ -218,6 +231,7 @@ fn remove_node(
             // so no data is lost.
             end_pod(member, pod, observed, plan);
         }
+        // The cluster was recovered without this node, so only a person may delete its data.
         (Some(claim), _)
             if node.is_left_out && claim.node == Some(node.id) && !claim.terminating =>
         {

@@ -8,6 +8,9 @@
 //! A *member* is a Pod with its volumes. Its *node* is the Carillon process in that Pod. A *step* is one
 //! change, and a *blocker* says why another change must wait.
 //!
+//! A *revision* is the hash of the spec that a Pod runs. A volume is *released* by an annotation of
+//! its claim. A *restore in place* starts the members on new volumes; the other set is *inactive*.
+//!
 //! Invariants:
 //! * A plan makes at most one member unavailable, and none while another member with replicas is
 //!   unavailable (module `rolling_update`). Only a hibernation stops all (module `hibernation`).
@@ -74,6 +77,7 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
         return plan;
     }
 
+    // The hibernation waits for a member whose claim was deleted. The ordinary plan moves its data.
     if desired.hibernated {
         hibernation::report_delay(observed, &mut plan);
     }
@@ -92,10 +96,12 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
         restore::begin(desired, &mut plan);
         return plan;
     }
+    // Pods on inactive volumes have the names of the members, so they must end before others start.
     if restore::stop_inactive(desired, observed, &members, &mut plan) {
         return plan;
     }
     restore::clear_inactive(desired, observed, &members, &mut plan);
+    // The restore has begun, and the new members do not serve yet.
     if let Some(old) = &observed.replacing {
         restore::run(desired, observed, &members, old, &mut plan);
         volumes::grow(desired, &members, &mut plan);
@@ -104,6 +110,7 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
 
     volumes::grow(desired, &members, &mut plan);
     moves::report(desired, &members, &mut plan);
+    // No cluster exists yet, so there is no data to protect and no node to ask.
     if observed.existing_cluster_id.is_none() {
         volumes::clear_unused(observed, &mut plan);
         nodes::report_stuck_pods(&members, &mut plan);
@@ -146,8 +153,9 @@ fn plan_existing_cluster(
     }
     let mismatch = mismatches::of_spec(desired, observed, members);
 
-    // A failover must not depend on a new member, which a quota may reject. With a restore in
-    // place, the role of the spec is that of the restored cluster.
+    // The role comes before new members: a failover must not depend on a step that a quota may
+    // reject. It is left alone in two cases, in which the spec's role is meant for another cluster.
+    // Either a restore in place waits, or the data did not begin as `spec.restore` says.
     if let Ok(cluster) = &observed.cluster
         && !observed.awaits_restore
         && !matches!(mismatch, Some(Mismatch::Origin(_)))
@@ -167,11 +175,13 @@ fn plan_existing_cluster(
             plan.blocker(BlockerKind::ClusterUnreachable, None, reason);
         }
         Ok(cluster) => {
+            // A node answers, but the cluster has no quorum. Lost volumes may be the cause.
             if cluster.meta_leader.is_none() {
                 data_loss::report(desired, observed, members, plan);
             }
             volumes::mark(desired, members, cluster, plan);
             settings::plan(desired, observed, cluster, members, plan);
+            // The canary must be set before `rolling_update` returns its member to service.
             canary::plan(desired, observed, cluster, members, plan);
             nodes::remove_stale_nodes(members, cluster, plan);
             moves::clear_unplaced(members, plan);

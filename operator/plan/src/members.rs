@@ -7,6 +7,10 @@
 //! is only a guess. That guess prevents the deletion of data that may belong to the member, but never marks
 //! a node as lost. If the cluster has marked that node as lost and the Pod cannot start, the member is
 //! replaced like any lost one.
+//!
+//! A *host* is a Kubernetes node, and the *warm* volume is a member's optional second one. A member
+//! *moves* by replacement: it becomes surplus, and the plan adds a *successor*. A *repair of the
+//! spread* is a move of a member that shares its zone or host while another one is free.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -213,6 +217,7 @@ impl<'a> Members<'a> {
     }
 }
 
+/// The node at a member's address: a reachable one, or else the newest.
 fn node_of<'a>(cluster: &'a ClusterObservation, name: &MemberName) -> Option<&'a NodeObservation> {
     let nodes = cluster.nodes.iter();
     let here = nodes.filter(|node| node.member.as_ref() == Some(name));
@@ -232,10 +237,12 @@ fn disposition(member: &Member<'_>, observed: &ObservedState) -> MemberDispositi
     };
 
     let is_lost = member.node.is_some_and(|node| {
-        // A claim without a mark may be a new one, whose node is about to join.
+        // A claim without a mark may be a new one, whose node is about to join. The lost node is
+        // then an older one at this address, so the member is lost only if its Pod cannot start.
         let is_stuck = || cannot_start(member, claim, observed);
         node.state == NodeState::Lost
             && !node.up
+            // A higher mark is that of a newer node, so the lost one is only its predecessor.
             && claim.node.map_or_else(is_stuck, |id| id <= node.id)
     });
 
@@ -289,6 +296,8 @@ fn find_moves(desired: &DesiredState, observed: &ObservedState, all: &mut [Membe
     }
 
     let factor = desired.replication_factor as usize;
+    // Each shard has `factor` replicas, so more places than that bring no gain. Zones are repaired
+    // before hosts.
     let lacks_zones = distinct(&zones) < desired.places.zones.min(factor);
     let lacks_hosts = distinct(&hosts) < desired.places.hosts.min(factor);
     for member in all
@@ -311,7 +320,8 @@ fn is_shared<T: Eq>(places: &[T], place: Option<&T>) -> bool {
     places.iter().filter(|other| Some(*other) == place).count() > 1
 }
 
-/// Whether the next move starts now.
+/// Whether the next move starts now. Moves run one at a time, and only in a healthy cluster: no
+/// member is being added or removed, and all of them serve.
 fn starts_move(desired: &DesiredState, all: &[Member<'_>]) -> bool {
     let is_in_service = |member: &Member<'_>| {
         let state = member.node_state();
@@ -340,13 +350,18 @@ fn choose_surplus(desired: &DesiredState, observed: &ObservedState, all: &mut [M
             let (zone, host) = (member.zone(observed), member.host());
             let on_host = staying().filter(|other| other.host() == host).count();
             (
-                // The reason of a move may end with the Pod, and the removal must still continue.
+                // During moves, a removal in progress comes first. The reason of its move may end
+                // with the Pod, and the removal must still continue.
                 has_moves && !member.is_decommissioning(),
+                // Then members that must move, the spec's candidates, and other removals in
+                // progress.
                 member.move_reason.is_none(),
                 !desired.candidates.contains(&member.name),
                 !member.is_decommissioning(),
+                // Then members that have not joined, and those on a host that is not ready.
                 member.node.is_some(),
                 member.unready_host(observed).is_none(),
+                // Then those that share a host, and those of the fullest zone.
                 on_host == 1,
                 Reverse(
                     staying()
@@ -356,6 +371,7 @@ fn choose_surplus(desired: &DesiredState, observed: &ObservedState, all: &mut [M
                 // Members that a placement rule names leave last. This counts less than the spread, whose
                 // repair would otherwise remove its own new members.
                 (desired.placement.needs(&member.name), Reverse(on_host)),
+                // Then members that do not serve, and at last the highest number.
                 member.is_serving(),
                 Reverse(member.name.index()),
             )

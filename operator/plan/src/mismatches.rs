@@ -1,6 +1,12 @@
 //! Reports a spec that contradicts the data on the volumes (decision 0114). The nodes find that, each
 //! for its own configuration. So only members that run the spec count.
 //!
+//! A *member* is a Pod with its volumes, and its *node* is the Carillon process in that Pod. An
+//! outdated Pod has an earlier configuration, so its mismatch says nothing about the spec.
+//!
+//! For example, the spec names a store that lacks the cluster's data. The first restarted node
+//! reports that, and the planner stops the rollout with the text of [`contradiction`].
+//!
 //! Invariants:
 //! * No further member restarts for such a spec. Repairs continue, and so does a corrected spec.
 //! * If the data does not come from the spec's `restore`, the cluster does not get the spec's role.
@@ -16,7 +22,8 @@ pub fn of_spec<'a>(
     members: &Members<'_>,
 ) -> Option<&'a Mismatch> {
     let cluster = observed.cluster.as_ref().ok()?;
-    // With a restore in place, the spec is that of the restored cluster.
+    // While a restore in place has not begun, the spec describes the cluster that will replace this
+    // one. So no member counts, whatever its Pod runs.
     let runs_spec = |member: &&Member<'_>| {
         member.pod.is_some() && !member.outdated(desired) && !observed.awaits_restore
     };
@@ -35,6 +42,7 @@ pub fn contradiction(
 ) -> Option<String> {
     let id = &observed.cluster.as_ref().ok()?.id;
     match of_spec(desired, observed, members)? {
+        // The node does not use its new store yet. That is usual during a rollout.
         Mismatch::Pending(_) => None,
         Mismatch::Store(reason) => Some(format!("the spec does not fit the data: {reason}")),
         Mismatch::Origin(reason) => Some(format!(

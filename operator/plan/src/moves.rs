@@ -2,6 +2,10 @@
 //! So the plan adds a new member, and then removes the old one like a surplus member.
 //! [`Members::of`] selects that member.
 //!
+//! A *member* is a Pod with its volumes. It is *superseded* if the spec asks for another storage
+//! class or node pool. Its *place* is its zone or Kubernetes node. A *repair* is the move of a
+//! member that shares its place although a free one exists.
+//!
 //! Invariants:
 //! * One move starts at a time, and only while all members serve.
 //! * The old member keeps its replicas until the new one has joined. Until then the old spec undoes
@@ -19,6 +23,8 @@ pub fn blocker(
     observed: &ObservedState,
     members: &Members<'_>,
 ) -> Option<(BlockerKind, String)> {
+    // The member that moves is leaving. So the count reaches `desired.nodes` only with its
+    // successor.
     let serving = members
         .staying()
         .filter(|member| member.is_serving())
@@ -27,11 +33,13 @@ pub fn blocker(
         let reason = "it keeps its replicas until its successor and all other members serve";
         return Some((BlockerKind::DisruptionNotAllowed, reason.to_owned()));
     }
+    // As in a rollout, members of the new spec must first stay healthy for some time.
     soaking(desired, observed, members)
 }
 
 /// Deletes Pods that wait for a new place although their repair has ended, such as after a
 /// scale-out. Their next Pods may run anywhere.
+/// Such a Pod has an affinity that excludes the places of other members, and that cannot be edited.
 pub fn clear_unplaced(members: &Members<'_>, plan: &mut Plan) {
     for member in members.staying().filter(|_| members.repair().is_none()) {
         let waits = |pod: &&Pod| pod.needs_new_place && pod.host.is_none() && !pod.terminating;

@@ -1,4 +1,11 @@
 //! Nodes without a member, and reasons why members are not ready.
+//!
+//! A *member* is a Pod with its volumes, and its *node* is the Carillon process in that Pod. The
+//! cluster keeps listing a node after its member or its volume is gone. The planner calls this
+//! module to remove such nodes, and to tell users what each member waits for.
+//!
+//! A claim's *mark* is the ID of the node whose data the volume has. A *blocker* is a reason to
+//! wait, for the status. The cluster rebuilds the replicas of a *lost* node on other nodes.
 
 use crate::desired::DesiredState;
 use crate::members::Members;
@@ -9,6 +16,8 @@ use crate::steps::{Blocker, BlockerKind, OperationKind, Plan, Step};
 /// marked as lost when their volume is gone, and removed when they have no replicas.
 pub fn remove_stale_nodes(members: &Members<'_>, cluster: &ClusterObservation, plan: &mut Plan) {
     for node in &cluster.nodes {
+        // A node at another address does not belong to this ImCluster, so the operator leaves it
+        // alone.
         let Some(name) = &node.member else { continue };
         if members.has_node(node.id) || node.up {
             continue;
@@ -27,6 +36,8 @@ pub fn remove_stale_nodes(members: &Members<'_>, cluster: &ClusterObservation, p
                 force: false,
             });
         } else {
+            // The node is lost already, or its data may still exist. In that case the cluster marks
+            // it as lost after its own timeout. The plan can only wait.
             plan.operation(
                 OperationKind::Replacing,
                 Some(name),
@@ -63,8 +74,8 @@ pub fn progress(drain: Option<&Drain>) -> String {
     format!("{state}: {}", drain.blockers.join("; "))
 }
 
-/// The streams that a node still has, as the end of a sentence. The number has two significant
-/// digits, because each change writes the status, and that causes another poll.
+/// The client streams that a node still has, as the end of a sentence; empty for 0. The number has
+/// two significant digits, because each change writes the status, and that causes another poll.
 fn remaining(streams: u32) -> String {
     let Some(exponent) = streams.checked_ilog10() else {
         return String::new();
@@ -102,6 +113,8 @@ pub fn report_unready(
             continue;
         }
 
+        // An administrator has recovered a shard without this node. Only a user may discard its
+        // data.
         if let Some(node) = member.node.filter(|node| node.is_left_out && node.up) {
             let reason = format!(
                 "a recovery has left its node out, so it may have messages that the cluster lacks; \
@@ -131,6 +144,8 @@ pub fn report_unready(
             _ => continue,
         };
 
+        // An outdated Pod is not ready because of the rollout. Any other one recovers from a
+        // failure.
         let kind = if member.outdated(desired) {
             OperationKind::RollingUpdate
         } else {

@@ -1,4 +1,11 @@
 //! The observed state of Kubernetes and of the cluster.
+//!
+//! This is the planner's whole view of the world, as plain data. The operator fills it from Pods,
+//! claims and the admin API for each plan. Any part may be stale.
+//!
+//! A *member* is a Pod with its volumes, and its *node* is the Carillon process in that Pod. A
+//! *claim* is a PersistentVolumeClaim. The *meta group* is the Raft group with the node registry
+//! and the settings. A *bootstrap* member is one of those that create the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,6 +25,7 @@ impl MemberName {
     pub fn parse(cluster: &str, name: &str) -> Option<MemberName> {
         let digits = name.strip_prefix(cluster)?.strip_prefix('-')?;
         let index: u32 = digits.parse().ok()?;
+        // Rejects `chat-01` and `chat-+1`, so that each number has only one name.
         (index.to_string() == digits).then(|| MemberName(name.to_owned()))
     }
 
@@ -68,6 +76,7 @@ pub struct ObservedState {
     pub replacing: Option<String>,
     /// The ID that the members report, if it is a wrong one. `cluster` is an error then.
     pub other_cluster: Option<String>,
+    /// What a restore in place has left over, or is about to replace.
     pub inactive: Inactive,
     /// Claims of data volumes.
     pub claims: BTreeMap<MemberName, Claim>,
@@ -283,7 +292,9 @@ pub struct ShardSettings {
 pub struct Rule<Place> {
     pub subject: Subject,
     pub places: BTreeSet<Place>,
+    /// The subject's slot gets a shard of its own.
     pub isolate: bool,
+    /// The places get no other shards.
     pub exclusive: bool,
 }
 
@@ -406,6 +417,8 @@ pub struct Canary {
 }
 
 /// Returns a member whose claim is being deleted, and only its Pod keeps the volume.
+/// Stopping that Pod would destroy the data, so a hibernation waits. A released claim does not
+/// count, because the cluster no longer needs its data.
 pub fn endangered(observed: &ObservedState) -> Option<&MemberName> {
     let found = observed.claims.iter().find(|(name, claim)| {
         let warm = observed.warm.get(*name);

@@ -1,6 +1,10 @@
 //! A restore in place replaces all data of a running cluster with a backup (decision 0068). The restored
 //! cluster gets a new set of volumes. All other sets are *inactive*. The steps are:
 //!
+//! A *member* is a Pod with its volumes. Members keep their names in each set, so only one set can
+//! run. The *preflight* is a Pod that checks the spec, and here verifies the backup. A claim's
+//! *mark* is an annotation with its cluster's ID.
+//!
 //! backup verified → new volumes created → old Pods deleted → new Pods restore the backup → the new
 //! cluster serves reads, and its claims are marked → it is promoted → it is healthy → old volumes deleted
 //!
@@ -29,6 +33,7 @@ pub fn begin(desired: &DesiredState, plan: &mut Plan) {
 }
 
 /// Deletes the Pods of inactive volumes. Returns whether there are any.
+/// If so, the caller must plan nothing else: these Pods have the names that new Pods need.
 pub fn stop_inactive(
     desired: &DesiredState,
     observed: &ObservedState,
@@ -41,6 +46,7 @@ pub fn stop_inactive(
     plan.operation(OperationKind::Restoring, None, STOPPING, None);
     plan.blocker(BlockerKind::Terminating, None, STOPPING);
     if observed.replacing.is_some() {
+        // The old members keep running until the spec of the restore has passed its check.
         if desired.preflight != Preflight::Passed {
             return true;
         }
@@ -51,6 +57,7 @@ pub fn stop_inactive(
     }
     for (member, pod) in &observed.inactive.pods {
         let host = pod.host.as_ref().map(|name| observed.hosts.get(name));
+        // A Kubernetes node that is down never confirms the deletion, so `delete_pod` forces it.
         let is_down = host.is_some_and(|host| host.is_none_or(|host| !host.ready));
         if !pod.terminating || is_down {
             delete_pod(member, pod, "spec.restore selects other volumes", plan);
@@ -80,6 +87,8 @@ pub fn run(
     // The Pods of any other spec could create an empty cluster.
     if desired.preflight == Preflight::Passed {
         bootstrap::bootstrap_members(desired, observed, members, plan);
+        // Replace Pods that cannot continue the restore: those of an earlier spec, and those that
+        // would join instead of creating the cluster. A ready member keeps running.
         for member in members.all.iter().filter(|member| !member.ready()) {
             if let Some(pod) = member.pod.filter(|pod| !pod.terminating && !pod.ended)
                 && (member.outdated(desired) || !pod.bootstraps)
@@ -91,8 +100,8 @@ pub fn run(
     }
 
     // The restore is complete when all shards have a leader, and one member serves.
-    let mut whole = members.all.iter().filter(|member| member.is_serving());
-    let serving = whole.find_map(|member| Some((&member.name, member.claim?)));
+    let mut ready = members.all.iter().filter(|member| member.is_serving());
+    let serving = ready.find_map(|member| Some((&member.name, member.claim?)));
     let waits_for = match (&observed.cluster, serving) {
         (Err(reason), _) => reason.clone(),
         (Ok(cluster), _) if cluster.leaderless > 0 => {
@@ -119,10 +128,12 @@ pub fn clear_inactive(
     members: &Members<'_>,
     plan: &mut Plan,
 ) {
-    let whole = members
+    let serving = members
         .staying()
         .filter(|member| member.is_serving())
         .count();
+    // The old volumes are the last other copy of the data. They stay until the restored cluster is
+    // promoted, and has all its replicas.
     let is_healthy = observed.cluster.as_ref().is_ok_and(|cluster| {
         let mut nodes = cluster.nodes.iter();
         observed.existing_cluster_id.is_some()
@@ -131,10 +142,11 @@ pub fn clear_inactive(
                 ClusterRole::Standby { .. } | ClusterRole::Promoting
             )
             && cluster.leaderless == 0
-            && whole >= desired.replication_factor as usize
+            && serving >= desired.replication_factor as usize
             && nodes.all(|node| node.caught_up || node.replicas == 0)
     });
     for claim in &observed.inactive.claims {
+        // An abandoned set is of a restore that never served, so it has no data of its own.
         if is_healthy || claim.is_abandoned {
             plan.step(Step::DeleteInactiveVolume {
                 name: claim.name.clone(),
@@ -144,6 +156,7 @@ pub fn clear_inactive(
     }
 }
 
+/// Deletes a Pod. If it is terminating already, the deletion does not wait for its kubelet.
 fn delete_pod(member: &MemberName, pod: &Pod, why: &str, plan: &mut Plan) {
     plan.step(Step::DeletePod {
         member: member.clone(),

@@ -2,6 +2,13 @@
 //! and returned to service, one at a time. So is a member that is about to run out of memory: all
 //! members have a similar load, and the kernel would kill them together.
 //!
+//! A *member* is a Pod with its volumes, and its *node* is the Carillon process in that Pod. A
+//! *drain* moves a node's leaderships and clients to other nodes. A member *serves* if it is ready
+//! and its replicas have caught up. The *preflight* checks that Pods of the spec can start. The
+//! *canary* is the first changed member: it *soaks*, so the rollout watches it for a while.
+//!
+//! The plan has no memory. It finds a restart in progress by the node's state, `Draining`.
+//!
 //! Invariants:
 //! * The operator deletes a Pod with a running process only if every other member with replicas is
 //!   ready, reachable and caught up.
@@ -58,14 +65,16 @@ pub fn replace_broken(
     });
     for member in kept {
         let Some(pod) = member.pod else { continue };
-        // A bootstrap member that lost its volume after the cluster was created must join instead.
-        // Its process exits after each start. Without any restart, the mark on its claim may just
-        // be late. An emptied volume keeps its mark, and the other bootstrap members may be gone.
-        let stray = observed.existing_cluster_id.is_some()
+        // A bootstrap member is one that created the cluster. If it has lost its data since, it
+        // needs a Pod that joins instead, because its process exits after each start. There are two
+        // cases. A new claim has no mark with a node ID; that counts only after a restart, because
+        // the mark may just be late. An emptied volume keeps its mark, so the node's error shows
+        // it; that counts only while there is a cluster to join.
+        let must_join = observed.existing_cluster_id.is_some()
             && pod.bootstraps
             && pod.restarts > 0
             && (!member.has_data() || pod.lacks_data && observed.cluster.is_ok());
-        let replaced = member.outdated(desired) || stray;
+        let replaced = member.outdated(desired) || must_join;
         if replaced && is_broken(member, pod, observed) && !pod.ended && !plan.deletes(&member.name)
         {
             plan.operation(
@@ -107,10 +116,12 @@ fn replace_stopped(desired: &DesiredState, members: &Members<'_>, plan: &mut Pla
 
 /// Whether a Pod is not ready, and its container does not run or its node is unreachable.
 fn is_broken(member: &Member<'_>, pod: &Pod, observed: &ObservedState) -> bool {
+    // Without an answer of the cluster, all nodes look unreachable. That proves nothing.
     let is_unreachable = observed.cluster.is_ok() && !member.up();
     !pod.terminating && pod.ready_since_s.is_none() && (!pod.started || is_unreachable)
 }
 
+/// Whether the member must restart before the kernel kills it.
 fn is_low_on_memory(member: &Member<'_>, observed: &ObservedState) -> bool {
     let ready_since_s = member.pod.and_then(|pod| pod.ready_since_s);
     let is_low = |node: &NodeObservation| {
@@ -134,10 +145,12 @@ pub fn plan(
         .staying()
         .filter(|member| {
             let pod = member.pod.filter(|pod| !pod.terminating && !pod.ended);
-            // A superseded member may be unable to start with the new spec. It moves instead.
+            // A superseded member has volumes of another storage class or node pool. It may be
+            // unable to start with the new spec, so it moves instead.
             (member.outdated(desired) || is_low_on_memory(member, observed))
                 && !member.is_superseded()
-                // A drain would tell its node that an operator accepts the loss of its data.
+                // A recovery has left this node out, so it may have the only copy of some data. A
+                // drain would tell it that an operator accepts the loss of that data.
                 && !member.node.is_some_and(|node| node.is_left_out)
                 && pod.is_some_and(|pod| !is_broken(member, pod, observed))
         })
@@ -204,6 +217,8 @@ fn next_restart<'a, 'b>(
     due: &[&'b Member<'a>],
     cluster: &ClusterObservation,
 ) -> Option<&'b Member<'a>> {
+    // The smallest key wins, and `false` is less than `true`. An unhealthy member must come early,
+    // because it blocks the restart of all others.
     due.iter().copied().min_by_key(|member| {
         (
             member.node_state() != Some(NodeState::Draining),
@@ -221,6 +236,7 @@ fn end_drains(members: &Members<'_>, turn: Option<&Member<'_>>, plan: &mut Plan)
         let Some(node) = member.node else { continue };
         let its_turn = turn.is_some_and(|turn| turn.name == member.name);
         let returns_to_service = match node.state {
+            // The member stays, so its removal was cancelled.
             NodeState::Decommissioning => true,
             // Nothing returns to the node until it serves clients again.
             NodeState::Draining => !its_turn && member.is_serving(),
@@ -335,6 +351,7 @@ fn restart_blocker(
         }
     }
 
+    // Nodes without a member count, too. Their shards may have lost one replica already.
     let strays = cluster
         .nodes
         .iter()
@@ -364,6 +381,7 @@ pub fn fails_its_clients(node: &NodeObservation) -> bool {
 }
 
 /// Returns why the members that were changed before need more time under observation.
+/// Returns `None` if the next member may change, also if none has changed yet.
 pub fn soaking(
     desired: &DesiredState,
     observed: &ObservedState,
@@ -373,7 +391,8 @@ pub fn soaking(
         return Some((BlockerKind::DataMismatch, reason));
     }
 
-    // Find the best of the changed members: one without restarts, and then the one that is ready longest.
+    // Find the best of the changed members: one without restarts, and then the one that is ready
+    // longest. One good member proves the spec, so later members do not soak again.
     let mut soaked = None;
     for member in members.staying() {
         let Some(pod) = member.pod.filter(|_| !member.outdated(desired)) else {

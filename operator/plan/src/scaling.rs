@@ -1,6 +1,10 @@
 //! Damps a number of nodes that goes down and up, as that of an autoscaler may (decision 0073).
 //! Each scale-in moves all replicas of a member, and the next scale-out moves as many back.
 //!
+//! The operator calls [`Scaling::next`] in each reconciliation, and keeps the result in the status.
+//! The *window* is `spec.scaleIn.stabilizationWindow`. For example, 5 → 3 → 5 takes effect at once.
+//! If 3 and 4 follow, the target stays 5 for one window, and then becomes 4.
+//!
 //! Invariants:
 //! * A scale-out never waits, and neither does a scale-in while the number is not flapping.
 //! * Once the number has risen within a window after a scale-in, the next scale-in waits for a whole
@@ -71,17 +75,20 @@ impl Scaling {
                 if is_recent {
                     keep(Waiting { peak })
                 } else if requested < peak {
+                    // The window has ended. Scale in to its peak; the rest waits for another one.
                     enter(peak, Waiting { peak: requested })
                 } else {
                     enter(peak, Flapping)
                 }
             }
+            // The number is back at the target or above it, so the scale-in is cancelled.
             (Waiting { .. }, _) => enter(requested, Flapping),
             (Flapping, Ordering::Less) if is_recent => {
                 enter(self.target, Waiting { peak: requested })
             }
             (Flapping | ScaledIn, Ordering::Greater) if is_recent => enter(requested, Flapping),
             (state, Ordering::Equal) if is_recent => keep(state),
+            // The number is not flapping, or no longer, so the scale-in begins at once.
             (_, Ordering::Less) => enter(requested, ScaledIn),
             _ => Scaling::steady(requested),
         }
@@ -91,6 +98,7 @@ impl Scaling {
     /// asks for.
     pub fn nodes(self, requested: u32, observed: &ObservedState) -> u32 {
         let claims = observed.claims.values();
+        // Each member has one claim. A released or terminating one is leaving in any case.
         let members = claims.filter(|claim| !claim.released && !claim.terminating);
         requested.max(self.target.min(members.count() as u32))
     }

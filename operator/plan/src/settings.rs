@@ -1,6 +1,11 @@
 //! The cluster settings and placement rules that the spec declares. The plan only hands them to the
 //! cluster, whose controller moves, splits and merges the shards.
 //!
+//! A *member* is a Pod with its volumes, and its *node* is the Carillon process in that Pod. A
+//! *rule* pins a shard to members by name, but the cluster knows only node IDs. A replaced member
+//! has a *successor* with another name, and the rule passes to it. For example, a rule for `chat-1`
+//! means `chat-3` after that has replaced it.
+//!
 //! Invariants:
 //! * The replication factor rises only when enough members serve.
 //! * While the spec names a member or a zone that the cluster does not have, only the settings of
@@ -36,12 +41,15 @@ pub type Obstacle = (BlockerKind, String);
 impl Capacity {
     pub fn of(desired: &DesiredState, observed: &ObservedState, members: &Members<'_>) -> Capacity {
         let mut capacity = Capacity::default();
+        // The members that have joined, and whose Kubernetes node is known.
         let mut placed = 0;
         for member in members.staying() {
             let Some(node) = member.node else { continue };
             match node.state {
                 NodeState::Lost | NodeState::Decommissioning => continue,
+                // A draining node only restarts, and takes replicas again afterwards.
                 NodeState::Active | NodeState::Draining => capacity.usable += u32::from(node.up),
+                // It keeps its replicas and its rules, but takes no new replicas.
                 NodeState::Cordoned => {}
             }
             capacity.nodes.insert(member.name.clone(), node.id);
@@ -66,6 +74,7 @@ impl Capacity {
         }
         // Until all members have joined, the newest one is not the successor.
         if self.is_complete {
+            // Node IDs increase. So `pop` gives the newest member that no rule has yet.
             let mut free: Vec<_> = self.nodes.iter().collect();
             free.retain(|(member, _)| found.values().all(|taken| taken != *member));
             free.sort_by_key(|(_, node)| **node);
@@ -141,6 +150,7 @@ impl Capacity {
 
         // The factor rises only when enough members can take the new replicas.
         let factor = desired.replication_factor;
+        // The current factor or a lower one needs no further member.
         if factor <= self.usable.max(current.replication_factor) {
             next.replication_factor = factor;
         } else {
@@ -160,6 +170,8 @@ impl Capacity {
         current: &ClusterSettings,
         rule_members: &BTreeMap<String, MemberName>,
     ) -> Option<String> {
+        // A name that has never been a member is a mistake. A former member is one only when all
+        // members have joined, and it still has no successor.
         let is_missing = |name: &&String| match rule_members.get(*name) {
             Some(member) => self.is_complete && !self.nodes.contains_key(member),
             None => true,
@@ -200,6 +212,7 @@ pub fn plan(
     }
 
     let placement = &cluster.placement;
+    // Equal settings are sent once, too: the request makes this ImCluster their manager.
     if next != cluster.settings || !placement.is_managed {
         return plan.step(Step::UpdateClusterSettings(Box::new(next)));
     }

@@ -1,4 +1,13 @@
 //! A plan: steps, blockers, and the current operation.
+//!
+//! This is the output of the planner. The operator runs the steps in order, and shows the blockers
+//! and the operation in the status. A step names its object by UID, so a late step cannot hit a
+//! newer object of the same name.
+//!
+//! A *member* is a Pod with its volumes, and its *node* is the Carillon process in that Pod. A
+//! *claim* is the PersistentVolumeClaim of a volume. A *restore in place* replaces all data with a
+//! backup, on a second *set* of volumes. The *preflight* checks that Pods of a spec can start. The
+//! *canary* is the first member of a rollout.
 
 use crate::observed::{
     CanaryClients, ClusterSettings, MemberName, NodeId, NodeState, Promotion, Uid, Volume,
@@ -273,6 +282,7 @@ impl Plan {
     }
 
     /// Adds a scale-in that waits to the plan. All other changes continue.
+    /// The wait is the operation only if there is no other, although `ScalingIn` ranks high.
     pub fn add_scale_in_wait(&mut self, reason: &str) {
         if self.operation.is_none() {
             let step = "waiting for spec.nodes to stabilize";

@@ -1,9 +1,14 @@
 //! Supported upgrades. The operator rejects an unsupported one before it restarts any Pod.
+//!
+//! A *release* is a version of the program. The *cluster version* selects the formats and commands
+//! that all nodes use. It rises when an upgrade is finalized, and never falls. A node starts only
+//! if its release supports the cluster version.
 
 use std::fmt;
 
 /// Range of cluster versions that known releases support, by major and minor number. See
 /// docs/operate/upgrade.md, "Upgrade".
+/// Each entry is `((major, minor), (oldest, newest))`.
 const RELEASES: [((u32, u32), (u32, u32)); 2] = [((0, 4), (1, 1)), ((0, 5), (1, 2))];
 
 /// A release. Patch and pre-release numbers do not affect compatibility.
@@ -39,6 +44,8 @@ impl fmt::Display for Release {
 }
 
 /// Returns why nodes must not change from `running` to `target`, or `None` if they may.
+/// A check that lacks its facts passes: a release newer than the operator is not in `RELEASES`, and
+/// a new cluster has no cluster version and no running release.
 pub fn unsupported_reason(
     target: &str,
     running: &[&str],
@@ -60,7 +67,8 @@ pub fn unsupported_reason(
         }
     }
 
-    // An upgrade must not skip a release. The first release of the next major version is always allowed.
+    // An upgrade must not skip a release. The first release of the next major version is always
+    // allowed, because the operator cannot know the last minor release before it.
     let oldest = running
         .iter()
         .filter_map(|version| Release::parse(version))

@@ -48,6 +48,7 @@ pub fn select(
     known: Option<&str>,
     restore: Option<(&str, &VolumeSet)>,
 ) -> Selection {
+    // Without an ID in the status, nothing matches: not even a missing mark.
     let is_known = |id: &Option<String>| known.is_some() && id.as_deref() == known;
 
     // A set is current if it has served, fits the ID in the status, and no set that has served replaces it.
@@ -62,6 +63,8 @@ pub fn select(
     let is_attempt = |marks: &SetMarks| marks.cluster.is_none() && is_known(&marks.replaces);
     let candidates = sets.iter().filter(|(_, marks)| !is_attempt(marks));
     // Claims without marks are new, or have lost their annotations.
+    // So a current set comes first, then one without a cluster mark, and a replaced or foreign one
+    // last. `false` is less than `true`.
     let current = candidates.min_by_key(|(_, marks)| (!is_current(marks), marks.cluster.is_some()));
     let marked = current.filter(|(_, marks)| is_current(marks));
     let marked = marked.and_then(|(_, marks)| marks.cluster.as_deref());
@@ -75,12 +78,14 @@ pub fn select(
     if let Some((_, set)) = restore.filter(|(id, _)| Some(*id) == marked.or(known)) {
         if sets.get(set).is_some_and(|marks| marks.has_claim) {
             selection.active = set.clone();
+            // The restored cluster gets a new ID, which is not known yet.
             selection.replacing = selection.cluster.take();
         } else {
             selection.awaits_restore = true;
         }
     }
 
+    // The operator deletes abandoned sets. So name them only while a set surely has the cluster.
     if marked.is_some() {
         // A set without any mark may have lost its annotations, and have data.
         let attempts = sets
@@ -95,12 +100,14 @@ pub fn select(
 impl Selection {
     /// Returns the ID of the members' cluster once it exists. `answered` is the ID that a member
     /// reports.
+    /// A restored cluster counts only once its set is marked, because it can be withdrawn before.
     pub fn existing_cluster_id(&self, answered: Option<&str>) -> Option<String> {
         let id = self.cluster.as_deref().or(answered);
         id.filter(|_| self.replacing.is_none()).map(str::to_owned)
     }
 
     /// Whether a member that reports this ID belongs to a wrong cluster.
+    /// During a restore, an answer of the replaced cluster is wrong, too.
     pub fn rejects(&self, answered: &str) -> bool {
         self.cluster.as_deref().is_some_and(|id| id != answered)
             || self.replacing.as_deref() == Some(answered)

@@ -1,4 +1,12 @@
 //! Volumes: expansion, and marks with the node whose data they have.
+//!
+//! A *member* is a Pod with a data volume, and optionally a second, *warm* one. The planner grows
+//! each volume to the size of the spec. With a maximum size, it also grows an almost full volume by
+//! a fifth. A volume never shrinks.
+//!
+//! A *mark* is an annotation of the data claim. It tells later plans that the volume has data, even
+//! while no node answers. A claim is *superseded* if the spec asks for another storage class or
+//! node pool.
 
 use crate::desired::{DesiredState, Size};
 use crate::members::Members;
@@ -30,6 +38,7 @@ pub fn clear_stale(observed: &ObservedState, plan: &mut Plan) {
 
 /// Deletes superseded claims that have no volume yet, so that a corrected storage class lets a new
 /// cluster start.
+/// The planner calls this only before the cluster exists.
 pub fn clear_unused(observed: &ObservedState, plan: &mut Plan) {
     for (member, claim) in &observed.claims {
         let is_placed = observed
@@ -63,8 +72,10 @@ pub fn clear_unused(observed: &ObservedState, plan: &mut Plan) {
 /// works when the disk is so full that the node cannot run.
 pub fn grow(desired: &DesiredState, members: &Members<'_>, plan: &mut Plan) {
     for member in members.staying() {
+        // A node that is down reports no disk. Then the disk in its exit message counts.
         let node = member.node.filter(|node| node.up);
-        // The old class may be unable to grow. The successor gets the size of the spec.
+        // The old class may be unable to grow, so ask for no size. The member's successor gets the
+        // size of the spec.
         let size = |size: Size| {
             if member.is_superseded() {
                 Size { bytes: 0, ..size }
@@ -160,10 +171,11 @@ impl VolumeGrowth<'_> {
         // Expand again only after the disk shows the last expansion. A file system is a little
         // smaller than its volume.
         let shown = disk.bytes.saturating_add(FILE_SYSTEM_BYTES);
-        let grown = capacity_bytes >= requested
+        // The tolerance is half an expansion, so a file system of the previous size fails the test.
+        let has_grown = capacity_bytes >= requested
             && shown >= capacity_bytes - capacity_bytes / (2 * GROWTH_PARTS);
-        let short = disk.free_bytes < disk.bytes / GROWTH_PARTS;
-        if !grown || !short {
+        let is_almost_full = disk.free_bytes < disk.bytes / GROWTH_PARTS;
+        if !has_grown || !is_almost_full {
             return at_least;
         }
         at_least.max(grown_bytes(requested).min(most))

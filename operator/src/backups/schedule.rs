@@ -1,5 +1,9 @@
 //! Decides which backup a schedule creates, and which ones it purges. Pure.
 //!
+//! The operator calls [`plan`] for each `ImBackupSchedule`, and carries out the result. A *purge*
+//! deletes a backup's files and its resource. A *cluster ID* identifies the data: a recreated or
+//! restored ImCluster has a new one, so the retention counts each ID separately.
+//!
 //! Invariants:
 //! * A schedule never purges its newest complete backup of a cluster ID in a store, nor the newest
 //!   verified one, nor one that runs.
@@ -59,6 +63,7 @@ pub fn plan<'a>(
     let schedule = Schedule::parse(&spec.schedule, spec.time_zone.as_deref());
     let is_active = !spec.suspend && cluster != ClusterState::Hibernated;
     let active = schedule.as_ref().ok().filter(|_| is_active);
+    // A new schedule makes no backup for times before its creation.
     let handled = before
         .last_schedule_time
         .clone()
@@ -72,6 +77,7 @@ pub fn plan<'a>(
         });
 
     let (is_ready, reason, message) = readiness(resource, &schedule, cluster, &backups);
+    // Stalled says that a user must act. A missing cluster may just be applied later.
     let states = [
         condition_state("Ready", is_ready, reason, &message),
         condition_state(
@@ -89,6 +95,7 @@ pub fn plan<'a>(
         .max();
     SchedulePlan {
         create: due.map(|due| backup(resource, due)),
+        // A suspended, invalid or hibernating schedule purges nothing.
         purge: active
             .map(|_| expired(resource, &backups, now))
             .unwrap_or_default(),
@@ -177,11 +184,13 @@ fn expired<'a>(
             .status
             .iter()
             .any(|status| status.verified_time.is_some());
+        // The newest comes first, so `insert` is true only for the newest verified one of an ID.
         let is_last_verified = is_verified && verified.insert(cluster_id);
         *count > retention.keep_last.max(1) && !is_last_verified
     });
 
     // A backup whose store has lost files may get them back. It stays until newer ones have replaced it.
+    // `newer` counts the successful backups that were created after the current one.
     let mut newer = 0;
     let failed = backups.iter().copied().filter(move |backup| {
         newer += u32::from(phase(backup) == BackupPhase::Succeeded);

@@ -1,4 +1,12 @@
 //! Derives the status of a backup, and the backups in the status of a cluster. Pure.
+//!
+//! The task that runs an `ImBackup` calls one function for each event, and writes the result. The
+//! usual phases are Pending → Running → Succeeded. An error leads back to Pending, until there was
+//! no progress for an hour. A backup that has succeeded still fails if its store loses files, and
+//! succeeds again when they return.
+//!
+//! `last_progress_time` is the clock of that hour. It is set from the first attempt on.
+//! `point_in_time` is set exactly while the backup can be restored.
 
 use std::collections::BTreeMap;
 
@@ -125,6 +133,7 @@ pub fn started(backup: &ImBackup, now: Timestamp) -> ImBackupStatus {
 
 /// The status during an attempt. Only what no earlier attempt has reached counts as progress.
 pub fn running(backup: &ImBackup, progress: BackupProgress, now: Timestamp) -> ImBackupStatus {
+    // The attempt has reported nothing yet, so the error of the last one stays visible.
     if let Some(before) = backup
         .status
         .as_ref()
@@ -151,6 +160,7 @@ pub fn verifying(backup: &ImBackup, now: Timestamp) -> ImBackupStatus {
     in_phase(backup, BackupPhase::Running, why, now)
 }
 
+/// The time of the last verification. The store reports 0 if there was none.
 fn verified_time(stored: &Backup) -> Option<Time> {
     let at = Timestamp::from_millisecond(stored.verified_at_ms).ok();
     at.filter(|_| stored.verified_at_ms > 0).map(time)
@@ -189,6 +199,7 @@ pub fn was_complete(backup: &ImBackup) -> bool {
     !backup.spec.purge && conditions.any(|condition| reasons.contains(&&*condition.reason))
 }
 
+/// The status of a backup that has succeeded, and cannot be restored now.
 fn unusable(backup: &ImBackup, why: (&str, &str), now: Timestamp) -> ImBackupStatus {
     ImBackupStatus {
         point_in_time: None,
@@ -204,8 +215,9 @@ pub fn after_restore(
     clusters: &[ImCluster],
     now: Timestamp,
 ) -> Option<ImBackupStatus> {
-    // An earlier finding keeps its reason and its time.
+    // A backup that has failed already has no point in time. It keeps its reason and its time.
     point_in_time(backup)?;
+    // This is the text of the node's verifier. It reaches a condition as the error of a Pod.
     let finding = format!("backup {} cannot be restored", stored_as(backup)?.1);
     let finder = clusters.iter().find(|cluster| {
         let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
@@ -238,6 +250,7 @@ pub fn refreshed(
         None => (LOST, "the store no longer has this backup"),
         Some(stored) if stored.damaged => (DAMAGED, "files of this backup are missing or damaged"),
         Some(stored) if awaits_verification(&before, stored) => return before,
+        // The store has the backup intact again.
         Some(stored) if was_complete(backup) => return succeeded(backup, stored, now),
         Some(stored) => {
             return ImBackupStatus {
@@ -262,6 +275,8 @@ pub fn after_error(
         .and_then(|status| status.last_progress_time.as_ref());
     let progress = progress.map_or(now, |time| time.0);
     let (phase, reason) = if backup.spec.purge {
+        // A failed purge keeps a final phase. An unfinished backup no longer runs, so it is
+        // Pending.
         let phase = has_ended(backup).then(|| super::phase(backup));
         (phase.unwrap_or_default(), "PurgeFailed")
     } else if is_final || now.duration_since(progress) > STALL_MAX {

@@ -1,4 +1,8 @@
 //! The issuers of tokens in the nodes' configuration, and the volume with all files of `[auth]`.
+//!
+//! `spec.auth` refers to keys of Secrets, but a node reads files. `volume` mounts each key at the
+//! path that `issuers` writes into the configuration. An issuer's directory is its position in
+//! the list, because its name is a URL. The caller removes the nulls, which TOML lacks.
 
 use carillon_crds::cluster::{Auth, ImClusterSpec};
 use serde_json::{Value, json};

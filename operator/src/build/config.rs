@@ -1,6 +1,10 @@
 //! The nodes' configuration: one file for the nodes that create the cluster, and one for all
 //! others. All members share these files. Differences between members are in the environment of
 //! their Pods.
+//!
+//! The reconciler calls [`files`], and stores the result in an immutable ConfigMap. Each change of
+//! the join file restarts all members, one at a time. So a setting that the spec omits stays out of
+//! the file, and the node's default applies. The `_DIR` paths are where a Pod mounts its volumes.
 
 use carillon_crds::cluster::spec::Section;
 use carillon_crds::cluster::{
@@ -29,14 +33,15 @@ pub const WEBHOOKS_DIR: &str = "/etc/carillon/webhooks";
 pub const ZONES_DIR: &str = "/etc/carillon/zones";
 pub const BOOTSTRAP_FILE: &str = "bootstrap.toml";
 pub const JOIN_FILE: &str = "join.toml";
-/// Placeholder for the join token.
+/// Placeholder for the join token. The Pod's environment overrides it with the real one.
 const NO_TOKEN: &str = "none";
 /// Share of the termination grace period for stopping after the drain: one part in this many.
 const STOP_PARTS: u32 = 3;
 /// Maximum of that share in seconds.
 const STOP_S_MAX: u32 = 30;
 
-/// Maximum time for a node to stop, besides moving its devices, in seconds.
+/// Maximum time for a node to stop, in seconds. The time to move its clients to other nodes is
+/// extra.
 pub fn stop_s(spec: &ImClusterSpec) -> u32 {
     let grace_s = spec.pod_template.termination_grace_period_seconds;
     (grace_s / STOP_PARTS).min(STOP_S_MAX)
@@ -95,6 +100,7 @@ pub fn files(context: &Context<'_>) -> Result<NodeFiles, toml::ser::Error> {
     })
 }
 
+/// The members that create the cluster: one for each replica. Member 0 becomes node 1, and so on.
 fn initial_peers(context: &Context<'_>) -> Value {
     let peer = |index: u32| {
         let member = MemberName::new(context.name, index);

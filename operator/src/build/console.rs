@@ -1,4 +1,8 @@
 //! The section `[console]` of the nodes, and its files.
+//!
+//! The console is the web interface for administrators that each node serves. A node reads secrets
+//! from files, so `volume` mounts each one at the path that `section` names. The operator
+//! generates the session key once. All members share it, so each accepts a login at another one.
 
 use carillon_crds::cluster::{Console, ConsoleRoleMapping, SecretKey};
 use k8s_openapi::ByteString;
@@ -62,7 +66,7 @@ pub fn generated_secret(context: &Context<'_>) -> Option<String> {
     console.map(|_| names::session_keys(context.name))
 }
 
-/// That Secret, with one key.
+/// The Secret of [`generated_secret`], with one key.
 pub fn session_keys_secret(context: &Context<'_>, key: &str) -> Object {
     let name = names::session_keys(context.name);
     let metadata = context.metadata(&name);

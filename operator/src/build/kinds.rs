@@ -1,4 +1,8 @@
 //! The kinds of objects that the operator creates.
+//!
+//! The operator builds objects as JSON, and writes all of them through one untyped API. So it needs
+//! no Rust types for optional APIs, such as the Gateway API. A [`Kind`] has what the URL of a
+//! request needs.
 
 use serde_json::{Value, json};
 
@@ -87,7 +91,8 @@ pub const SHARD: Kind = Kind {
 /// Kinds whose API may not be installed.
 pub const OPTIONAL: [Kind; 4] = [POD_MONITOR, HTTP_ROUTE, GRPC_ROUTE, BACKEND_TLS_POLICY];
 
-/// Kinds that the operator watches for external changes: all that are not [`OPTIONAL`].
+/// The kinds of shared objects that the operator watches for external changes: all that are not
+/// [`OPTIONAL`]. Pods, claims and Carillon's own resources have caches with their own watches.
 pub const WATCHED: [Kind; 7] = [
     SERVICE,
     CONFIG_MAP,
@@ -107,6 +112,7 @@ pub struct Object {
 }
 
 impl Object {
+    /// Builds an object. `rest` has its other top-level fields, such as `spec` or `data`.
     pub fn new(kind: Kind, name: String, metadata: Value, rest: Value) -> Object {
         let api_version = match kind.group {
             "" => kind.version.to_owned(),

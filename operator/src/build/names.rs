@@ -1,5 +1,9 @@
 //! Names of objects. They depend only on the name of the ImCluster, so the operator always
 //! finds its objects again.
+//!
+//! A changed name would orphan the objects of existing clusters. A *member* is a Pod with its
+//! volumes, such as `chat-0`. A restore in place creates a second *set* of claims, named by a hash:
+//! `data-chat-0-restore-0123abcdef` beside `data-chat-0`.
 
 use carillon_operator_plan::volume_sets::VolumeSet;
 use carillon_operator_plan::{MemberName, Volume};
@@ -36,6 +40,8 @@ pub fn parse_claim(member: &MemberName, name: &str) -> Option<(VolumeSet, Volume
                 && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
         });
         let set = VolumeSet(hash.unwrap_or_default().to_owned());
+        // An invalid suffix has become the empty set above, and fails here. So `data-chat-10` is no
+        // claim of `chat-1`.
         (set_suffix(&set) == suffix).then_some((set, volume))
     })
 }
@@ -112,6 +118,7 @@ pub fn cluster(namespace: &str, name: &str) -> String {
     if whole.len() <= CLUSTER_NAME_BYTES_MAX {
         whole
     } else {
+        // The name of an ImCluster is short enough to fit beside a hash.
         format!("{}.{name}", super::hash(namespace.as_bytes()))
     }
 }

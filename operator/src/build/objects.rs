@@ -1,5 +1,9 @@
 //! The objects that do not belong to one member: Services, configuration and others. [`all`]
 //! returns all that must exist. The operator deletes the others.
+//!
+//! The reconciler applies the result of [`all`], and then prunes the kinds in [`PRUNED`]. So a
+//! feature that the spec turns off only has to omit its object. A *member* is a Pod with its
+//! volumes. Its Services are here, too; its Pod and its claims are not.
 
 use std::collections::BTreeSet;
 
@@ -65,6 +69,7 @@ pub fn all(context: &Context<'_>, inputs: &ObjectInputs<'_>) -> Vec<Object> {
     all.extend(policies::disruption_budget(context, inputs.members.len()));
     all.extend(policies::network_policy(context));
     all.extend(routes::all(context, inputs.ca));
+    // Monitoring is skipped without its API. Routes are not, so that their missing API is reported.
     if !inputs.missing_kinds.contains(&POD_MONITOR) {
         all.extend(policies::pod_monitor(context));
     }
@@ -107,6 +112,7 @@ fn client_service(context: &Context<'_>) -> Object {
 }
 
 /// The load balancer of one member, at its public name.
+/// With another type of Service there is none, and the user must route the public names.
 fn public_service(context: &Context<'_>, member: &MemberName) -> Option<Object> {
     let service = &context.cluster.spec.service;
     let per_member = service.per_member.as_ref()?;
@@ -178,6 +184,7 @@ fn console_service(context: &Context<'_>) -> Option<Object> {
 
 /// The Service of one member. It also works before the member is ready, because the other members
 /// must reach it first.
+/// It is headless, and gives the member a DNS name that outlives its Pods.
 fn member_service(context: &Context<'_>, member: &MemberName) -> Object {
     let mut selector = context.selector();
     selector[MEMBER_LABEL] = json!(member.as_str());
@@ -203,6 +210,7 @@ fn port(name: &str, number: u16) -> Value {
 }
 
 /// The ConfigMap with the nodes' configuration.
+/// It is immutable and named by its hash, so a container that restarts gets no new settings.
 pub fn config(context: &Context<'_>, files: &NodeFiles) -> Object {
     let name = names::config(context.name, &files.hash());
     let metadata = context.metadata(&name);

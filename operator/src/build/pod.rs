@@ -1,4 +1,12 @@
 //! Builds the Pod and the volume claims of a member, and the preflight Pod that checks a new spec.
+//!
+//! A *member* is one Carillon node: a Pod with a data volume, and optionally a second, *warm* one.
+//! The operator creates Pods itself, without a StatefulSet, and replaces one if its [`revision`]
+//! differs from the spec's. So each change of what `spec` returns here makes all Pods outdated.
+//!
+//! Rules for a single Pod must not enter the revision. The caller adds them to the result of
+//! [`pod()`], with functions such as [`mount_set`] and [`relax_spread`]. A *set* is the volumes of
+//! one restore in place, which replaces all data with a backup.
 
 use carillon_crds::cluster::{ImClusterSpec, Spread};
 use carillon_crds::{ImCluster, quantity};
@@ -124,6 +132,7 @@ pub fn move_to_set(set: &VolumeSet, claim: &mut Object) {
 
 /// Lets the Pod of a member with data start although the zones are uneven. Its volume may bind it
 /// to one zone, and then it would never start.
+/// The constraints of `spec.podTemplate` stay as the user wrote them.
 pub fn relax_spread(context: &Context<'_>, pod: &mut Object) {
     let own = &context
         .cluster
@@ -139,6 +148,7 @@ pub fn relax_spread(context: &Context<'_>, pod: &mut Object) {
 }
 
 /// Lets the Pod of a superseded member start at its volume, which the spec may no longer select.
+/// A member is superseded if the spec asks for another storage class or node pool.
 pub fn relax_selection(pod: &mut Object) {
     if let Value::Object(spec) = &mut pod.body["spec"] {
         spec.remove("nodeSelector");
@@ -147,6 +157,7 @@ pub fn relax_selection(pod: &mut Object) {
 }
 
 /// The name of a [`preflight`] Pod. No other check can stand in for that of a restore.
+/// So its name also hashes the restore and the size of the volumes, which the revision lacks.
 pub fn preflight_name(context: &Context<'_>, revision: &Revision, checks_backup: bool) -> String {
     let restore = super::restore_in_place(context.cluster).filter(|_| checks_backup);
     let size = &context.cluster.spec.storage.size;
@@ -155,7 +166,7 @@ pub fn preflight_name(context: &Context<'_>, revision: &Revision, checks_backup:
 }
 
 /// A Pod that runs the node's own check with the image, the configuration and the Secrets of the
-/// spec. It needs a Kubernetes node that the members may use, but none of their volumes or room.
+/// spec. It needs a Kubernetes node that the members may use, but none of their volumes or space.
 /// With `checks_backup` it also reads the whole backup of `spec.restore`, and checks that it fits.
 /// `new_stores` is a configuration with the stores to try.
 pub fn preflight(
@@ -174,7 +185,10 @@ pub fn preflight(
         PREFLIGHT_LABEL: "true",
     });
     // The check does not depend on the zone, and does not wait for one.
+    // The value is `HOST ZONE` with an empty zone. The Pod's name stands in for the host, here and
+    // in `HOST_VARIABLE` below.
     metadata["annotations"] = json!({PLACEMENT_ANNOTATION: format!("{name} ")});
+    // A proxy would keep running after the check.
     metadata["annotations"]["linkerd.io/inject"] = json!("disabled");
 
     // Start from the Pod of a member, and remove what the check does not need.
@@ -239,6 +253,7 @@ pub fn preflight(
     // A failed check restarts, so it passes once a user has corrected a Secret.
     pod["restartPolicy"] = json!("OnFailure");
     pod["terminationGracePeriodSeconds"] = json!(0);
+    // Rules that keep members apart would leave no Kubernetes node for this additional Pod.
     pod["affinity"] = json!({"nodeAffinity": pod["affinity"]["nodeAffinity"]});
     pod["topologySpreadConstraints"] = json!([]);
     pod["initContainers"] = json!([]);
@@ -323,6 +338,7 @@ fn apply_template(context: &Context<'_>, pod: &mut Value) {
     if let (Some(Value::Object(given)), Value::Object(security)) =
         (&template.security_context, &mut pod["securityContext"])
     {
+        // With a context in the template, the IDs come only from it, or from the platform.
         security
             .retain(|field, _| !["runAsUser", "runAsGroup", "fsGroup"].contains(&field.as_str()));
         security.extend(given.clone());
@@ -340,9 +356,11 @@ fn resources(context: &Context<'_>) -> Value {
     resources
 }
 
+/// The spec of a member's Pod. All of it enters the revision.
 fn spec(context: &Context<'_>, files: &NodeFiles, member: &MemberName, start: &Start) -> Value {
     let spec = &context.cluster.spec;
     let template = &spec.pod_template;
+    // These replace the default of Kubernetes, which evicts a Pod only after five minutes.
     let mut tolerations = json!(template.tolerations);
     if let Value::Array(list) = &mut tolerations {
         for key in [
@@ -399,6 +417,7 @@ fn grace_period_s(spec: &ImClusterSpec) -> u64 {
     let configured = configured.and_then(|max| max.to_string().trim_matches('"').parse().ok());
     let memory = spec.resources.limits.get("memory");
     let memory_bytes = memory.and_then(|limit| quantity::bytes(&limit.0));
+    // The memory limit bounds the number of client streams, too.
     let fitting = memory_bytes.map_or(u32::MAX, streams_in);
     let streams = configured.unwrap_or(DEFAULT_STREAMS_MAX).min(fitting);
 
@@ -406,6 +425,8 @@ fn grace_period_s(spec: &ImClusterSpec) -> u64 {
     u64::from(own_s) + disconnect_time_max(streams).as_secs()
 }
 
+/// Spreads the members over zones and Kubernetes nodes. Leaving members do not count, so that a
+/// successor may take their place.
 fn spread(context: &Context<'_>) -> Value {
     let topology = &context.cluster.spec.topology;
     let otherwise = match topology.spread {
@@ -531,6 +552,8 @@ fn environment(context: &Context<'_>, member: &MemberName, start: &Start) -> Val
     match start {
         Start::Bootstrap { node } => {
             // The kubelet reads the annotation again for each start of the container.
+            // The operator sets it once the cluster exists. A node with an emptied volume then
+            // creates no second cluster.
             let path = format!("metadata.annotations['{CLUSTER_ID_ANNOTATION}']");
             all.extend([
                 json!({"name": "CARILLON_NODE__NODE_ID", "value": node.0.to_string()}),

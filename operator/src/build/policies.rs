@@ -1,4 +1,8 @@
 //! Policies for the Pods: PodDisruptionBudget, NetworkPolicy and PodMonitor.
+//!
+//! Each function returns `None` if the spec needs no such object, and the reconciler then deletes
+//! an earlier one. A *member* is a Pod with one Carillon node. Shards need a majority of their
+//! replicas, so only one member may be evicted at a time.
 
 use serde_json::json;
 
@@ -35,11 +39,15 @@ pub fn disruption_budget(context: &Context<'_>, members: usize) -> Option<Object
     ))
 }
 
+/// Opens the ports for clients, probes and metrics to all. Only members reach the peer port, and
+/// only members and the operator reach the admin port.
 pub fn network_policy(context: &Context<'_>) -> Option<Object> {
     if !context.cluster.spec.network_policy.enabled {
         return None;
     }
     let members = json!({"podSelector": {"matchLabels": context.selector()}});
+    // The operator may run in any namespace. Any Pod can copy its label, but the admin port also
+    // requires a client certificate.
     let operator = json!({
         "namespaceSelector": {},
         "podSelector": {"matchLabels": {"app.kubernetes.io/name": "carillon-operator"}},

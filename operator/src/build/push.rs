@@ -1,5 +1,9 @@
 //! The section `[push]` of the nodes, and its keys. These are mounted files, because a node reloads
 //! those while it runs.
+//!
+//! `volume` mounts each Secret key at the path that `section` writes into the configuration. Apps
+//! use APNs (Apple) or FCM (Google). Browsers use Web Push, whose *VAPID key* identifies the
+//! sender. The operator generates that key if the spec names none.
 
 use carillon_crds::cluster::{Push, PushApp, SecretKey};
 use k8s_openapi::ByteString;
@@ -67,7 +71,8 @@ pub fn generated_secret(context: &Context<'_>) -> Option<String> {
         .then(|| names::vapid(context.name))
 }
 
-/// That Secret. It stays with the volumes, whose push targets work only with this key.
+/// The Secret of [`generated_secret`]. It is retained or deleted with the volumes, because the
+/// browser subscriptions stored there work only with this key.
 pub fn vapid_secret(context: &Context<'_>, key: &str) -> Object {
     let name = names::vapid(context.name);
     let metadata = context.retainable_metadata(&name, owns_volumes(context.cluster));

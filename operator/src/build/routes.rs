@@ -1,4 +1,8 @@
 //! The way from a Gateway or an Ingress controller to the ports for clients.
+//!
+//! The reconciler applies these objects with the other shared ones. Native clients use gRPC at the
+//! client port, and browsers use HTTPS at the web port. Nodes accept only TLS, so each proxy must
+//! also be told to encrypt its connections to them.
 
 use carillon_crds::cluster::{Route, WebIngress};
 use serde_json::{Value, json};
@@ -74,6 +78,7 @@ fn ingress(context: &Context<'_>, ingress: &WebIngress) -> Object {
     let mut metadata = context.metadata(&name);
     let given = ingress.annotations.iter();
     let given = given.map(|(key, value)| (key.as_str(), value.as_str()));
+    // The spec's annotations come last, so they override the defaults.
     for (key, value) in INGRESS_ANNOTATIONS.into_iter().chain(given) {
         metadata["annotations"][key] = json!(value);
     }

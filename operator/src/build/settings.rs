@@ -1,5 +1,8 @@
 //! Keeps settings from nodes that are too old for them. A node does not start with a setting that it
 //! does not know, and the operator also runs nodes of earlier releases.
+//!
+//! The builder of the configuration writes all settings, and then calls [`remove_newer`] with the
+//! release that the Pods will run.
 
 use carillon_operator_plan::versions::Release;
 use serde_json::{Map, Value};
@@ -35,6 +38,7 @@ pub const NEW_SETTINGS: &[NewSetting] = &[
 
 /// Removes the settings that a release does not have. If the spec asks for one, returns what the
 /// user must do.
+/// With several, it names only the last. An unreadable version keeps all settings.
 pub fn remove_newer(
     settings: &mut Map<String, Value>,
     version: &str,
@@ -58,6 +62,7 @@ pub fn remove_newer(
     advice
 }
 
+/// Removes a setting by its dotted name, and returns its value.
 fn remove(table: &mut Map<String, Value>, name: &str) -> Option<Value> {
     match name.split_once('.') {
         Some((section, rest)) => remove(table.get_mut(section)?.as_object_mut()?, rest),

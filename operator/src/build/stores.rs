@@ -1,5 +1,10 @@
 //! The access of a node to its object stores. Credentials and CAs are mounted files, because a node
 //! reloads those while it runs.
+//!
+//! There are three uses: `media` for uploaded files, `cold` for old messages, and `backup`. The
+//! last one also covers the log archive and the ledger. The Pod's builder adds the variables,
+//! mounts and volumes of each use. [`only_new`] selects the stores that the *preflight*, a Pod that
+//! checks a new spec, must try.
 
 use carillon_crds::ImClusterSpec;
 use carillon_crds::cluster::{Backups, Encryption, SecretKey, SecretRef};
@@ -25,6 +30,7 @@ struct Access<'a> {
     /// It is in the configuration, but a change needs a check of the store, too.
     encryption: Option<&'a Encryption>,
     /// The ServiceAccount of the spec, if the credentials come from it.
+    /// Like `encryption`, it is here only for the comparison in [`only_new`].
     identity: Option<&'a str>,
 }
 
@@ -126,6 +132,7 @@ pub(super) fn volumes(spec: &ImClusterSpec) -> Vec<Value> {
 }
 
 /// The URL of a store, and all settings that decide whether a node can use it.
+/// The log archive and the ledger depend on two sections; the other stores leave the second empty.
 type Store<'a> = Option<(&'a str, [Option<Access<'a>>; 2])>;
 
 /// The stores of uploaded files, of the cold tier, of the log archive and of the ledger.
@@ -150,6 +157,7 @@ fn stores(spec: &ImClusterSpec) -> [Store<'_>; 4] {
 
 /// Returns the spec with only the stores that none of `used` has, if there are any. A store that is
 /// in use is not checked again, so that its outage delays no other change.
+/// `used` has specs that have run. A store is new if its URL or any setting of its access differs.
 pub fn only_new(spec: &ImClusterSpec, used: &[ImClusterSpec]) -> Option<ImClusterSpec> {
     let wanted = stores(spec);
     let [media, cold, archive, ledger] = [0, 1, 2, 3].map(|index: usize| {

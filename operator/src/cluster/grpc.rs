@@ -1,4 +1,8 @@
 //! The admin API over gRPC with mutual TLS.
+//!
+//! This is the real implementation of [`Connect`] and [`Admin`]. The reconciler connects for each
+//! observation, to the first *member* (a Pod with one node) that answers. It dials the Pod's IP
+//! address, and verifies the member's DNS name in the certificate.
 
 mod backups;
 
@@ -153,6 +157,7 @@ fn describe(error: &dyn std::error::Error) -> String {
     text
 }
 
+/// Builds a request that names the operator as its actor, for the cluster's audit log.
 fn request(message: &impl Rpc) -> Request<Bytes> {
     let mut request = Request::new(message.encoded());
     let metadata = request.metadata_mut();
@@ -163,6 +168,7 @@ fn request(message: &impl Rpc) -> Request<Bytes> {
     request
 }
 
+/// `Rejected` means that the same request would fail again. All other codes may pass with a retry.
 impl From<Status> for AdminError {
     fn from(status: Status) -> Self {
         let message = status.message().to_owned();
@@ -197,7 +203,8 @@ impl Admin for GrpcAdmin {
         addresses: &MemberAddresses<'_>,
         restarts: &BTreeSet<MemberName>,
     ) -> Result<ClusterReport, AdminError> {
-        // First, so that no other answer is older than the settings.
+        // First, so that no other answer is older than the settings. Otherwise new settings could
+        // look fulfilled by a report that knows nothing of their work.
         let settings = self.cluster_settings().await;
         let cluster = self.call(proto::GetClusterRequest {}).await?;
         let nodes = self.call(proto::ListNodesRequest {}).await;
@@ -268,6 +275,7 @@ impl Admin for GrpcAdmin {
             app_versions: clients.app_versions.clone(),
             percent: clients.percent,
             managed: true,
+            // Only responses use it. `duration_s` sets the expiry.
             expires_at_ms: 0,
         });
         let asked = proto::SetCanaryRequest { canary, duration_s };
@@ -276,6 +284,7 @@ impl Admin for GrpcAdmin {
     }
 
     async fn clear_canary(&self) -> Result<(), AdminError> {
+        // A request without a canary clears it.
         let asked = proto::SetCanaryRequest::default();
         self.call(asked).await?;
         Ok(())
@@ -316,6 +325,7 @@ impl Admin for GrpcAdmin {
         addresses: &MemberAddresses<'_>,
         next: &ClusterSettings,
     ) -> Result<(), AdminError> {
+        // The current settings show whether another manager must be replaced.
         let asked = settings::request(addresses, &self.cluster_settings().await?, next);
         self.call(asked).await?;
         Ok(())

@@ -1,4 +1,12 @@
 //! Converts the answers of the admin API into the input of a plan. Pure.
+//!
+//! The operator's client calls [`parse`] once for each observation. The main judgement here is
+//! whether a node has *caught up*, because the planner stops a node only while all others have. In
+//! doubt, such as without a leader, it has not.
+//!
+//! A *member* is a Pod with its volumes, and its *node* is the Carillon process in that Pod. The
+//! *meta group* is shard 0, with the node registry and the settings. In the API, an ID, a time or a
+//! limit of 0 means none.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +36,7 @@ pub struct Answers {
     pub shards: Vec<proto::ShardStatus>,
     pub settings: proto::ClusterSettings,
     pub moves: usize,
+    /// By node ID: the progress of its drain, or what a drain would break if it has none.
     pub drains: BTreeMap<u64, proto::GetDrainResponse>,
 }
 
@@ -149,6 +158,8 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
     }
 }
 
+/// Whether a node supports a newer cluster version, so that an upgrade is pending. `None` if no
+/// such node is known, and an unreachable one may be it. A lost node is not waited for.
 fn has_newer_node(answers: &Answers) -> Option<bool> {
     let (nodes, version) = (&answers.nodes, answers.cluster.cluster_version);
     let is_known = |node: &proto::NodeStatus| node.up || node.state() == proto::NodeState::Lost;
@@ -240,14 +251,15 @@ fn lacking(shard: &proto::ShardStatus) -> Vec<u64> {
         .iter()
         .find(|replica| replica.role() == Role::Leader);
     let behind = |replica: &&proto::ReplicaStatus| {
-        let answers = match replica.role() {
+        // A learner of a shard has no vote yet, so it cannot stand in for a replica that stops.
+        let is_in_service = match replica.role() {
             Role::Leader | Role::Follower => true,
             // All nodes have a replica of the meta group, but only some of them vote.
             Role::Learner => shard.shard_id == 0,
             _ => false,
         };
         let lag = leader.map(|leader| leader.last_log_index.saturating_sub(replica.applied_index));
-        !answers || lag.is_none_or(|entries| entries > BEHIND_ENTRIES_MAX)
+        !is_in_service || lag.is_none_or(|entries| entries > BEHIND_ENTRIES_MAX)
     };
     shard
         .replicas
@@ -298,6 +310,7 @@ fn observe_node(
             sessions_remaining: drain.sessions_remaining,
             since_s: u64::try_from(drain.started_at_ms / 1_000).unwrap_or_default(),
         }),
+        // For a node that is not drained, the answer is a dry run of a drain.
         restart_violations: match (drained, drain) {
             (false, Some(drain)) => drain.violations.clone(),
             _ => Vec::new(),

@@ -1,4 +1,9 @@
 //! Converts the cluster settings and the remaining work from and to the admin API. Pure.
+//!
+//! A cluster has at most one *manager*, and records which settings and rules that one has set.
+//! Administrators keep the others. The planner compares the result of [`parse`] with the spec, and
+//! sends a [`request`] if they differ. So `parse` must return exactly what was sent, or the
+//! operator would send it without end.
 
 use carillon_crds::cluster::RemainingWork;
 use carillon_crds::quantity;
@@ -116,11 +121,13 @@ pub fn placement(
     shards: &[proto::ShardStatus],
 ) -> PlacementState {
     let managed = parse(addresses, all);
+    // Shard 0 is the meta group, which the replication factor does not govern.
     let shards = shards.iter().filter(|shard| shard.shard_id != 0);
     let replicas: Vec<u32> = shards
         .map(|shard| shard.placed_replicas.len() as u32)
         .collect();
     let mut unmet = cluster.placement.iter().flat_map(|work| &work.unmet);
+    // A goal without a rule is a setting. An administrator's rule must not block the ImCluster.
     let unmet = unmet.find(|goal| goal.rule.is_empty() || managed.rules.contains_key(&goal.rule));
     PlacementState {
         is_managed: own_manager(addresses, all).is_some(),
@@ -154,11 +161,13 @@ fn required_work(
     let has_preferences =
         !managed.rules.is_empty() || !managed.shards.preferred_leader_zones.is_empty();
     let shards_min = managed.shards.shards_min;
+    // With the requested number of shards and no preference, all remaining work is optional.
     if !has_preferences && shards_min.is_none_or(|min| min as usize == total) {
         return None;
     }
 
-    // Work that was planned for an older cluster map may not include the new settings.
+    // The epoch is the version of the cluster map. Work that was planned for an older map may not
+    // include the new settings.
     let work = cluster.placement.as_ref();
     let Some(work) = work.filter(|work| work.map_epoch >= cluster.map_epoch) else {
         return Some("the cluster plans its next steps".to_owned());
@@ -174,6 +183,8 @@ fn required_work(
         };
         Some(format!("{splits} splits and {merges} merges remain{waits}"))
     } else {
+        // No work is listed, but the cluster has neither reached its goals nor found one
+        // impossible.
         let is_waiting = !work.converged && work.unmet.is_empty();
         (has_preferences && (moves + leaders > 0 || is_waiting))
             .then(|| format!("{moves} moves and {leaders} changes of leaders remain"))

@@ -1,5 +1,10 @@
 //! Certificates of one ImCluster, as part of its reconciliation. The operator issues and
 //! renews leaf certificates, and rotates the CA step by step ([`crate::rotation`]).
+//!
+//! A rotation publishes a next CA, switches to it once all members trust it, and then drops the old
+//! one. Each round here first brings all leaf Secrets up to date, because members can pass a check
+//! only with them. The state is in the CA's Secret; the cache has only the status and the time of
+//! the next attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -76,6 +81,7 @@ impl<C: Connect> Reconciler<C> {
             cache.rotation = None;
 
             match &next {
+                // `Check` cannot occur here: with answers, `decide` asks for none.
                 RotationStep::Idle | RotationStep::Check(_) => return Ok(()),
                 RotationStep::Wait { reason, for_s } => {
                     let mut blocker = reason.to_string();
@@ -146,6 +152,8 @@ impl<C: Connect> Reconciler<C> {
             async move {
                 let answer = match endpoint {
                     Some(endpoint) => self.connect.prove(endpoint, credentials).await,
+                    // This counts as a no, so the rotation waits: the Pod may have an old copy of
+                    // its Secret.
                     None => Err("the Pod is starting or terminating".to_owned()),
                 };
                 (name, answer)

@@ -1,5 +1,12 @@
 //! Keeps an ImCluster and other objects apart: finds names that are taken, and sets the owners
 //! of Pods, claims and retained Secrets.
+//!
+//! An object is *foreign* if it has a name that the ImCluster needs, and was not created for it. A
+//! Pod that mounted such a claim or Secret would use another party's data. So the reconciler checks
+//! all names before it creates a *member*, a Pod with its volumes.
+//!
+//! The operator has no finalizer. Kubernetes deletes exactly what the ImCluster owns, so the owner
+//! references must follow `spec.deletionPolicy` in advance.
 
 use carillon_crds::ImCluster;
 use carillon_operator_plan::volume_sets::VolumeSet;
@@ -108,6 +115,7 @@ impl<C: Connect> Reconciler<C> {
         let is_current = pods
             .chain(claims)
             .all(|(kind, object)| ownership::change(cluster, kind, object).is_none());
+        // Secrets have no cache. So they are read once for each generation of the spec.
         let spec = cluster.uid().zip(cluster.meta().generation);
         if is_current && cache.owners_match == spec {
             return Ok(());
@@ -132,7 +140,9 @@ impl<C: Connect> Reconciler<C> {
 /// the operator may be unable to create their replacement.
 pub(super) fn skip_disruptions(planned: &mut Plan, has_ended: impl Fn(&MemberName) -> bool) {
     planned.steps.retain(|step| match step {
+        // A Pod that has ended serves no clients, so its deletion loses nothing.
         Step::DeletePod { member, .. } => has_ended(member),
+        // An expansion and a hibernation need no replacement.
         Step::GrowVolume { .. } | Step::StopPods { .. } => true,
         step => !step.disrupts(),
     });

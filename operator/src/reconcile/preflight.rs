@@ -1,5 +1,10 @@
 //! Runs the preflight of a spec, and decides when a change of the operator is rolled out.
 //!
+//! A *member* is a Pod with its volumes, and a *revision* is a hash of a Pod's settings. A
+//! *tolerated* revision differs from the desired one only because the operator has changed; its
+//! Pods keep running. The *last good* spec is one that a ready member has run. A *restore in place*
+//! replaces all data with a backup.
+//!
 //! The preflight checks that Pods of a new spec can start, before a member stops for it. First the
 //! operator checks the Secrets and makes a dry run of a Pod. Then a *preflight Pod* runs the node's own
 //! check of the configuration.
@@ -46,6 +51,7 @@ fn member_to_check(
     (desired, observed): (&DesiredState, &ObservedState),
     kubernetes: &Kubernetes,
 ) -> Option<MemberName> {
+    // A hibernation starts no Pod.
     if desired.stops(observed) {
         return None;
     }
@@ -53,6 +59,7 @@ fn member_to_check(
         return Some(member.clone());
     }
     let mut pods = observed.pods.values();
+    // A member has a Pod of this spec already, and that shows whether it starts.
     if pods.any(|pod| pod.revision == desired.revision) {
         return None;
     }
@@ -96,7 +103,7 @@ impl<C: Connect> Reconciler<C> {
         let key = key(context.cluster);
         let changes =
             maintenance::operator_changes(context, &self.images, kubernetes, &desired.revision);
-        // A rollout keeps its turn until its last member serves.
+        // Do not end the turn here: a rollout keeps it until its last member serves.
         if changes.is_empty() {
             return None;
         }
@@ -108,6 +115,8 @@ impl<C: Connect> Reconciler<C> {
             "when the cluster is reachable, in a maintenance window"
         } else {
             let window = strategy.maintenance_window.as_ref();
+            // If the cluster is admitted, `?` returns `None`: nothing is tolerated, so the Pods
+            // restart.
             self.rollouts.admit(&key, window, Timestamp::now()).err()?
         };
         desired.tolerated = changes;

@@ -1,4 +1,8 @@
 //! Keeps the `ImShard` objects of a cluster up to date.
+//!
+//! An `ImShard` only shows the state of one shard in `kubectl get imshards`. The reconciler calls
+//! this before it writes the status. [`shards::changes`] decides what to write; `report` is `None`
+//! if the cluster does not answer.
 
 use kube::api::{Patch, PatchParams};
 
@@ -39,6 +43,8 @@ impl<C: Connect> Reconciler<C> {
                 }
                 Change::Delete { name, uid } => {
                     let deleted = apply::delete(client, namespace, SHARD, &name, &uid, None).await;
+                    // The object was replaced since it was read. The next reconciliation sees the
+                    // new one.
                     let error = deleted.err().filter(|error| !error.is_overtaken());
                     error.map(|error| error.to_string())
                 }
@@ -48,6 +54,7 @@ impl<C: Connect> Reconciler<C> {
                 self.events
                     .warning(context.cluster, "ShardsOutdated", &note)
                     .await;
+                // The other requests would probably fail alike. The next reconciliation retries.
                 break;
             }
         }

@@ -1,4 +1,8 @@
 //! Applies the objects that the members share: Services, certificates, configuration and policies.
+//!
+//! The reconciler calls this before it runs any step, because new Pods need these objects. It runs
+//! every few seconds, so it skips the requests while a hash of the objects is unchanged. Only a
+//! complete success stores that hash, so each failure is retried.
 
 use std::time::{Duration, Instant};
 
@@ -53,6 +57,8 @@ impl<C: Connect> Reconciler<C> {
                 .await;
         }
 
+        // New members read the join token from a Secret. Write it if it has changed, or if the
+        // Secret may have. A failed call is ignored: the cluster may not exist yet.
         if (!is_current || is_poll_due || cache.join_token.is_none())
             && let Some(admin) = &observation.admin
             && let Ok(token) = admin.join_token().await
@@ -81,6 +87,7 @@ impl<C: Connect> Reconciler<C> {
         certificates?;
         applied?;
 
+        // Only after a success, so that no object is deleted before its replacement exists.
         self.prune_unused(context, inputs, all).await?;
         cache.applied(hash);
         Ok(())
@@ -100,6 +107,8 @@ impl<C: Connect> Reconciler<C> {
 
         for object in all {
             match self.applier.apply(context.cluster, object).await {
+                // `is_overtaken` includes 404, which for an apply means that the kind's API is
+                // missing. Monitoring may be skipped then, but the spec's routes may not.
                 Err(error) if object.kind == POD_MONITOR && error.is_overtaken() => {
                     tracing::info!(%error, "PodMonitor API is gone; skipping PodMonitors");
                     self.discovery.invalidate().await;

@@ -1,5 +1,9 @@
 //! Runs the steps of a plan: each one is a request to the API server, or to the cluster's admin API.
 //!
+//! The plan comes from caches that may be stale. So a step that deletes or stops something runs
+//! only if a plan from fresh reads has it, too. A *member* is a Pod with its volumes. A *set* is
+//! the volumes of one restore in place, which replaces all data with a backup.
+//!
 //! The *preflight* checks that Pods of a new spec can start. Until it has passed, missing Pods and
 //! volumes are built from an earlier spec that is known to work.
 
@@ -82,6 +86,7 @@ fn running_spec<A>(
 }
 
 /// Removes the steps that would create a member with a store that has not passed the preflight.
+/// If an earlier spec is known to work, the steps stay, because the member is built from that one.
 pub(super) fn skip_unchecked_members<A>(
     cluster: &ImCluster,
     (desired, observation): (&DesiredState, &Observation<A>),
@@ -160,6 +165,7 @@ impl<C: Connect> Reconciler<C> {
         for step in &planned.steps {
             self.must_lead()?;
             let done = if step.disrupts() {
+                // The plan is for an outdated spec. The watch starts another reconciliation.
                 let Some((cluster, fresh)) = self.observe_again(cluster, cache).await? else {
                     return Ok(());
                 };
@@ -264,6 +270,7 @@ impl<C: Connect> Reconciler<C> {
         (desired, observation): (&DesiredState, &Observation<C::Admin>),
     ) -> Result<(), ReconcileError> {
         let running = running_spec(context.cluster, (desired, observation));
+        // An earlier spec without a second volume has no storage class for one.
         let running = running
             .filter(|(running, _)| volume == Volume::Data || running.spec.storage.warm.is_some());
         let mut claim = match &running {
@@ -316,6 +323,7 @@ impl<C: Connect> Reconciler<C> {
         }
 
         let claim = observed.claims.get(member);
+        // A volume with data ties its Pod to one place, however uneven the spread is.
         if claim.is_some_and(|claim| claim.node.is_some()) {
             pod::relax_spread(context, &mut pod);
         } else if claim.is_none_or(|claim| claim.host.is_none()) {
@@ -324,6 +332,8 @@ impl<C: Connect> Reconciler<C> {
             let zone_key = &cluster.spec.topology.zone_key;
             placement::require_new_place(zone_key, &members, observed, &mut pod.body);
         }
+        // The volume is in a storage class or node pool that the spec has left. Its Pod must still
+        // run there until its data has moved.
         if claim.is_some_and(|claim| claim.is_superseded && claim.capacity_bytes.is_some()) {
             pod::relax_selection(&mut pod);
         }

@@ -1,4 +1,8 @@
 //! Gives existing claims the labels and annotations of `spec.storage`.
+//!
+//! The watch strips all keys but the operator's own, so only a request shows whether a claim is
+//! current. `checked_claims` has a hash of each claim's version together with the wanted keys. So a
+//! claim is read once after each change of either, and not in each reconciliation.
 
 use std::collections::BTreeSet;
 
@@ -32,6 +36,7 @@ impl<C: Connect> Reconciler<C> {
         let namespace = cluster.namespace().unwrap_or_default();
         let mut checked = BTreeSet::new();
         for claim in &objects.claims {
+            // The annotation lists keys of an earlier spec, which may have to be removed.
             let is_affected = has_keys || claim.annotations().contains_key(SPEC_KEYS_ANNOTATION);
             if !is_affected
                 || claim.metadata.deletion_timestamp.is_some()
@@ -56,6 +61,7 @@ impl<C: Connect> Reconciler<C> {
             }
             checked.insert(state);
         }
+        // Replacing the set drops the hashes of old versions.
         cache.checked_claims = checked;
         Ok(())
     }

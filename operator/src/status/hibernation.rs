@@ -1,5 +1,8 @@
 //! The condition Hibernated, and what a hibernation means for the other conditions. Pure.
 //!
+//! With `spec.hibernated`, the operator stops all Pods and keeps the volumes. The status derives
+//! its conditions as usual, and passes each through [`Hibernation::explain`].
+//!
 //! Invariant: Pods that are missing on purpose look like no failure. Pods that do not come back do.
 
 use carillon_crds::cluster::Condition;
@@ -13,7 +16,8 @@ const STOPPED: &str = "spec.hibernated is true; set it to false to start the clu
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Hibernation {
     Awake,
-    /// The spec asks for it, but the Pods must still run.
+    /// The spec asks for it, but the Pods must still run: the cluster is paused, or only a Pod
+    /// keeps a deleted claim alive.
     Delayed,
     Stopping,
     Stopped,
@@ -26,6 +30,8 @@ impl Hibernation {
         let (desired, observed) = (facts.desired, facts.observed);
         if !desired.hibernated {
             let mut before = before.iter();
+            // The previous condition is the only memory. `Waking` counts, so it lasts until the
+            // cluster serves.
             let has_slept = before.any(|old| old.type_ == HIBERNATED && old.reason != AWAKE);
             let diagnosis = facts.diagnosis;
             let serves = diagnosis.is_some_and(|diagnosis| diagnosis.is_available);
@@ -59,6 +65,7 @@ impl Hibernation {
     pub(super) fn explain(self, state: ConditionState) -> ConditionState {
         use Hibernation::{Stopped, Stopping, Waking};
         match (self, state.kind) {
+            // A Ready that is false has another cause, such as an invalid spec, and stays.
             (Stopped, "Ready") if state.holds => {
                 condition_state("Ready", true, HIBERNATED, STOPPED)
             }

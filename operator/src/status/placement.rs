@@ -1,4 +1,8 @@
 //! The parts of the status about the placement of the shards.
+//!
+//! The operator hands the spec's replication factor and rules to the cluster, which then moves its
+//! shards. The condition Placed shows how far that is. It follows from the plan's *blockers*, its
+//! reasons to wait.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +23,8 @@ pub fn placement_mistake(status: &ImClusterStatus) -> Option<&str> {
     Some(&found.message)
 }
 
+/// For each member that a placement rule names: that member, or the one that has replaced it. The
+/// planner reads this back from the status, so it must stay while the cluster does not answer.
 pub(super) fn rule_members(
     facts: &Facts<'_>,
     members: &Members<'_>,

@@ -1,4 +1,7 @@
 //! The release that the nodes report. The spec cannot tell it: an image may have any release. Pure.
+//!
+//! The result becomes `currentVersion` and `currentImage` in the status. During a rollout that is
+//! the oldest release, because the check of the next upgrade starts from it.
 
 use carillon_operator_plan::{Member, Members};
 
@@ -20,6 +23,7 @@ pub(super) fn oldest(facts: &Facts<'_>, members: &Members<'_>) -> Option<(String
 }
 
 /// The numbers of a version, and whether it is not a pre-release.
+/// So `0.3.2-rc.1` sorts before `0.3.2`, and that before `0.3.10`.
 fn order(version: &str) -> (Vec<u64>, bool) {
     let numbers = version.split(['-', '+']).next().unwrap_or_default();
     let numbers = numbers.split('.').filter_map(|part| part.parse().ok());

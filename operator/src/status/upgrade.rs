@@ -1,4 +1,8 @@
 //! Whether an upgrade can still be rolled back, and until when. Pure.
+//!
+//! The *cluster version* selects the formats that all nodes use. An upgrade is *pending* while a
+//! node supports a newer one than the cluster has. *Finalizing* raises the cluster version, and the
+//! old release cannot start afterwards.
 
 use carillon_crds::ImClusterStatus;
 use carillon_crds::cluster::UpgradeStatus;
@@ -10,11 +14,14 @@ use crate::cluster::ClusterReport;
 /// keeps its time, because each change is a write.
 const JITTER_S: u64 = 5;
 
+/// Returns `status.upgrade` for a cluster that has answered.
 pub(super) fn of(report: &ClusterReport, before: &ImClusterStatus) -> UpgradeStatus {
     let version = report.cluster_version;
     let last = before.upgrade.as_ref();
+    // After a finalization, the earlier status is about another upgrade.
     let last = last.filter(|_| before.cluster_version == Some(version));
-    // The only node of the new release may be restarting.
+    // `has_newer_node` is `None` while a node is unreachable. That may be the only node of the new
+    // release, so the last result stays.
     let was_pending = last.is_some_and(|last| !last.finalized);
     if !report.has_newer_node.unwrap_or(was_pending) {
         return UpgradeStatus {
@@ -38,6 +45,7 @@ pub(super) fn of(report: &ClusterReport, before: &ImClusterStatus) -> UpgradeSta
         report.cluster.settings.finalize_upgrade_after_s,
     ) {
         (Some(time), _) => format!("until the cluster finalizes the upgrade at {}", time.0),
+        // A delay of 0 turns the automatic finalization off.
         (None, 0) => "until you finalize the upgrade".to_owned(),
         (None, _) => "until all nodes have run the new release for \
                       spec.updateStrategy.finalizeAfter"

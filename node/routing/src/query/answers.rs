@@ -1,4 +1,12 @@
 //! The answers that need a type of their own.
+//!
+//! A shard's leader encodes them for the node that has sent the query. They hold only data. The
+//! encoding follows the order of the fields, and must not change after a release.
+//!
+//! A *seq* numbers the entries of a conversation's timeline, and a *revision* its edits and
+//! reactions. A *watcher* has the conversation on their screen. A *topic* is what a node subscribes
+//! to for its clients, such as an inbox. The messages of a *large group* are in no inbox. The *cold
+//! tier* is the object store with old messages, in files called *segments*.
 
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode};
@@ -43,7 +51,7 @@ pub struct WatcherView {
     pub own_reactions: Vec<u32>,
 }
 
-/// Where a piece of a partial message goes.
+/// Where a piece of a *partial message* goes: of one that a bot is still writing.
 #[derive(Debug, Decode, Encode)]
 pub struct PieceAnswer {
     /// The watchers who get it, by node.
@@ -61,7 +69,8 @@ pub struct MessagesByRefAnswer {
     pub message_ids: Vec<u64>,
     /// The conversations of the references, each once.
     pub conversations: Vec<v1::Conversation>,
-    /// The last entry of the conversation, for each preview and each entry that does not exist.
+    /// The last entry of the conversation, for each entry that does not exist, and for each
+    /// *preview*: the message that a conversation list shows.
     pub ends: Vec<MessageRef>,
 }
 
@@ -92,7 +101,8 @@ pub struct TopicState {
     /// A thread: the indexes of those of `members` who have joined it. Their inboxes get its entries.
     #[codec(default)]
     pub joined: Vec<u32>,
-    /// A thread: the answer holds while its [`carillon_core::read::access_epoch`] is this one.
+    /// A thread: the answer holds while its [`carillon_core::read::access_epoch`] is this one. That
+    /// number changes whenever users may have lost access.
     #[codec(default)]
     pub access_epoch: u32,
 }
@@ -335,5 +345,6 @@ pub struct ColdRange {
     pub last: Seq,
 }
 
-/// Dead letters. The key is the time of an event's rejection, and the event.
+/// Dead letters: webhook events that the application backend has rejected. The key is the time of
+/// an event's rejection, and the event.
 pub type DeadLettersPage = Page<v1::DeadLetter, (TimestampMs, EventId)>;

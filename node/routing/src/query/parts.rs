@@ -1,4 +1,12 @@
 //! The parts of queries that need a type of their own.
+//!
+//! Nodes send them to the leaders of shards: for subscriptions, searches of messages, and searches
+//! by name. The encoding must not change after a release.
+//!
+//! An *inbox* is a user's list of everything new. The messages of large groups, rooms and
+//! broadcasts are in no inbox, so nodes subscribe to their timelines. *Watchers* have a
+//! conversation on their screen, and may ask for *live messages*: copies that arrive before the
+//! inbox entry.
 
 use carillon_codec::{Decode, Encode};
 use carillon_core::tenants::Tenancy;

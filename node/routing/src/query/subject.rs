@@ -1,4 +1,9 @@
 //! How a field of a query selects the shard.
+//!
+//! Each id hashes to a *slot*, and a shard has a range of slots. The router sends a query to the
+//! shard of its first slot. That shard checks [`Subject::is_within`], because a split may have
+//! moved some slots. The router then resends a query about one slot. One about several returns to
+//! its caller, which must divide it.
 
 use carillon_core::files::{Holder, MediaId};
 use carillon_core::notifications::{SourceQuery, SummaryQuery};
@@ -12,7 +17,8 @@ pub trait Subject: Sync {
     /// The smallest range with the slots of all that the field names.
     fn span(&self) -> SlotRange;
 
-    /// Whether the type can name several slots, which a split may separate.
+    /// Whether the type can name several slots, which a split may separate. It depends only on the
+    /// type, so it is also true for a list with one item.
     fn is_several(&self) -> bool {
         true
     }
@@ -105,6 +111,7 @@ impl Subject for String {
     }
 
     fn required_version(&self) -> ClusterVersion {
+        // An invalid id needs no version: `check` rejects it.
         ConversationId::copied(self).map_or(ClusterVersion::MIN, |id| id.required_version())
     }
 
@@ -154,6 +161,7 @@ impl Subject for SearchScope {
     }
 }
 
+/// Only the needed topics must be in the shard. The ended ones select it if none is needed.
 impl Subject for Topics {
     fn span(&self) -> SlotRange {
         if self.needed.is_empty() {

@@ -3,8 +3,14 @@
 //! A row such as `13 Settings(user) { user: UserId, } -> UserSettings;` has the query's tag on the wire,
 //! its name, the field that selects its shard, its fields, and the type of its answer. It becomes a
 //! struct, a variant of `Query` and of `AnswerKind`, and an implementation of `TypedQuery`.
+//!
+//! A row of `client_reads` has no struct of its own. It wraps a client's protobuf request in
+//! `ClientRead`, and may name the key of its pages and the gateway's method. Each `since` block has
+//! the queries that a cluster version adds. One table keeps the tag, the types and the version of a
+//! query from getting out of step.
 
-/// Defines all queries. Its first token is `$`, which the macros that it defines need.
+/// Defines all queries. Its first token is `$`. A macro cannot write `$` for a macro that it
+/// defines, so these use the token as `$d`.
 macro_rules! queries {
     (
         $d:tt $(since $version:expr => {
@@ -90,6 +96,7 @@ macro_rules! typed_queries {
         pub fn required_version(query: &[u8]) -> ClusterVersion {
             match query.first() {
                 $(Some(&$tag) => $version,)+
+                // An unknown tag needs no version: the shard fails to decode the query.
                 _ => ClusterVersion::MIN,
             }
         }
@@ -128,6 +135,8 @@ macro_rules! client_reads {
             impl CheckedRead for ClientRead<v1::$request> {
                 fn check(&self) -> Result<(), Failure> {
                     self.subject().check()?;
+                    // Only lists with pages have a token. The type is named so that the repetition
+                    // depends on `$key`.
                     $(let _: PageRequest<$key> = self.page()?;)?
                     Ok(())
                 }

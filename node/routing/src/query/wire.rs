@@ -2,6 +2,9 @@
 //!
 //! An encoded query is its tag and its binary form. An encoded answer is the number of records that
 //! the shard has read, that tag, and the answer's binary form.
+//!
+//! The tag is one byte that names the kind of query. An answer has `MALFORMED` or `REJECTED` in its
+//! place if the query has failed, so no query may have these tags.
 
 use std::any::type_name;
 
@@ -14,7 +17,8 @@ use super::subject::Subject;
 use super::{AnswerKind, Query};
 use crate::operation::OperationError;
 
-/// The first size of the buffer of a query or an answer, in bytes. Small ones need no second.
+/// The initial capacity of the buffer of a query or an answer, in bytes. Small ones fit, and need
+/// no second allocation.
 const BUFFER_BYTES: usize = 128;
 /// The tag of the answer to a malformed query. Nothing follows it.
 pub(super) const MALFORMED: u8 = 0;
@@ -105,7 +109,8 @@ impl From<Failure> for QueryError {
 pub struct Answer {
     /// The answer, which has the kind of the query.
     pub result: Result<AnswerKind, QueryError>,
-    /// The number of records that the shard has read for this answer. The user pays for them.
+    /// The number of records that the shard has read for this answer. They count against the user's
+    /// rate limit of work.
     pub records_read: u64,
 }
 
@@ -180,6 +185,7 @@ fn open_answer(
     let mut reader = Reader::shared("answer", answer).checking_ids();
     let records_read = reader.varint()?;
     let tag = reader.u8()?;
+    // Count before the tag is checked: a rejected query has caused work, too.
     count(QueryWork {
         records_read,
         answer_bytes: reader.remaining(),

@@ -1,6 +1,8 @@
 //! Limits how many client operations may wait for one shard: a circuit breaker in each lane. So a
 //! shard that does not answer takes no capacity from other shards.
 //!
+//! A *lane* is the router's queue of operations for one shard. A *send* is a client's new message.
+//!
 //! While the breaker is closed, operations wait as long as their callers allow, and callers do not
 //! notice an election or a handover. It opens when the shard has not answered for
 //! [`UNANSWERED_MAX`], while operations were waiting all the time. Then only
@@ -32,7 +34,8 @@ pub const TRIAL_OPERATIONS_MAX: usize = 16;
 /// Maximum size of the client operations in one lane, in bytes.
 pub const LANE_BYTES_MAX: usize = 64 << 20;
 
-/// The client operations in one lane.
+/// The client operations in one lane. The counters are atomic, because a share may be dropped
+/// without the lane's lock.
 #[derive(Debug, Default)]
 struct LaneUsage {
     operations: AtomicUsize,
@@ -40,7 +43,8 @@ struct LaneUsage {
     sends: AtomicUsize,
 }
 
-/// The share of one operation. It counts for the lane that the operation entered first.
+/// What one operation uses of the limits. A split or merge may hand the operation over to another
+/// lane, but it still counts for the first one.
 #[derive(Debug)]
 pub(super) struct LaneShare {
     usage: Arc<LaneUsage>,
@@ -86,6 +90,7 @@ impl Breaker {
         now: Instant,
     ) -> Result<LaneShare, OperationError> {
         let operations = self.usage.operations.load(Ordering::Relaxed);
+        // An idle shard had nothing to answer, so the time without an answer begins now.
         if operations == 0 {
             self.heard_at = now;
         }

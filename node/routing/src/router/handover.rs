@@ -4,6 +4,11 @@
 //! the old lane is told. Operations that enter the old lane check the routing under the lane's
 //! lock. So operations after the change go to the new lane and wait there, and earlier ones are
 //! handed over in front of them.
+//!
+//! A *slot* is the hash of an id, and the *routing* maps each slot to its shard. A *lane* is the
+//! ordered queue of operations for one shard. It stops when its `route`, the known leader, is
+//! `None`. It chooses no new one while `awaited_handovers` is above 0. Invariant: the operations of
+//! a slot reach the leaders in the order of their submission.
 
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
@@ -22,6 +27,7 @@ impl Router {
     pub fn reroute(&self) -> Vec<ShardId> {
         let _one = self.rerouting.lock();
         let lanes = self.lanes.read().clone();
+        // A handover is still pending. `hand_over` requests this call again when it is done.
         if lanes
             .iter()
             .any(|lane| !lane.state.lock().handover_targets.is_empty())
@@ -30,6 +36,7 @@ impl Router {
         }
 
         let (now, next) = (self.cluster.routing(), self.cluster.next_routing());
+        // Both lists have the shard of each slot. A move is a pair of an old and a new shard.
         let mut moves: Vec<(ShardId, ShardId)> = now
             .iter()
             .zip(next.iter())
@@ -56,6 +63,7 @@ impl Router {
         let mut gained = Vec::new();
         for of_shard in moves.chunk_by(|one, other| one.0 == other.0) {
             let from = of_shard[0].0;
+            // A shard without slots was absorbed by its neighbour.
             let merged = !self.cluster.is_routed(from);
             let targets = of_shard.iter().map(|(_, to)| *to);
             for to in targets.clone() {
@@ -102,6 +110,8 @@ impl Router {
         state: &mut LaneState,
         completed: &mut CompletedOperations,
     ) {
+        // A lane that awaits operations hands over only after it has them, because some may have to
+        // move on.
         if state.handover_targets.is_empty() || state.unsettled > 0 || state.awaited_handovers > 0 {
             return;
         }
@@ -117,6 +127,7 @@ impl Router {
                     owner if owner == lane.shard => remaining.push_back(operation),
                     owner => moved.entry(owner).or_default().push(operation),
                 },
+                // Its slots may be in several shards now, so only the caller can divide it.
                 OperationScope::Slots { version } if version < now => {
                     completed.push((operation.sink, Err(OperationError::Moved)));
                 }
@@ -130,6 +141,7 @@ impl Router {
             }
         }
         state.waiting = remaining;
+        // The lane may choose a route again at once.
         state.retry_at = None;
 
         // The moved operations are older than those that wait in the new lane, so they go in front.

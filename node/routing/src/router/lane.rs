@@ -3,7 +3,8 @@
 //!
 //! An operation first *waits*. Once it is sent, it is *in flight*, and has a sequence number that the
 //! leader's answer repeats. The answer *settles* it: the operation is completed, or it has *failed*
-//! and must be sent again. Its *route* is the leader's node and epoch.
+//! and must be sent again. Its *route* is the leader's node and *epoch*, a period in which that
+//! leader hands back no command. To *retract* an operation is to stop waiting for its answer.
 //!
 //! For example, the leader answers 1, rejects 2 because it has lost its leadership, and never answers
 //! 3. Meanwhile 4 arrives. The lane drops its route, and sends nothing until 3 has settled or is
@@ -65,9 +66,11 @@ pub(super) struct Operation {
     /// The channels that [`Router::settled`](crate::router::Router::settled) closes with the end of
     /// the operation.
     pub(super) waiters: Vec<mpsc::Sender<Infallible>>,
-    /// The id of a numbered command, from its first attempt on.
+    /// The id of a numbered command, from its first attempt on. The shard skips an id that it has
+    /// seen.
     pub(super) id: Option<CommandId>,
-    /// The step of a command whose call has an idempotency key. Boxed, because no send has one.
+    /// Identifies the command among those of a call with an idempotency key. Boxed, because sends
+    /// are most operations, and have none.
     pub(super) step: Option<Box<Step>>,
     /// Whether an attempt has ended with an unknown outcome.
     pub(super) may_be_applied: bool,
@@ -194,6 +197,7 @@ impl LaneState {
             sent_to: None,
             hint: None,
             not_leader: None,
+            // The shift leaves space for the numbers to grow.
             first_sequence: rand::random::<u64>() >> 1,
             in_flight: VecDeque::new(),
             unsettled: 0,
@@ -303,8 +307,11 @@ pub(super) fn acquire_share(
     }
     let now = Instant::now();
     let mut lane_share = breaker.acquire(shard, operation.payload.size(), now)?;
-    if matches!(&operation.payload, Payload::Command(command) if command.starts_with(&[SendMessage::TAG]))
-    {
+    let is_send = matches!(
+        &operation.payload,
+        Payload::Command(command) if command.starts_with(&[SendMessage::TAG])
+    );
+    if is_send {
         breaker.begin_send(&mut lane_share, now);
     }
     Ok(Some(lane_share))
@@ -333,6 +340,8 @@ pub(super) fn settle_one(
 
     operation.may_be_applied |= matches!(settled, Err(AttemptError::Unknown));
     match settled {
+        // The cluster is a standby or demoted. It answers queries, except while it loads a base
+        // backup.
         Ok(Response::Reply(Reply::ReadOnly)) => {
             let error = match operation.payload {
                 Payload::Query(_) => OperationError::Loading,

@@ -2,6 +2,10 @@
 //!
 //! Invariant: a command gets its id when it first leaves a lane, under the lane's lock, and keeps it.
 //! So the commands of a slot leave in the order of their numbers, also across a handover.
+//!
+//! A router resends a command whose answer is lost. Each *slot*, a hash value of ids, stores the
+//! last number of each router and skips all commands up to it. A *lane* is the ordered queue for
+//! one shard, and a *handover* moves commands to another lane after a split or merge.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -15,7 +19,8 @@ use crate::router::lane::{Operation, OperationScope};
 /// The source of the command ids of one process.
 pub(super) struct Numbering {
     router: RouterId,
-    /// Other commands overtake bulk commands, so these are a series of their own.
+    /// Bulk commands are steps of long background work, and other commands overtake them. With the
+    /// same router id, the shard would then skip them as old.
     bulk_router: RouterId,
     next: AtomicU64,
 }
@@ -23,6 +28,7 @@ pub(super) struct Numbering {
 impl Numbering {
     pub(super) fn new() -> Self {
         Self {
+            // New ids in each process, so that the numbers need not survive a restart.
             router: RouterId(rand::random()),
             bulk_router: RouterId(rand::random()),
             next: AtomicU64::new(0),
@@ -34,6 +40,9 @@ impl Numbering {
         let Payload::Command(command) = &operation.payload else {
             return None;
         };
+        // A repeatable command, such as a send, makes a second attempt harmless without a number.
+        // The meta group has no slots, so any slot serves there. Only queries and deliveries have
+        // several slots.
         let slot = match operation.scope {
             OperationScope::Slot(slot) if !is_repeatable(command) => slot,
             OperationScope::Meta => Slot(0),
@@ -54,6 +63,8 @@ impl Numbering {
     }
 
     fn next_id(&self, command: &[u8]) -> CommandId {
+        // Numbers follow the clock, but never go back. A slot keeps a router's last number only for
+        // a while, and then judges a resent command by the time in its number.
         let now = CommandNumber::first_at(carillon_clock::now());
         self.next.fetch_max(now.0, Ordering::Relaxed);
         let number = CommandNumber(self.next.fetch_add(1, Ordering::Relaxed));

@@ -9,6 +9,11 @@
 //! lane also allows a multiple of the latency of sends that found no queue, as TCP Vegas does. And
 //! only periods with a queue start a limit: on a busy machine the latency varies without one.
 //!
+//! A *send* is a client's new message, and a *lane* is the router's queue for one shard. For each
+//! send, the lane calls [`SendLimit::admit`], then [`SendLimit::entered`], and last
+//! [`SendLimit::answered`]. For example, 2,000 answers a second and an allowed latency of 125 ms
+//! give a limit of 250 sends.
+//!
 //! Owner of the state: the lane's mutex.
 
 use std::time::Duration;
@@ -78,6 +83,7 @@ impl Period {
 #[derive(Debug)]
 struct Limit {
     sends_max: f64,
+    /// Each rejection and each slow period postpones it.
     ends_at: Instant,
     /// The last answer to a send that has waited.
     waited_at: Instant,
@@ -94,7 +100,9 @@ pub(super) struct SendLimit {
     /// The end and the latency of the last of these round trips.
     last_unqueued: (Instant, Duration),
     period: Period,
+    /// The minimum latency of the previous period, which shows whether a queue is draining.
     previous_latency_min: Duration,
+    /// Number of periods in a row that were slow, and had a queue that was not draining.
     slow_periods: u32,
     limit: Option<Limit>,
     rejected_at: Option<Instant>,
@@ -166,6 +174,9 @@ impl SendLimit {
     pub fn answered(&mut self, start: SendStart, now: Instant) {
         let latency = now.saturating_duration_since(start.at);
         let (last_ended_at, last_latency) = self.last_unqueued;
+        // Take only a send that began after the last sample ended, so that one stall cannot delay
+        // both. With the `min` below, the estimate restarts from these two samples, and so can also
+        // rise.
         if !start.found_queue && start.at >= last_ended_at {
             self.unqueued_latency = last_latency;
             self.last_unqueued = (now, latency);
@@ -190,11 +201,14 @@ impl SendLimit {
         }
     }
 
+    /// The latency that the limit aims at: the target, or more for a shard that is slow without a
+    /// queue.
     fn allowed_latency(&self) -> Duration {
         let allowed = self.unqueued_latency.mul_f64(UNQUEUED_LATENCY_TIMES);
         allowed.max(self.latency_target)
     }
 
+    /// Starts or adapts the limit from the answers of the period that ends now.
     fn end_period(&mut self, now: Instant) {
         let period = std::mem::replace(&mut self.period, Period::new(now));
         let allowed = self.allowed_latency();

@@ -2,6 +2,11 @@
 //!
 //! Invariant: the keys of an attribute have the order of its values, and those of two attributes or
 //! types do not interleave. So each condition on a value is a range of keys.
+//!
+//! An *attribute* is a name and a text value that an application adds to a message. If the
+//! configuration *declares* its type, searches can compare and sort by it. A key is `name, 0, type,
+//! 0, value`. The value of a number or a time is its *ordinal*: an integer with the same order, in
+//! 16 bytes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,7 +27,7 @@ pub(crate) const NS_PER_MS: i128 = 1_000_000;
 /// A byte that is greater than the first byte of every character.
 pub(crate) const AFTER_CHARACTERS: u8 = 0xFF;
 
-/// The type of an attribute's values.
+/// The type of an attribute's values. Stored keys have its discriminant, so the order must stay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AttributeType {
     /// A short text that is compared byte by byte.
@@ -73,7 +78,8 @@ impl AttributeType {
         }
     }
 
-    /// Returns an integer with the order of a number or a time.
+    /// Returns an integer with the order of a number or a time: the number times 10^18, or
+    /// nanoseconds since 1970. `None` for other types and invalid values.
     pub(crate) fn ordinal(self, value: &str) -> Option<i128> {
         match self {
             _ if value.len() > NUMBER_BYTES_MAX => None,
@@ -100,6 +106,8 @@ fn number(text: &str) -> Option<i128> {
     if !is_digits(whole) || !is_digits(fraction) {
         return None;
     }
+    // For `1.250e1`, `significant` is 125 and `decimals` is 1. So 17 zeros follow, to make 18
+    // decimals. More than 18 decimals make `zeros` negative, which returns `None`.
     let digits = format!("{whole}{fraction}");
     let significant = digits.trim_end_matches('0');
     if significant.is_empty() {
@@ -113,7 +121,7 @@ fn number(text: &str) -> Option<i128> {
     (units < 10_i128.pow(WHOLE_DIGITS_MAX + FRACTION_DIGITS_MAX)).then_some(sign * units)
 }
 
-/// Returns bytes with the order of the integer.
+/// Returns bytes with the order of the integer. Flipping the sign bit puts negative ones first.
 pub(crate) fn ordered_bytes(ordinal: i128) -> [u8; 16] {
     (ordinal ^ i128::MIN).to_be_bytes()
 }
@@ -135,6 +143,7 @@ impl fmt::Display for Attribute {
 
 impl Attribute {
     /// Returns the key of a value, or `None` if it has another type. All texts have the same key.
+    /// It only shows that the message has the attribute: their words are indexed elsewhere.
     pub(crate) fn key(&self, value: &str) -> Option<Vec<u8>> {
         match self.kind {
             AttributeType::Keyword => {
@@ -157,7 +166,8 @@ impl Attribute {
         Some(i128::from_be_bytes(*key.last_chunk()?) ^ i128::MIN)
     }
 
-    /// Returns a range with the keys of all values.
+    /// Returns a range with the keys of all values. Its end has a 1 where all keys have their
+    /// second 0.
     pub(crate) fn keys(&self) -> Range<Vec<u8>> {
         self.key_of_bytes(&[])..[self.name.as_bytes(), &[0, self.kind as u8, 1]].concat()
     }

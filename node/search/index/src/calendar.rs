@@ -1,4 +1,7 @@
 //! Days, months and years as users type them, in the user's time zone.
+//!
+//! Search filters such as `on:2026-03` and `before:today` need them as ranges of milliseconds. A
+//! period ends where the next day begins, so days of 23 or 25 hours are correct, too.
 
 use std::ops::Range;
 
@@ -19,6 +22,7 @@ impl Calendar {
     pub fn new(time_zone: &str, now_ms: i64) -> Option<Self> {
         // The database in the program, because a node's system may have an old one or none.
         let time_zone = TimeZoneDatabase::bundled().get(time_zone).ok()?;
+        // Only a time beyond the year 9999, or as long ago, fails. Today is then in 1970.
         let now = Timestamp::from_millisecond(now_ms).unwrap_or_default();
         let today = now.to_zoned(time_zone.clone()).date();
         Some(Self { time_zone, today })
@@ -46,6 +50,8 @@ impl Calendar {
 fn typed(text: &str) -> Option<(Date, Date)> {
     let is_number = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
     let parts: Vec<&str> = text.split('-').collect();
+    // The year must have four digits, because `26-03-01` is ambiguous. `split` returns at least one
+    // part.
     if !parts.iter().all(|part| is_number(part)) || parts[0].len() != 4 {
         return None;
     }

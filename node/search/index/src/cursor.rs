@@ -1,4 +1,9 @@
 //! The position from which the next page of a search continues. Callers get it as a page token in Base64.
+//!
+//! A cursor is the *rank* of the last hit: the values by which hits are sorted. It has nothing that
+//! is specific to one index, so it is valid on each node, and after new messages. Its bytes are the
+//! format, the value (16), the time (8), the seq (8), the order (4), and the conversation id. It is
+//! not signed: a forged cursor only selects another page of the same search.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -10,7 +15,8 @@ use crate::top::Rank;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cursor {
     pub last: Rank,
-    /// Identifies what [`Rank::value`] is: nothing, a score, or the value of a certain attribute.
+    /// Identifies what [`Rank::value`] is: 0 for nothing, 1 for a score, or else a hash of the
+    /// attribute whose value it is. A search rejects a cursor of another order.
     pub order: u32,
 }
 

@@ -1,4 +1,8 @@
 //! What the index stores of each message, beyond its words.
+//!
+//! An operator configures two things. *Declared attributes* are named values of messages with a
+//! type, by which searches filter and sort. *Stems* let `invoice` find `invoices`. The indexer
+//! compares the parts with those of its last run, and reads old messages again only for new parts.
 
 use std::fmt;
 

@@ -4,6 +4,10 @@
 //! such a thread would overwrite the list of segments and delete files of an index that was opened
 //! again in the meantime. Invariant: dropping [`CloseGuard`] waits for changes in progress and
 //! prevents all further ones.
+//!
+//! [`Files`] wraps the directory of tantivy, the search library. Each change holds a read lock of
+//! `is_closed`, and closing takes the write lock. A file that is already open can still be written.
+//! That is harmless, because no list of segments can name it afterwards.
 
 use std::fs::File;
 use std::io;
@@ -42,6 +46,7 @@ impl Files {
     /// Starts a change. The directory cannot be closed before the returned guard is dropped.
     fn change(&self) -> io::Result<RwLockReadGuard<'_, bool>> {
         let is_closed = self.is_closed.read();
+        // A panic cannot leave the flag half changed, so a poisoned lock is usable.
         let is_closed = is_closed.unwrap_or_else(PoisonError::into_inner);
         if *is_closed {
             Err(io::Error::other("the index was closed"))

@@ -3,6 +3,11 @@
 //!
 //! A segment of the index has its messages sorted by slot and conversation. So each selection is a list of
 //! ranges of tantivy's document ids. A *number* is the position of a conversation within one segment.
+//!
+//! A *slot* is the hash value of a conversation's id that selects its shard, and a *seq* is a
+//! message's position in its conversation. A *hash* is the 64-bit hash of the id, which is the same
+//! in all segments. A *thread* is the conversation with the replies to one message. A message is
+//! *alive* until it is removed from the index.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -22,7 +27,7 @@ use crate::segment::{Segment, Segments};
 struct DocRange {
     start: DocId,
     end: DocId,
-    /// Only messages with a higher seq are visible.
+    /// Only messages with a higher seq are visible. With 0, no seq has to be read.
     visible_after: u64,
 }
 
@@ -41,8 +46,9 @@ struct DocRanges {
     doc_ranges: Vec<DocRange>,
     /// The current range.
     at: usize,
+    /// The current message; `TERMINATED` after the last one.
     message: DocId,
-    /// The total number of messages in the ranges.
+    /// The total number of messages in the ranges, with those that are not visible.
     length: u32,
     seqs: Arc<dyn ColumnValues<u64>>,
 }
@@ -149,6 +155,7 @@ impl<'a> Selection<'a> {
         loop {
             let message = messages.doc();
             rest = &rest[rest.partition_point(|doc_range| doc_range.end <= message)..];
+            // `TERMINATED` is beyond all ranges, so the end of `messages` ends the loop here, too.
             let Some(doc_range) = rest.first() else {
                 return Ok(count);
             };
@@ -196,12 +203,16 @@ impl DocSelector {
             DocSelector::Conversations(conversations) => {
                 for (hash, visible_after) in conversations {
                     let numbers = segment.find(*hash);
+                    // Skip a conversation whose highest seq in this segment is not visible.
                     let is_there =
                         |number: &u32| segment.reaches(*number, visible_after.saturating_add(1));
                     let messages = numbers.filter(is_there).map(|it| segment.messages(it));
                     doc_ranges
                         .extend(messages.map(|messages| DocRange::new(messages, *visible_after)));
                     for thread in segment.threads_of(*hash) {
+                        // A thread has its own seqs, so its parent's limit does not apply. A listed
+                        // thread gets its range and limit from its own item, and ranges must not
+                        // overlap.
                         if !self.names(segment.hash_of(thread)) {
                             doc_ranges.push(DocRange::new(segment.messages(thread), 0));
                         }
@@ -272,6 +283,7 @@ impl Weight for DocRangeQuery {
     fn scorer(&self, reader: &SegmentReader, _: Score) -> tantivy::Result<Box<dyn Scorer>> {
         let segment = self.segments.get(reader)?;
         let doc_ranges = DocRanges::new(&segment, self.selector.doc_ranges(&segment)?);
+        // The score is 0, so a scope does not change the relevance.
         Ok(Box::new(ConstScorer::new(doc_ranges, 0.0)))
     }
 

@@ -1,6 +1,11 @@
 //! The indexed fields of a message. Messages are sorted by slot and conversation, so the messages
 //! of a conversation are a range. The cost of a user's search therefore depends on the size of the
 //! user's conversations, not on that of the node.
+//!
+//! This is the schema for tantivy, the search library. It stores no text. A *slot* is the hash
+//! value of a conversation's id that selects its shard. A *tag* is a term that matches only
+//! exactly. A *fast* field is a column that searches read for each message, to filter or sort. Any
+//! change here needs a new `FORMAT` in `writer.rs`.
 
 use tantivy::schema::{
     BytesOptions, Field, IndexRecordOption, NumericOptions, Schema, TextFieldIndexing, TextOptions,
@@ -21,8 +26,8 @@ pub(crate) const SENT: &str = "sent";
 pub(crate) const VALUES: &str = "values";
 const TOKENIZER: &str = "message";
 
-/// Maximum length of an exact value in bytes: a sender, or an attribute with its value. The rest is
-/// cut off.
+/// Maximum length of a tag in bytes. The rest is cut off, in messages and in queries alike. So two
+/// longer values with the same start find each other.
 const TAG_BYTES_MAX: usize = 512;
 
 #[derive(Clone, Copy)]
@@ -64,6 +69,7 @@ impl Fields {
                 field: CONVERSATION_KEY.to_owned(),
                 order: Order::Asc,
             }),
+            // No field is stored, so there is nothing to compress.
             docstore_compress_dedicated_thread: false,
             ..IndexSettings::default()
         }
@@ -87,6 +93,7 @@ impl Fields {
             tag(Tag::Withheld);
         }
         document.has.iter().for_each(|has| tag(Tag::Has(*has)));
+        // Each attribute can be searched for its exact value, also if it is not declared.
         for (name, value) in &document.attributes {
             tag(Tag::Attribute(name, value));
         }
@@ -154,6 +161,7 @@ pub(crate) enum Tag<'a> {
     AttributeStem(&'a str, &'a str),
     /// The stem of a word, after its language.
     Stem(&'a str),
+    /// Only the sender may find the message, because the recipient has blocked them unnoticed.
     Withheld,
 }
 
@@ -178,6 +186,7 @@ impl Tag<'_> {
 /// Length of the slot in a conversation key, in bytes.
 const SLOT_BYTES: usize = 2;
 
+/// The key that sorts the messages. The slot is big-endian, so a range of slots is a range of keys.
 fn conversation_key(slot: u16, conversation: &str) -> Vec<u8> {
     let mut conversation_key = slot.to_be_bytes().to_vec();
     conversation_key.extend_from_slice(conversation.as_bytes());

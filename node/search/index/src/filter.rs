@@ -1,4 +1,9 @@
 //! Structured filters, and the conditions on declared attributes.
+//!
+//! A filter is a tree that a program builds, unlike the text that a user types. An *attribute* is a
+//! named value of a message. If the configuration *declares* its type, the index has each value as
+//! a *key*: bytes with the order of the values. So most comparisons become a range of keys, whose
+//! end is excluded.
 
 use std::ops::{Bound, Range};
 
@@ -83,7 +88,7 @@ pub(crate) fn declared<'a>(
     attribute.ok_or_else(|| QueryError::NotDeclared { name: shown(name) })
 }
 
-/// Returns the range of keys that has only this key.
+/// Returns the range of keys that has only this key. The next possible key has a further zero byte.
 pub(crate) fn only(key: Vec<u8>) -> Range<Vec<u8>> {
     let next = [key.as_slice(), &[0]].concat();
     key..next
@@ -116,7 +121,8 @@ impl Comparison {
             (Self::Exists(true), _) => values(attribute.keys()),
             (Self::Exists(false), _) => Condition::Not(Box::new(values(attribute.keys()))),
 
-            // The index has the exact value of every attribute, also of old messages.
+            // The index has the exact value of every attribute, declared or not. So this also finds
+            // messages from before the declaration, which have no key yet.
             (Self::Equals(value), Keyword) => {
                 // Only checks the value.
                 keys_of(value)?;
@@ -126,11 +132,15 @@ impl Comparison {
 
             (Self::Prefix(prefix), Keyword) => {
                 let start = keys_of(prefix)?.start;
+                // No character begins with this byte, so it is after all continuations of the
+                // prefix.
                 let end = [start.as_slice(), &[AFTER_CHARACTERS]].concat();
                 values(start..end)
             }
 
             (Self::Range(lower, upper), Keyword | Number | Time) => {
+                // A bound may be a period: `> 2026-03` begins after the month, and `>= 2026-03`
+                // with it.
                 let start = match lower {
                     Bound::Included(value) => keys_of(value)?.start,
                     Bound::Excluded(value) => keys_of(value)?.end,

@@ -1,4 +1,8 @@
 //! Excerpts of messages with highlighted matches.
+//!
+//! The index stores no texts, so the caller reads the message of each hit. This module splits that
+//! text into words as the index does, and finds the query's words in it again. Two words are
+//! *forms* of each other if they have the same stem, such as `invoice` and `invoices`.
 
 use std::ops::Range;
 
@@ -42,6 +46,9 @@ impl Query {
             |range: &Range<usize>| passage.start <= range.start && range.end <= passage.end;
         let mut ranges: Vec<Range<usize>> = Vec::new();
         for Match { range, .. } in &matches {
+            // `range` counts from the start of the text, and `ranges` from that of the passage. A
+            // match that overlaps the previous one extends it. Any other must be completely in the
+            // passage.
             match ranges.last_mut() {
                 Some(last) if range.start < last.end + passage.start => {
                     last.end = last.end.max(range.end.min(passage.end) - passage.start);
@@ -68,6 +75,8 @@ impl Query {
         let mut matches = Vec::new();
         // All words of a query have the same languages.
         let forms = searched.iter().find_map(|(_, _, forms)| *forms);
+        // The stems of each word of the text. It is empty if no searched word has forms, and is
+        // then not read.
         let stems: Vec<Vec<String>> = forms.map_or_else(Vec::new, |forms| {
             let stemmers = Stemmers::new(&forms.languages);
             let stems = |word: &Word| stemmers.stems_of(text, word);
@@ -106,6 +115,7 @@ fn searched_words<'a>(condition: &'a Condition, found: &mut Vec<Searched<'a>>) {
             found.push((&phrase.words, false, forms));
         }
         Condition::Prefix(words) => found.push((words, true, None)),
+        // Excluded words and filters have nothing to highlight.
         _ => {}
     }
 }
@@ -115,6 +125,7 @@ fn searched_words<'a>(condition: &'a Condition, found: &mut Vec<Searched<'a>>) {
 fn matches_at(words: &[Word], at: usize, phrase: &[Word], is_prefix: bool) -> Option<usize> {
     let (mut end, mut next) = (words[at].end, at);
     for (number, searched) in phrase.iter().enumerate() {
+        // The phrase's word must be as far from its first word as it is in the query.
         let position = words[at].position + searched.position - phrase[0].position;
         while words.get(next)?.position < position {
             next += 1;
@@ -128,8 +139,8 @@ fn matches_at(words: &[Word], at: usize, phrase: &[Word], is_prefix: bool) -> Op
                     word.text == searched.text
                 }
         };
-        // A marked word has two forms. For the first word of the phrase, the caller tries each of
-        // them.
+        // `#tag` is two words at one position: `tag` and `#tag`. Either may match. For the first
+        // word of the phrase, the caller tries each of them as `at`.
         let forms = if number == 0 { 1 } else { FORMS_MAX };
         end = words[next..].iter().take(forms).find(is_it)?.end;
     }
@@ -139,13 +150,16 @@ fn matches_at(words: &[Word], at: usize, phrase: &[Word], is_prefix: bool) -> Op
 /// Returns the range of the text to show: the one in which most conditions match, then the one with
 /// most matches, then the first.
 fn passage(text: &str, matches: &[Match], characters_max: usize) -> Range<usize> {
+    // A short text is shown whole. Otherwise the default is its start, up to the byte `all`.
     let Some((all, _)) = text.char_indices().nth(characters_max) else {
         return 0..text.len();
     };
+    // The number of matching conditions, the number of matches, and the passage.
     let mut best = (0, 0, 0..all);
     let mut last_start = None;
     for (number, first) in matches.iter().enumerate() {
         let start = begin(text, first.range.start, characters_max / BEFORE_PART);
+        // The previous match had the same passage.
         if last_start.replace(start) == Some(start) {
             continue;
         }
@@ -155,6 +169,7 @@ fn passage(text: &str, matches: &[Match], characters_max: usize) -> Range<usize>
         let inside = inside.take_while(|found| found.range.start < end);
         let (mut conditions, mut count) = (0_u64, 0);
         for found in inside.filter(|found| found.range.end <= end) {
+            // One bit for each condition. A query has at most 64 words.
             conditions |= 1 << (found.condition % 64);
             count += 1;
         }
@@ -165,7 +180,8 @@ fn passage(text: &str, matches: &[Match], characters_max: usize) -> Range<usize>
     best.2
 }
 
-/// Returns a position up to `characters` characters before `position`, at the start of a word.
+/// Returns a position up to `characters` characters before `position`, at the start of a word. A
+/// text without spaces is cut at any character.
 fn begin(text: &str, position: usize, characters: usize) -> usize {
     let mut before = text[..position].char_indices().rev().take(characters + 1);
     let Some((start, _)) = before.nth(characters) else {

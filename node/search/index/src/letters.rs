@@ -3,6 +3,9 @@
 //!
 //! The letters of a character do not depend on its neighbours. So a search finds a text whether it
 //! is composed or decomposed. macOS, for example, decomposes file names.
+//!
+//! Messages and queries both pass through this, so `É`, `é` and `e` find each other, and `ß` finds
+//! `ss`. The code that splits words decides by the [`LetterKind`] where a word ends.
 
 use std::sync::LazyLock;
 
@@ -31,7 +34,8 @@ pub(crate) struct Letters {
     length: u8,
 }
 
-/// Maximum number of letters of one character. ﷺ would have 18, but users never type them in full.
+/// Maximum number of letters of one character; further ones are dropped. ﷺ would have 18, but users
+/// never type them in full.
 const LETTERS_MAX: usize = 4;
 
 /// Characters below this one have a precomputed table. It covers all alphabets except Chinese and
@@ -58,6 +62,9 @@ impl Letters {
     /// Returns the letters of a Korean syllable by its number, equal to the result of
     /// [`Self::find`].
     fn korean(syllable: u32) -> Self {
+        // Unicode numbers the syllables by 19 first consonants, 21 vowels and 28 endings, of which
+        // 0 is none. So `vowel` still includes the consonant. The constants are the bases of the
+        // three kinds of letters.
         let (vowel, end) = (syllable / 28, syllable % 28);
         let parts = [
             (0x1100 + vowel / 21, LetterKind::Alone),
@@ -77,6 +84,7 @@ impl Letters {
         self.letters[..usize::from(self.length)].iter().copied()
     }
 
+    /// Appends a letter, unless there are [`LETTERS_MAX`] already.
     fn with(mut self, letter: char, kind: LetterKind) -> Self {
         if let Some(entry) = self.letters.get_mut(usize::from(self.length)) {
             *entry = (letter, kind);
@@ -85,6 +93,8 @@ impl Letters {
         self
     }
 
+    /// Computes the letters: decomposed, in lower case, without accents. [`Self::of`] has shortcuts
+    /// for it.
     fn find(character: char) -> Self {
         // Single Korean letters, as in ㅋㅋㅋ, are not parts of syllables.
         if ('\u{3131}'..='\u{318E}').contains(&character) {
@@ -130,9 +140,11 @@ fn plain(letter: char) -> &'static str {
     }
 }
 
+/// The ASCII digit for each result of [`digit_value`]. The empty text is for all other characters.
 const DIGITS: [&str; 11] = ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9", ""];
 
-/// The zeros of other scripts. The other nine digits follow each of them.
+/// The zeros of Arabic, Persian, N'Ko, Devanagari, Bengali, Thai, Lao, Burmese and Khmer.
+/// The other nine digits follow each of them.
 const ZEROS: [char; 9] = [
     '\u{0660}', '\u{06F0}', '\u{07C0}', '\u{0966}', '\u{09E6}', '\u{0E50}', '\u{0ED0}', '\u{1040}',
     '\u{17E0}',
@@ -161,6 +173,7 @@ fn is_ignored(letter: char) -> bool {
         | '\u{1F3FB}'..='\u{1F3FF}' | '\u{E0000}'..='\u{E01EF}')
 }
 
+/// Returns the role of a letter that is already normalized.
 fn kind_of(letter: char) -> LetterKind {
     let category = CodePointMapData::<GeneralCategory>::new().get(letter);
     match letter {
@@ -169,6 +182,7 @@ fn kind_of(letter: char) -> LetterKind {
         '\u{1160}'..='\u{11FF}' | '\u{3099}' | '\u{309A}' => LetterKind::Attached,
         _ if GeneralCategoryGroup::Mark.contains(category) => LetterKind::Attached,
         _ if !letter.is_alphanumeric() => {
+            // The second range has the letters that form flags.
             let is_emoji = CodePointSetData::new::<ExtendedPictographic>().contains(letter)
                 || ('\u{1F1E6}'..='\u{1F1FF}').contains(&letter);
             if is_emoji {

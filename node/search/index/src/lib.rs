@@ -6,6 +6,10 @@
 //!
 //! [`open`] returns the only [`Writer`], and an [`Index`] for any number of searches. Invariant: a
 //! commit stores the messages and the caller's watermark atomically.
+//!
+//! The *watermark* is bytes in which the caller records how far it has indexed. After a crash it
+//! continues from there. A *timeline* is the list of a conversation's messages, numbered by *seq*.
+//! A *slot* is the hash value of a conversation's id that selects its shard.
 
 mod attributes;
 mod calendar;
@@ -79,7 +83,8 @@ pub struct Document {
     /// Names and values, searched with `attr:name=value`. Those that the [`Definition`] declares
     /// are also indexed by their type.
     pub attributes: Vec<(String, String)>,
-    /// Of all users only its sender may find it: see [`Scope::for_reader`].
+    /// Of all users only its sender may find it, because the recipient has blocked them unnoticed.
+    /// See [`Scope::for_reader`].
     pub is_withheld: bool,
 }
 

@@ -1,4 +1,8 @@
 //! Opens the index, and rebuilds it if it is unusable.
+//!
+//! The index is derived from the messages, so deleting it loses nothing. But indexing all messages
+//! again takes long. So only an error about the content deletes it, and a failure of the disk or
+//! the system does not.
 
 use std::collections::HashSet;
 use std::io;
@@ -100,6 +104,7 @@ fn empty(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Opens and checks the index, or creates it in an empty directory. Repairs nothing.
 fn open_as_is(directory: &Path, options: &Options) -> Result<(Writer, Index), SearchError> {
     let (schema, fields) = Fields::new();
     let files = MmapDirectory::open(directory).map_err(TantivyError::from)?;
@@ -119,11 +124,14 @@ fn open_as_is(directory: &Path, options: &Options) -> Result<(Writer, Index), Se
         .build();
     let writer = index.writer_with_options(threads).map_err(busy)?;
 
+    // The marker is a file that exists while the index is open, so an existing one shows a crash.
+    // This follows the writer, whose lock proves that no other process has the index open.
     let in_use = InUseMarker::in_directory(directory);
     check(&index, in_use.exists())?;
     in_use.create()?;
     configure(&writer)?;
 
+    // The writer reloads the reader after each commit.
     let reader = index.reader_builder();
     let reader = reader.reload_policy(ReloadPolicy::Manual).try_into()?;
     let writer = Writer {
@@ -144,6 +152,7 @@ fn open_as_is(directory: &Path, options: &Options) -> Result<(Writer, Index), Se
     Ok((writer, index))
 }
 
+/// Tells a lock that another writer holds from other failures.
 fn busy(error: TantivyError) -> SearchError {
     match error {
         TantivyError::LockFailure(LockError::LockBusy, _) => SearchError::Busy,
@@ -155,6 +164,7 @@ fn busy(error: TantivyError) -> SearchError {
 /// checksums.
 fn check(index: &tantivy::Index, has_crashed: bool) -> Result<(), SearchError> {
     let metas = index.load_metas()?;
+    // Each commit has a payload that begins with the format's number. A new index has no commit.
     let payload = metas.payload.as_deref();
     if payload.is_some_and(|payload| watermark(payload).is_none()) {
         let older = "another version wrote it".to_owned();
@@ -182,8 +192,9 @@ fn check(index: &tantivy::Index, has_crashed: bool) -> Result<(), SearchError> {
     }
 }
 
-/// Whether the error is permanent, so that a retry would fail again.
+/// Whether the error is about the content of the index, so that a retry would fail again.
 fn is_damage(error: &TantivyError) -> bool {
+    // Tantivy also reports undecodable data as an I/O error. That has no error code of the system.
     let is_content = |error: &io::Error| {
         use io::ErrorKind::{InvalidData, InvalidInput, NotFound, Other, UnexpectedEof};
         let kinds = [InvalidData, InvalidInput, NotFound, Other, UnexpectedEof];
@@ -197,6 +208,7 @@ fn is_damage(error: &TantivyError) -> bool {
         | TantivyError::OpenWriteError(_)
         | TantivyError::SystemError(_)
         | TantivyError::Poisoned => false,
+        // For example a missing file, a wrong checksum or another schema.
         _ => true,
     }
 }

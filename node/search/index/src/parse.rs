@@ -1,6 +1,11 @@
 //! Parses queries. People type and paste any text, so brackets, quotes, emoticons and minus signs
 //! are operators only where they form a valid one. Elsewhere they are words or punctuation. Only
 //! the length of a query and an invalid condition after `attr:` are errors.
+//!
+//! The result is one tree of [`Condition`]s. The [`Lexer`] makes tokens, [`paired`] drops useless
+//! parentheses, and the [`Parser`] joins the rest. `AND` is implied, and binds tighter than `OR`:
+//! `a b OR -c` is `Any[All[a, b], Not(c)]`. A *declared attribute* is a named value of messages
+//! whose type the configuration gives.
 
 use std::ops::Range;
 use std::vec::IntoIter;
@@ -70,7 +75,10 @@ impl Query {
         }
         let sorted_by = input.order_attribute.map(|name| sortable(attributes, name));
         let sorted_by = sorted_by.transpose()?;
+        // A message without the attribute has no place in the order. `keys` is the range of all
+        // values.
         all.extend(sorted_by.map(|by| Condition::Values(by.clone(), by.keys())));
+        // An empty text matches nothing, so it is left out beside a filter or an order.
         if all.is_empty() || !input.text.trim().is_empty() {
             all.push(lexer.query(input.text)?);
         }
@@ -124,9 +132,9 @@ enum Token<'a> {
 struct Lexer<'p> {
     period: &'p mut dyn FnMut(&str) -> Option<Range<i64>>,
     attributes: &'p Attributes,
-    /// The number of words and filters in all queries so far.
+    /// The number of words and typed filters so far, for [`QUERY_WORDS_MAX`].
     words: usize,
-    /// The first invalid condition on an attribute.
+    /// The first invalid condition on an attribute. The lexer reads on, and `query` returns it.
     error: Option<QueryError>,
 }
 
@@ -135,6 +143,7 @@ impl Lexer<'_> {
     fn query(&mut self, text: &str) -> Result<Condition, QueryError> {
         let tokens = paired(self.tokens(text));
         let condition = if tokens.is_empty() {
+            // No message meets one of no conditions.
             Condition::Any(Vec::new())
         } else {
             Parser(tokens.into_iter()).any()
@@ -153,7 +162,10 @@ impl Lexer<'_> {
             }
             Filter::Attribute(name, comparison) => {
                 let attribute = declared(self.attributes, name)?;
+                // Periods such as `today` exist only in typed text. A program sends exact times.
                 let condition = comparison.condition(attribute, &mut |_| None)?;
+                // Only this comparison grows with its text. Each other one is a single condition,
+                // and `FILTER_PARTS_MAX` limits their number.
                 if matches!(comparison, Comparison::Words(_)) {
                     self.words += count(&condition);
                 }
@@ -208,6 +220,7 @@ impl Lexer<'_> {
         Some((Token::Condition(condition), 1 + length))
     }
 
+    /// Reads words in quotes or a filter, with the length in bytes.
     fn phrase_or_filter(&mut self, text: &str) -> Option<(Condition, usize)> {
         match quoted(text) {
             Some((phrase, length)) => Some((words(phrase)?, length)),
@@ -215,11 +228,12 @@ impl Lexer<'_> {
         }
     }
 
-    /// Reads a filter such as `from:ann`. Returns `None` if its value is invalid.
+    /// Reads a filter such as `from:ann`, with its length in bytes. Returns `None` if its name or
+    /// value is invalid, so that the text is searched as words.
     fn filter(&mut self, text: &str) -> Option<(Condition, usize)> {
         let (name, after) = text.split_once(':')?;
         if name.eq_ignore_ascii_case("attr") {
-            // Like `on: sale`, this is prose.
+            // With a space or nothing after the colon, this is prose, like `on: sale`.
             after.chars().next().filter(|next| !next.is_whitespace())?;
             return match attribute_condition(after, self.attributes, &mut *self.period) {
                 Ok((condition, length)) => Some((condition, name.len() + 1 + length)),
@@ -273,11 +287,12 @@ fn excluded_word(text: &str) -> Option<(Condition, usize)> {
     let run = run(text);
     let words = typed_words(run);
     let first = words.first()?;
-    let is_next = first.start == 0 || run.starts_with(['#', '@']);
+    // The position of a word does not include its `#` or `@`.
+    let follows_minus = first.start == 0 || run.starts_with(['#', '@']);
     let is_number = first
         .text
         .starts_with(|letter: char| letter.is_ascii_digit());
-    if is_next && !is_number {
+    if follows_minus && !is_number {
         Some((word(run)?, run.len()))
     } else {
         None
@@ -302,6 +317,7 @@ fn id(value: &str, mark: char) -> Option<String> {
 /// words.
 fn words(text: &str) -> Option<Condition> {
     let words = typed_words(text);
+    // The dictionary's words in scripts without spaces. They only raise the relevance.
     let whole = whole_words(text, &words);
     let forms = None;
     (!words.is_empty()).then_some(Condition::Words(Phrase {
@@ -322,21 +338,25 @@ fn word_forms(text: &str) -> Option<Condition> {
     Some(condition)
 }
 
-/// Like [`word_forms`], but the last word is only a prefix if a `*` follows.
+/// Returns the condition for a run outside of quotes. Like [`word_forms`], but the last word is
+/// only a prefix if a `*` follows.
 fn word(run: &str) -> Option<Condition> {
     let Some(text) = run.strip_suffix('*') else {
         return word_forms(run);
     };
     let mut prefix = typed_words(text);
-    // The first word of a tag has all of it.
+    // `#new_yo` gives the words `#new_yo` and `yo`: the first word of a hashtag has all of it. If
+    // the text ends with a hashtag, that word is the prefix, so its further words are dropped.
     let mut all = prefix.iter();
     let tag = all.position(|word| word.text.starts_with('#') && word.end == text.len());
     prefix.truncate(tag.map_or(prefix.len(), |at| at + 1));
     let last = prefix.last()?;
-    // After a dot or a character that is a word of its own, any word may follow.
-    let is_whole = last.end < text.len() || !(last.is_open || tag.is_some());
+    // The `*` is ignored if the last word cannot continue: punctuation follows it, as in `end.*`,
+    // or it is not *open*. A Chinese character, for example, is a word of its own, except in a
+    // hashtag.
+    let is_complete = last.end < text.len() || !(last.is_open || tag.is_some());
     let letters = last.text.chars().filter(|letter| !"#@".contains(*letter));
-    if is_whole || letters.count() < PREFIX_CHARACTERS_MIN {
+    if is_complete || letters.count() < PREFIX_CHARACTERS_MIN {
         words(text)
     } else {
         Some(Condition::Prefix(prefix))
@@ -346,6 +366,7 @@ fn word(run: &str) -> Option<Condition> {
 /// Removes parentheses that have no counterpart, have nothing between them, or are nested deeper
 /// than [`QUERY_DEPTH_MAX`].
 fn paired(tokens: Vec<Token<'_>>) -> Vec<Token<'_>> {
+    // `opened` has the positions in `paired` of the parentheses that are still open.
     let (mut paired, mut opened) = (Vec::with_capacity(tokens.len()), Vec::new());
     for token in tokens {
         match token {
@@ -364,6 +385,8 @@ fn paired(tokens: Vec<Token<'_>>) -> Vec<Token<'_>> {
     for at in opened.into_iter().rev() {
         paired.remove(at);
     }
+    // The limit bounds the parser's recursion. Both arms change the depth before they test it, so
+    // `<=` and `<` keep or drop both halves of a pair.
     let mut depth = 0;
     paired.retain(|token| match token {
         Token::Open { .. } => {
@@ -383,6 +406,7 @@ fn paired(tokens: Vec<Token<'_>>) -> Vec<Token<'_>> {
 struct Parser<'a>(IntoIter<Token<'a>>);
 
 impl Parser<'_> {
+    /// Reads conditions that `OR` joins, up to the end of the group.
     fn any(&mut self) -> Condition {
         let mut any = vec![self.all()];
         while let [Token::Keyword("OR", _), ..] = self.0.as_slice() {
@@ -451,6 +475,7 @@ fn count(condition: &Condition) -> usize {
     }
 }
 
+/// Returns the only condition as it is, or else joins them.
 fn one_or(mut several: Vec<Condition>, join: fn(Vec<Condition>) -> Condition) -> Condition {
     match several.len() {
         1 => several.remove(0),

@@ -1,5 +1,9 @@
 //! Parses what follows `attr:` in a query. No user types that by chance, so an invalid condition
 //! is an error, and is not searched as words.
+//!
+//! An *attribute* is a named value of a message. The forms are `city=Bonn`, `city="New York"`,
+//! `city=Bo*`, `city=*` (any value), `price=10..20` and `price>=10`. All but an exact value need an
+//! attribute whose type the configuration *declares*.
 
 use std::ops::{Bound, Range};
 
@@ -9,7 +13,8 @@ use crate::query::{Condition, QueryError, is_quote, quoted};
 
 /// The operators. Each is before those that it starts with.
 const OPERATORS: [&str; 5] = [">=", "<=", ">", "<", "="];
-/// Characters that start an operator, a list or a range in other query languages.
+/// Characters that start an operator, a list or a range in other query languages. `a==1` and `a!=1`
+/// are errors, because a search for such a value or name would silently find nothing.
 const FOREIGN: [char; 8] = ['=', '<', '>', '!', '~', '[', '{', '('];
 
 /// Reads a condition at the start of the text. Returns it with its length in bytes.
@@ -24,10 +29,13 @@ pub(crate) fn attribute_condition(
         (Comparison::Equals(value), None) => {
             return Ok((Condition::Attribute(name.to_owned(), value), length));
         }
+        // A text is indexed by its words, so `=` asks for all of these words.
         (Comparison::Equals(words), Some(AttributeType::Text)) => Comparison::Words(words),
         (comparison, _) => comparison,
     };
     let attribute = declared(attributes, name)?;
+    // For a time, a value such as `2026-03` or `today` stands for the index keys of that whole
+    // period.
     let mut keys_of_period = |value: &str| {
         if attribute.kind != AttributeType::Time {
             return None;
@@ -36,7 +44,7 @@ pub(crate) fn attribute_condition(
         period(value).map(|period| key(period.start)..key(period.end))
     };
     let mut condition = comparison.condition(attribute, &mut keys_of_period)?;
-    // Words in quotes match only as they are written.
+    // Words in quotes match only as they are written, not in other forms such as the plural.
     if text[..length].contains(is_quote)
         && let Condition::All(words) = &mut condition
     {
@@ -57,12 +65,14 @@ fn invalid(text: &str) -> QueryError {
     ))
 }
 
+/// Whether the character ends a condition outside of quotes.
 fn is_end(letter: char) -> bool {
     letter.is_whitespace() || letter == ')'
 }
 
 /// Returns the name, the comparison and their length in bytes.
 fn comparison(text: &str) -> Option<(&str, Comparison, usize)> {
+    // The form `"NAME=VALUE"`, which allows spaces and operators in the name.
     if let Some((both, length)) = quoted(text) {
         let (name, value) = both.split_once('=').filter(|(name, _)| !name.is_empty())?;
         return Some((name, Comparison::Equals(value.to_owned()), length));
@@ -98,6 +108,7 @@ fn comparison(text: &str) -> Option<(&str, Comparison, usize)> {
         ("=", "*") => Comparison::Prefix(owned),
         ("=", _) => {
             let upper = marks.strip_prefix("..")?;
+            // Quotes around the upper bound are not supported, and `1...2` is a typing error.
             if upper.contains(is_quote) || upper.starts_with('.') {
                 return None;
             }

@@ -1,4 +1,11 @@
 //! Converts the conditions of a query to queries of the index.
+//!
+//! The index is tantivy, whose queries are trees, too. The *scope* is the messages that the user
+//! may search. A *tag* is a term that matches only exactly, such as the sender. The *forms* of a
+//! word have its stem, as `invoices` for `invoice`. In scripts without spaces each character is a
+//! word, and *whole words* are those that a dictionary finds.
+//!
+//! Only words have a score. Filters and prefixes have 0, so they do not change the order of hits.
 
 use std::cell::Cell;
 use std::cmp::Reverse;
@@ -37,6 +44,7 @@ const EXACT_SCORE: f32 = 100.0;
 /// Score of any form of a word.
 const FORM_SCORE: f32 = 1.0;
 
+/// The context of one search.
 pub(crate) struct Planner<'a> {
     pub fields: Fields,
     pub segments: &'a Arc<Segments>,
@@ -44,6 +52,7 @@ pub(crate) struct Planner<'a> {
     /// Whether hits are sorted by relevance.
     pub is_scored: bool,
     pub scope: &'a Scope,
+    /// The hidden messages of the scope. Their words do not count for a prefix.
     pub exclusions: &'a Exclusions<'a>,
     /// The time limit of the search.
     pub until: Option<Instant>,
@@ -62,6 +71,8 @@ impl Planner<'_> {
         if let Some(selector) = &self.scope.selector {
             clauses.push((Occur::Must, self.within(selector.clone())));
         }
+        // A withheld message is from a sender whom the recipient has blocked unnoticed. Only that
+        // sender may find it.
         if let Some(reader) = &self.scope.reader {
             let withheld = BooleanQuery::new(vec![
                 (Occur::Must, self.tag(Tag::Withheld)),
@@ -101,6 +112,8 @@ impl Planner<'_> {
                 is_cut_off: self.is_cut_off.clone(),
             }),
             Condition::In(conversation) => {
+                // 0 is the seq after which messages are visible. The scope applies the user's own
+                // limit.
                 let conversation = (hash(conversation.as_bytes()), 0);
                 self.within(Arc::new(DocSelector::Conversations(vec![conversation])))
             }
@@ -132,6 +145,7 @@ impl Planner<'_> {
                 condition => (Occur::Must, self.plan(condition)?),
             });
         }
+        // In tantivy, a query with only exclusions matches nothing.
         if !clauses.iter().any(|(occur, _)| *occur == Occur::Must) {
             clauses.push((Occur::Must, Box::new(AllQuery)));
         }
@@ -193,6 +207,7 @@ impl Planner<'_> {
         if before.is_empty() {
             return Ok(unscored(Box::new(BooleanQuery::new_multiterms_query(any))));
         }
+        // A phrase that ends with a prefix: one phrase for each word that completes it.
         let phrases = any.into_iter().map(|word| {
             let mut terms = self.terms(before);
             terms.push((last.position, word));
@@ -201,7 +216,8 @@ impl Planner<'_> {
         Ok(unscored(Box::new(BooleanQuery::union(phrases.collect()))))
     }
 
-    /// Returns the most frequent words with this prefix.
+    /// Returns the most frequent words with this prefix. It adds up only the most frequent ones of
+    /// each segment, so it is approximate beyond [`PREFIX_WORDS_MAX`] words.
     fn words_with(&self, prefix: &str) -> tantivy::Result<Vec<Term>> {
         let mut words: BTreeMap<Vec<u8>, u64> = BTreeMap::new();
         for reader in self.searcher.segment_readers() {

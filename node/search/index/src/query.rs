@@ -5,6 +5,11 @@
 //! conditions. The filters are `from:ann`, `in:team`, `has:image`, `attr:order=42`,
 //! `attr:price>=10`, `before:2026-03-01`, `after:2026-03` and `on:today`. Any other text is searched
 //! as words.
+//!
+//! This file has the parsed form of a query, its limits and its errors; `parse.rs` builds it. An
+//! *attribute* is a named value of a message. If the configuration *declares* its type, the index
+//! has each value as a *key*: bytes with the order of the values. The *forms* of a word have its
+//! stem, as `invoices` for `invoice`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -141,8 +146,9 @@ impl Query {
         found
     }
 
-    /// Whether a message with these attributes belongs where the hit with this
-    /// [`value`](crate::Hit::value) is. It does not if the index has not read its last edit yet.
+    /// Whether a message with these attributes still has the [`value`](crate::Hit::value) by which
+    /// its hit was sorted. It does not if the index has not read its last edit yet. Always true if
+    /// the query sorts by no attribute.
     pub fn is_in_order(&self, value: i128, attributes: &BTreeMap<String, String>) -> bool {
         self.1.as_ref().is_none_or(|by| {
             let present = attributes.get(&by.name);
@@ -151,6 +157,7 @@ impl Query {
     }
 }
 
+/// Fills in the stems. The parser has set `forms` to `None` for words that must match exactly.
 fn add_forms(condition: &mut Condition, languages: &[Language]) {
     match condition {
         Condition::All(several) | Condition::Any(several) => {

@@ -1,4 +1,9 @@
 //! The part of the index that a search covers.
+//!
+//! One index has the messages of all users, so the scope is what enforces a reader's access. It
+//! applies before hits are counted or ranked, so that totals reveal no other messages. A *selector*
+//! cheaply picks conversations or slots, which are ranges in the index. [`Exclusions`] then tests
+//! each match. A *seq* is the position of a message in its conversation.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -58,14 +63,16 @@ impl Scope {
         }
     }
 
-    /// Leaves out the withheld messages that this user has not sent.
+    /// Leaves out the withheld messages that this user has not sent. A message is *withheld* if its
+    /// recipient has blocked the sender unnoticed.
     #[must_use]
     pub fn for_reader(mut self, user: &str) -> Self {
         self.reader = Some(user.to_owned());
         self
     }
 
-    /// Leaves out messages of a conversation. `seqs` must be ascending.
+    /// Leaves out messages of a conversation. `seqs` must be ascending, and replace those of an
+    /// earlier call. It has no effect where the check of [`Self::checked_by`] decides.
     pub fn hide(&mut self, conversation: &str, seqs: Vec<u64>) {
         self.hidden.insert(hash(conversation.as_bytes()), seqs);
     }
@@ -104,7 +111,8 @@ impl Scope {
         let hashed = hashed.map(|(id, visible_after)| (hash(id.as_bytes()), visible_after));
         let mut hashed: Vec<_> = hashed.collect();
         hashed.sort_unstable();
-        // If a conversation occurs twice, the stricter limit applies.
+        // If a conversation occurs twice, the stricter limit applies: reversed, the highest seq is
+        // first, and `dedup` keeps it. The selector needs the ascending order again.
         hashed.reverse();
         hashed.dedup_by_key(|(hash, _)| *hash);
         hashed.reverse();
@@ -133,6 +141,8 @@ impl Exclusions<'_> {
         let number = segment.number_of(message);
         let (hash, seq) = (segment.hash_of(number), segment.seqs.get_val(message));
         let is_in = |seqs: &[u64]| seqs.binary_search(&seq).is_ok();
+        // The caller has already checked the conversations that it has named. The check is for the
+        // others, such as their threads.
         let is_named = scope.selector.as_ref().is_some_and(|all| all.names(hash));
         let Some(Check(check)) = scope.check.as_ref().filter(|_| !is_named) else {
             return Ok(scope.hidden.get(&hash).is_some_and(|seqs| is_in(seqs)));
@@ -140,6 +150,8 @@ impl Exclusions<'_> {
         let mut checked = self.checked.borrow_mut();
         let visible = match checked.entry(hash) {
             Entry::Occupied(known) => known.into_mut(),
+            // No time remains for a check. Hiding is the safe answer, and the search reports itself
+            // incomplete.
             Entry::Vacant(_) if self.until.is_some_and(|until| Instant::now() > until) => {
                 self.is_cut_off.store(true, Ordering::Relaxed);
                 return Ok(true);

@@ -2,6 +2,12 @@
 //!
 //! The [`Planner`] turns the query and its scope into a query of tantivy. [`Search`] then visits the matches
 //! in each segment of the index, counts them, and keeps those of the requested page.
+//!
+//! The *scope* is the messages that the user may search. A *segment* is an immutable part of the
+//! index, sorted by conversation. A *number* is the position of a conversation in one segment. Hits
+//! are ordered by their *rank*: a value (the score, an attribute's value, or 0), then time, seq and
+//! conversation. A *cursor* is the last rank of a page, so each page searches again and keeps the
+//! ranks after it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -141,6 +147,7 @@ impl Index {
         let is_scored = page.order == Order::Relevant;
         let is_ascending = page.order == Order::Ascending;
         let is_by_attribute = is_ascending || page.order == Order::Descending;
+        // `query.0` is the condition, and `query.1` the attribute that the query sorts by.
         let sorted_by = query.1.clone().filter(|_| is_by_attribute);
 
         // A cursor is valid only for the same order: 0 by time, 1 by relevance, or a hash of the attribute.
@@ -224,7 +231,8 @@ struct Search<'a> {
     is_complete: bool,
 }
 
-/// Resolution of scores. Smaller differences are rounding errors.
+/// Resolution of scores: a rank has its score as a whole number of these parts. Smaller differences
+/// are rounding errors.
 const SCORE_PARTS: f32 = 256.0;
 
 impl Search<'_> {
@@ -241,8 +249,11 @@ impl Search<'_> {
             return self.visit(weight, reader, segments, None);
         };
         let Some(values) = Values::open(reader, &attribute.keys())? else {
+            // The query demands the attribute, so a segment without it has no hits.
             return Ok(());
         };
+        // Places are valid only in this segment. So collect its hits separately, with the cursor as
+        // a place, and then add them to the page by their values.
         let place_of = |value| values.place_of_value(attribute, value);
         let by_place = self.top.converted(place_of)?;
         let by_value = std::mem::replace(&mut self.top, by_place);
@@ -271,6 +282,8 @@ impl Search<'_> {
         // conversation are consecutive.
         let (mut number, mut messages, mut count) = (0, 0..0, 0);
         let mut message = matches.doc();
+        // After a cut-off, further matches may be wrong: a negation would match the untested
+        // messages. A message that is not alive was removed from the index.
         while message != TERMINATED && !self.is_cut_off.load(Ordering::Relaxed) {
             if alive.is_none_or(|alive| alive.is_alive(message))
                 && !self.exclusions.has(segment, message)?
@@ -292,6 +305,7 @@ impl Search<'_> {
                 self.top.push(rank, || segment.conversation(number))?;
             }
             self.visited += 1;
+            // This ends only the segment. Each further one still gets up to `HITS_BETWEEN` visits.
             if self.visited.is_multiple_of(HITS_BETWEEN) && self.is_timed_out() {
                 break;
             }

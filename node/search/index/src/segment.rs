@@ -4,6 +4,12 @@
 //! messages of a segment are sorted by conversation. This module keeps the ranges of all
 //! conversations in memory, about 20 bytes for each conversation and segment, so finding a range
 //! needs no disk access. Invariant: `starts` is ascending and ends with the number of messages.
+//!
+//! A message is identified by its `DocId`, its position in the segment. A conversation's *number*
+//! is its position among those of the segment, and indexes the lists of [`Segment`]. Its key is its
+//! *slot*, the hash value that selects its shard, and then its id. Callers name conversations by a
+//! 64-bit [`hash`], which is valid only in this process. Collisions are so unlikely that no code
+//! compares the ids.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -79,6 +85,8 @@ impl Segment {
             let (id, number) = (conversation_of(stream.key()), hashes.len() as u32);
             hashes.push(hash(id));
             threads.extend(parent_of(id).map(|parent| (hash(parent), number)));
+            // The conversation `posts:<user>` has that user's posts. Neighbours join into one
+            // range.
             if id.starts_with(b"posts:") {
                 match posts.last_mut() {
                     Some(last) if last.end == number => last.end += 1,
@@ -130,6 +138,8 @@ impl Segment {
         let count = self.by_hash.len();
         // The hashes are evenly distributed, so the position can be estimated from the value.
         let guess = ((u128::from(hash) * count as u128) >> 64) as usize;
+        // Widen `low..high` in doubling steps until it has the first match, then search it by
+        // halves. The first step of 8 affects only the speed.
         let (mut low, mut high, mut step) = (guess, guess, 8);
         while low > 0 && hash_at(low - 1) >= hash {
             low = low.saturating_sub(step);
@@ -188,6 +198,7 @@ impl Segment {
             let (TermOrdHit::Exact(number) | TermOrdHit::Next(number)) =
                 dictionary.term_ord_or_next(conversation_key)?;
             let last = self.starts.len() - 1;
+            // After the last key, the dictionary may return any higher number.
             let number = usize::try_from(number).map_or(last, |number| number.min(last));
             Ok::<DocId, TantivyError>(self.starts[number])
         };
@@ -207,6 +218,7 @@ fn ranges(
     let numbers = conversation_keys.ords().clone().first_or_default_col(0);
     let mut starts = Vec::with_capacity(conversations + 1);
     let mut highest = vec![0; conversations];
+    // The conversation's number and the seq of each message in a block.
     let mut block = [(); BLOCK].map(|()| (0, 0));
     for first in (0..messages).step_by(BLOCK) {
         let length = BLOCK.min((messages - first) as usize);
@@ -233,7 +245,7 @@ fn ranges(
     Ok((starts, highest))
 }
 
-/// The open segments.
+/// The open segments. A segment never changes, so its id is enough as the key.
 #[derive(Default)]
 pub(crate) struct Segments(Mutex<HashMap<SegmentId, Arc<Segment>>>);
 
@@ -243,6 +255,8 @@ impl Segments {
         if let Some(segment) = self.lock().get(&id) {
             return Ok(segment.clone());
         }
+        // Opening reads all messages, so the lock is not held. Two threads may both open it, with
+        // equal results.
         let segment = Arc::new(Segment::open(reader)?);
         self.lock().insert(id, segment.clone());
         Ok(segment)

@@ -2,6 +2,10 @@
 //!
 //! The language of a message is unknown, so each word gets a stem in each configured language. Two
 //! words are forms of each other if one language gives them the same stem.
+//!
+//! The index stores each stem as a term such as `english:invoic`, and a query searches for those of
+//! its own words. The language in the term keeps the stem of one language from matching that of
+//! another.
 
 use std::fmt;
 
@@ -43,6 +47,7 @@ pub(crate) struct Stemmers(Vec<(&'static str, Stemmer)>);
 
 impl Stemmers {
     pub fn new(languages: &[Language]) -> Self {
+        // A `Language` always has the name of a stemmer, so none is left out.
         let stemmer = |Language(name): &Language| Some((*name, Stemmer::try_from_name(name).ok()?));
         Self(languages.iter().filter_map(stemmer).collect())
     }
@@ -69,6 +74,7 @@ impl Stemmers {
 
     /// Passes the stems of all words of a text to `visit`.
     pub fn for_each(&self, text: &str, mut visit: impl FnMut(&str)) {
+        // With `true`, `#tag` also gives the plain word `tag`, which has stems.
         let mut words = Words::new(text, true);
         while !self.0.is_empty() && words.advance() {
             for stem in self.stems_of(text, &words.word) {
@@ -82,9 +88,12 @@ impl Stemmers {
 /// `@name`, very long words, and characters that are words of their own have no forms.
 fn spelling(text: &str, word: &Word) -> Option<String> {
     let is_other = |letter: char| letter.is_ascii_digit() || "#@".contains(letter);
+    // A word is not open in scripts without spaces. Its length here is that in the original text,
+    // where accents take further bytes, so the limit is twice that of the index.
     if !word.is_open || word.text.contains(is_other) || word.end - word.start > 2 * WORD_BYTES_MAX {
         return None;
     }
+    // `word.text` has lost its accents, so read the original text.
     let written = text[word.start..word.end].to_lowercase();
     if written.is_ascii() {
         return Some(written);

@@ -1,4 +1,10 @@
 //! The tokenizer of the index: splits messages into words.
+//!
+//! Tantivy calls it for each text that it indexes. In scripts without spaces each character is a
+//! word, so that a search finds any part. A dictionary also finds *whole words* of several
+//! characters, which make a hit more relevant. A whole word follows its last character, at the same
+//! position, so it does not disturb phrases. For example, 大学 gives 大 at 0, 学 at 1, and the whole
+//! word 大学 at 1.
 
 use tantivy::tokenizer::{Token, TokenStream, Tokenizer};
 
@@ -23,6 +29,7 @@ impl Tokenizer for MessageTokenizer {
 
     fn token_stream<'a>(&'a mut self, text: &'a str) -> MessageTokens<'a> {
         MessageTokens {
+            // With `true`, `#tag` gives both `tag` and `#tag`.
             words: Words::new(text, true),
             segmenter: WordSegmenter::new(text),
             has_whole: false,

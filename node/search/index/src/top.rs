@@ -1,12 +1,17 @@
 //! Collects the hits of one page: the first ones in the requested order after the end of the previous page.
 //! It keeps only as many as the page needs.
+//!
+//! Hits are sorted by their [`Rank`], the highest first unless the order is ascending. A page
+//! begins after the last rank of the previous one, so new messages do not shift it. [`Top`] is a
+//! heap with the worst kept hit on top, which a better one replaces.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
 use crate::attributes::ordered_bytes;
 
-/// The rank of a hit. Ranks are unique.
+/// The rank of a hit. The fields are compared in their order. Ranks are unique, because a seq is
+/// the position of a message in its conversation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
     /// The score, or the value of the attribute that sorts the hits; 0 if they are sorted by time.
@@ -21,13 +26,15 @@ impl Rank {
         (self.value, self.sent_at_ms, self.seq)
     }
 
-    /// Returns bytes that are higher for an earlier hit.
+    /// Returns bytes that are higher for an earlier hit. Callers merge the hits of several nodes by
+    /// them.
     pub fn key(&self, is_ascending: bool) -> Vec<u8> {
         let mut key = ordered_bytes(self.value).to_vec();
+        // Flipping the sign bit makes the bytes sort like the signed number.
         key.extend((self.sent_at_ms ^ i64::MIN).to_be_bytes());
         key.extend(self.seq.to_be_bytes());
         key.extend(self.conversation.as_bytes());
-        // So that the inversion also reverses an id and a longer one that starts with it.
+        // Without an end mark, the id `a` would be lower than `ab` also after the inversion below.
         key.push(0);
         if is_ascending {
             key.iter_mut().for_each(|byte| *byte = !*byte);
@@ -84,8 +91,8 @@ impl Top {
         }
     }
 
-    /// Returns an empty collector for the same page, whose ranks have other values in the same
-    /// order.
+    /// Returns an empty collector for the same page, whose ranks have another kind of value.
+    /// `convert` translates the value of `after`, and must keep the order.
     pub fn converted<E>(&self, convert: impl FnOnce(i128) -> Result<i128, E>) -> Result<Self, E> {
         let mut after = self.after.clone();
         if let Some(after) = &mut after {
@@ -105,6 +112,8 @@ impl Top {
         let compared_to = |rank: &Rank| compare(&numbers, &rank.numbers(), is_ascending);
         let last = self.ranks.peek().filter(|_| self.ranks.len() == self.limit);
         let after = self.after.as_ref();
+        // Skip a hit of an earlier page, or one after the last hit of a full page. A tie needs the
+        // conversation, which is expensive to read.
         if after.is_some_and(|after| compared_to(after).is_lt())
             || last.is_some_and(|last| compared_to(&last.rank).is_gt())
         {

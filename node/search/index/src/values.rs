@@ -3,6 +3,12 @@
 //! A segment has one sorted dictionary with the keys of all values, and for each message the numbers
 //! of its keys. A condition tests the messages of the scope. So its cost does not depend on the
 //! values of other conversations.
+//!
+//! A *declared attribute* is a named value of messages whose type the configuration gives. Its
+//! *key* is bytes that sort by name and then by value. A key's *number* is its position in the
+//! dictionary. So a range of keys is a range of numbers, and a test compares only integers. A
+//! *place* is twice the number plus 1. The even places are for values between two keys, such as the
+//! end of a page from another segment.
 
 use std::fmt;
 use std::ops::Range;
@@ -48,6 +54,8 @@ impl Values {
     /// Returns the place of the message's value among those of the segment. Places have the order
     /// of the values, and are much cheaper to read.
     pub fn place_of(&self, message: DocId) -> i128 {
+        // A query that sorts by an attribute matches only messages that have it, so the default is
+        // unused.
         let number = self.number_of(message).unwrap_or(self.numbers.start);
         2 * i128::from(number) + 1
     }
@@ -71,6 +79,7 @@ impl Values {
 fn locate(column: &BytesColumn, key: &[u8]) -> tantivy::Result<(u64, bool)> {
     Ok(match column.dictionary().term_ord_or_next(key)? {
         TermOrdHit::Exact(number) => (number, true),
+        // After the last key, the dictionary may return any higher number.
         TermOrdHit::Next(number) => (number.min(column.num_terms() as u64), false),
     })
 }
@@ -133,6 +142,7 @@ impl Weight for ValuesQuery {
 struct Matches {
     candidates: Box<dyn Scorer>,
     values: Values,
+    /// The current match; `TERMINATED` after the last one, or after the time limit.
     message: DocId,
     tests: u32,
     until: Option<Instant>,

@@ -3,6 +3,10 @@
 //! Whole words affect only the relevance of hits, not which messages are found, because
 //! dictionaries lack many words. For example, 大学 (university) also occurs in 北大学生, where it is not
 //! a word.
+//!
+//! In these scripts, the index has each character as a word. [`WordSegmenter::join`] gets the words
+//! of a text in order, and collects them until they reach the dictionary's next boundary. Messages
+//! and queries both use it, so their whole words are the same terms.
 
 use std::sync::LazyLock;
 
@@ -22,10 +26,12 @@ static DICTIONARY: LazyLock<WordSegmenterBorrowed<'static>> =
 /// Joins the characters of a text to whole words.
 pub(crate) struct WordSegmenter<'a> {
     text: &'a str,
-    /// The start of the first such character, and the ends of the words from there on.
+    /// The offset of the first character of such a script, and the dictionary's boundaries relative
+    /// to it. `None` before that character, so other texts never use the dictionary.
     ends: Option<(usize, WordBreakIterator<'static, 'a, Utf8>)>,
     /// The end of the current whole word.
     end: usize,
+    /// The number of characters in `whole` so far. One alone is a word of the index already.
     characters: usize,
     whole: Word,
 }
@@ -44,6 +50,7 @@ impl<'a> WordSegmenter<'a> {
     /// Reads the next word of the text. Returns whether it completes a whole word of several
     /// characters.
     pub fn join(&mut self, next: &Word) -> bool {
+        // Skip open words, which are those of scripts with spaces, and emoji and hashtags.
         if next.is_open || !next.text.starts_with(char::is_alphanumeric) {
             return false;
         }
@@ -51,6 +58,7 @@ impl<'a> WordSegmenter<'a> {
             let from_here = &self.text[next.start..];
             (next.start, DICTIONARY.segment_str(from_here))
         });
+        // The character is after the current whole word: begin the one that has it.
         while self.end <= next.start {
             let Some(end) = ends.next() else {
                 return false;
@@ -61,6 +69,7 @@ impl<'a> WordSegmenter<'a> {
             self.whole.text.push(WHOLE_WORD_PREFIX);
         }
         self.characters += 1;
+        // A long word is cut off, in messages and in queries alike.
         if self.whole.text.len() + next.text.len() <= WORD_BYTES_MAX {
             self.whole.text.push_str(&next.text);
         }

@@ -6,6 +6,11 @@
 //! contains the words that a dictionary finds in addition ([`crate::word_segmenter`]). A text that
 //! results in several words (`don't`, `report_2026.pdf`, `ann@example.com`, 東京) is searched as a
 //! phrase.
+//!
+//! Each character becomes up to four *letters*, in lower case and without accents. A letter's kind
+//! says whether it continues a word, is a word alone, attaches to the previous letter, or separates
+//! words. A *mark* is `#` or `@` before a word. A message with `#tag` has `tag` and `#tag`, so both
+//! queries find it. The query `#tag` has only `#tag`, so it does not find the plain word.
 
 use std::str::CharIndices;
 
@@ -56,7 +61,8 @@ pub(crate) fn typed_words(text: &str) -> Vec<Word> {
 pub(crate) struct Words<'a> {
     text: &'a str,
     characters: CharIndices<'a>,
-    /// Letters of a character that belong to the next word.
+    /// Letters that were read but not used yet, the next one last. Each has its kind, and the start
+    /// and end of its character in the text.
     rest: Vec<(char, LetterKind, usize, usize)>,
     /// The current word.
     pub word: Word,
@@ -114,6 +120,7 @@ impl<'a> Words<'a> {
                     break;
                 }
                 (_, None) => {
+                    // The first letter. One that has nothing to attach to is a word of its own.
                     kind = Some(match part {
                         LetterKind::Word => LetterKind::Word,
                         _ => LetterKind::Alone,
@@ -131,11 +138,14 @@ impl<'a> Words<'a> {
         self.word.position = self.next_position;
         self.next_position += 1;
 
+        // A character that is a word of its own takes only `#`, and only if it is a letter: `#東`
+        // but not `#😀`.
         let may_be_tag = mark == Some('#') && self.word.text.starts_with(char::is_alphabetic);
         self.marked = mark.filter(|_| self.word.is_open || may_be_tag);
         if self.gives_both {
             true
         } else {
+            // Skip the plain word: the next call returns it with its mark.
             self.marked.is_none() || self.advance()
         }
     }
@@ -155,6 +165,7 @@ impl<'a> Words<'a> {
                 break;
             }
             word.text.extend(letters.iter().map(|(letter, _)| letter));
+            // Underscores at the end do not belong to the tag.
             if character != '_' {
                 word.end = start + at + character.len_utf8();
             }
@@ -162,6 +173,7 @@ impl<'a> Words<'a> {
         word.text.truncate(word.text.trim_end_matches('_').len());
     }
 
+    /// Appends a letter to the current word, unless it would exceed [`WORD_BYTES_MAX`].
     fn push(&mut self, letter: char) {
         if self.word.text.len() + letter.len_utf8() <= WORD_BYTES_MAX {
             self.word.text.push(letter);
@@ -179,6 +191,7 @@ impl<'a> Words<'a> {
         Some(letter).filter(|letter| matches!(letter, '#' | '@') && !is_in_word)
     }
 
+    /// Returns the next letter, as in `rest`. Skips characters without letters, such as accents.
     fn next_letter(&mut self) -> Option<(char, LetterKind, usize, usize)> {
         loop {
             if let Some(letter) = self.rest.pop() {
@@ -201,7 +214,8 @@ impl<'a> Words<'a> {
             self.rest.extend(found);
             self.rest.reverse();
             if self.rest.is_empty() && self.word.end == start && !self.word.text.is_empty() {
-                // An accent after its letter.
+                // An accent after its letter. The word's range includes it, so a highlight does not
+                // cut it off.
                 self.word.end = end;
             }
         }

@@ -1,4 +1,9 @@
 //! Adds messages to the index and removes them.
+//!
+//! The index is tantivy, which keeps messages in immutable *segments*. A removal only marks a
+//! message, and its words stay in the files until a merge rewrites the segment. The erasure of a
+//! user must not wait for that, so it *compacts*. A *watermark* is bytes in which the caller
+//! records how far it has indexed. A commit stores it atomically with the messages.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -34,14 +39,14 @@ const SEGMENT_ID_CHARACTERS: usize = 32;
 /// Changes the index. Changes are visible to searches after [`Writer::commit`]. Dropping the writer
 /// discards uncommitted changes.
 pub struct Writer {
-    /// Must be dropped first.
+    /// Must be dropped first: it keeps merges that outlive the writer from changing files.
     pub(crate) closes: CloseGuard,
     pub(crate) writer: IndexWriter<TantivyDocument>,
     pub(crate) reader: IndexReader,
     pub(crate) segments: Arc<Segments>,
     pub(crate) fields: Fields,
     pub(crate) definition: Definition,
-    /// Must be dropped last.
+    /// Must be dropped last: it deletes the file that tells the next start of a crash.
     pub(crate) _in_use: InUseMarker,
 }
 
@@ -52,6 +57,7 @@ impl Writer {
     /// # Errors
     /// [`SearchError::Failed`].
     pub fn put(&mut self, documents: &[Document]) -> Result<(), SearchError> {
+        // `last` has the position of each message's last occurrence in `documents`.
         let mut last = HashMap::with_capacity(documents.len());
         let mut seqs: HashMap<u64, Vec<u64>> = HashMap::new();
         for (at, document) in documents.iter().enumerate() {
@@ -60,6 +66,7 @@ impl Writer {
                 seqs.entry(conversation).or_default().push(document.seq);
             }
         }
+        // Tantivy has no update. A removal affects only earlier additions, so it comes first.
         self.remove_messages(seqs)?;
         for (at, document) in documents.iter().enumerate() {
             let conversation = hash(document.conversation.as_bytes());
@@ -97,6 +104,7 @@ impl Writer {
     /// # Errors
     /// [`SearchError::Failed`].
     pub fn remove_with_threads(&mut self, conversation: &str) -> Result<(), SearchError> {
+        // All messages after the seq 0.
         let all = (hash(conversation.as_bytes()), 0);
         self.remove_selected(DocSelector::Conversations(vec![all]))
     }
@@ -124,10 +132,13 @@ impl Writer {
         // The commit would start merges of the same segments.
         self.writer.set_merge_policy(Box::new(NoMergePolicy));
         let compacted = self.commit(watermark).and_then(|()| self.compact());
+        // Allow merges again, also after a failure.
         configure(&self.writer)?;
         compacted
     }
 
+    /// Rewrites each *dirty* segment, which has removed messages. Then waits until only the files
+    /// of clean segments remain: a merge from before this call may still hold others.
     fn compact(&mut self) -> Result<(), SearchError> {
         for _ in 0..MERGE_CHECKS_MAX {
             let (clean, dirty) = self.segment_ids()?;
@@ -142,6 +153,8 @@ impl Writer {
                 })
             };
             if dirty.is_empty() {
+                // The reader keeps the files of its segments in use, so it must move to the new
+                // ones first.
                 self.reload()?;
                 self.writer.garbage_collect_files().wait()?;
                 if !has_file_of_other_segment(&self.writer) {
@@ -150,6 +163,7 @@ impl Writer {
                 std::thread::sleep(MERGE_CHECK_INTERVAL);
             }
             for id in dirty {
+                // A merge of one segment rewrites it without its removed messages.
                 let Err(error) = self.writer.merge(&[id]).wait() else {
                     continue;
                 };
@@ -242,6 +256,7 @@ impl Writer {
     /// [`SearchError::Failed`].
     pub fn close(self) -> Result<(), SearchError> {
         let merged = self.writer.wait_merging_threads();
+        // Only now, because the merges could not save their results in a closed directory.
         drop(self.closes);
         Ok(merged?)
     }

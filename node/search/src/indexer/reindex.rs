@@ -5,6 +5,11 @@
 //!
 //! Each pass of the indexer does a little, so new messages do not wait for all of it. The old
 //! documents stay searchable until their replacements are committed.
+//!
+//! The work goes through the *slots*, which are hash values of conversation ids, then through their
+//! conversations, then page by page. `coverage` records the slots that lack a part, and the
+//! position in the current one. Each commit stores it, so a restart continues there. Old entries
+//! may be *offloaded*: in ranges in the *cold tier*, an object store.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -38,11 +43,14 @@ impl Indexer {
         self.reindex_failure = None;
         let mut done = BTreeSet::new();
         let result = self.reindex_slots(readers, &mut done, runtime);
+        // Keep the progress also after an error.
         self.write_documents()?;
         if !done.is_empty() {
             self.watermark.coverage.finish(|slot| done.contains(&slot));
         }
         match result {
+            // A `SearchError` is a failed write of the index, which must fail the pass and roll it
+            // back. Other errors are failed reads.
             Err(error) if !error.is::<SearchError>() => {
                 let error = format!("{error:#}");
                 tracing::warn!(error, "cannot reindex old messages; will retry");
@@ -53,7 +61,8 @@ impl Indexer {
         }
     }
 
-    /// Reads slots until the time is up, and adds those that it finishes to `done`.
+    /// Reads slots until the time is up, and adds those that it finishes to `done`. Returns true if
+    /// the time was up.
     fn reindex_slots(
         &mut self,
         readers: &[ShardReader],
@@ -74,12 +83,16 @@ impl Indexer {
             .chain(lacking.range(..begun))
             .peekable();
         while let Some(first) = slots.next() {
+            // Only a shard whose new entries this pass has indexed is caught up. The slots of
+            // others wait for a later pass.
             let has_slot = |reader: &&ShardReader| {
                 self.caught_up.contains_key(&reader.id()) && reader.slots().contains(*first)
             };
             let Some(reader) = readers.iter().find(has_slot) else {
                 continue;
             };
+            // One snapshot serves all following slots of the shard. It may have no state yet, or
+            // other slots after a split.
             let snapshot = reader.snapshot()?;
             let is_inside =
                 |slot: &&Slot| snapshot.applied().is_some() && snapshot.slots().contains(**slot);
@@ -170,14 +183,17 @@ impl Indexer {
             visible_from: Seq(1),
         };
         let page = read::unrestricted::messages_page(reader, conversation, &query);
+        // A `next_seq` of 0 means that the state has no further entry through `to`.
         let next = match (page.next_seq, to) {
             (Seq(0), Seq(0)) => None,
             (Seq(0), to) => Some(to.next()),
             (next, _) => Some(next),
         };
+        // The state's page may have ended earlier. Later ranges then belong to the next page.
         ranges.retain(|range| next.is_none_or(|next| range.first < next));
 
-        // `None` if a part applies to all messages.
+        // Only messages with one of these attributes are indexed again. `None` if a part applies to
+        // all messages.
         let names = parts
             .iter()
             .map(|part| Some(part.attribute()?.name.as_str()));

@@ -1,5 +1,10 @@
 //! Starts the offloading of old messages. The meta group's leader also checks the segments, and
 //! deletes the unreferenced ones.
+//!
+//! The *cold tier* is an object store. To *offload* messages is to move them there, into files
+//! called *segments*. All nodes share the store, so one node is enough to check it: the leader of
+//! the *meta group*, the Raft group with the cluster's own state. The *scrub* is the paced
+//! background check of stored data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,11 +49,14 @@ impl Node {
     async fn scrub_segments(self: Arc<Self>, cold: Arc<ColdTier>) {
         let (config, router) = (&self.config.store, &self.services.router);
         let (interval, rate) = (config.scrub_interval, config.scrub_bytes_per_s.get());
+        // Each pass gets the position that it has saved before a restart. A listing is cheap, so it
+        // always begins again. Reading continues after the last checked segment.
         let list = |_: Vec<u8>| find_missing_segments(&cold, router);
         let advance = |segment: SegmentId| {
             self.advance_pass(Pass::DamagedSegments, segment.0.to_be_bytes().to_vec());
         };
         let read = |position: Vec<u8>| {
+            // The position is empty at the beginning of a pass.
             let after = <[u8; 16]>::try_from(position).map_or(0, u128::from_be_bytes);
             find_damaged_segments(&cold, router, rate, SegmentId(after), &advance)
         };
@@ -65,6 +73,8 @@ impl Node {
         loop {
             ticks.tick().await;
             let is_leader = self.meta_group_if_leader().await.is_some();
+            // Only segments older than this time may be deleted. `None` while none may: for
+            // example, a copy of the cluster or the data of a lost node may still need them.
             let through = self.cluster().meta().segments_referenced_through(now());
             if is_leader && let Some(through) = through {
                 collector.collect(through).await;

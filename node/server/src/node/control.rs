@@ -1,5 +1,9 @@
 //! The requests of other nodes that concern this node as a whole.
 //!
+//! The server of the peer port lies in a lower crate, and reaches the node through the trait
+//! [`NodeControl`], which documents each method. The *meta group* is the Raft group with the *map*,
+//! which gives each shard its range of slots and its nodes.
+//!
 //! Has no state. Where [`Node`] has a method of the same name, the trait's method calls it.
 
 use carillon_api::error::Failure;
@@ -64,6 +68,8 @@ impl NodeControl for Node {
         Box::pin(Node::commit_merge(self, merge))
     }
 
+    /// The id and the end of the log of this node's replica, even if it does not run. A recovery
+    /// compares them to find the most complete replica.
     fn last_log_position(
         &self,
         shard: ShardId,
@@ -78,6 +84,8 @@ impl NodeControl for Node {
                 return Ok(Some((replica.group().me().replica, end)));
             }
 
+            // The record on disk also has replicas that do not run. One whose deletion has begun
+            // does not count.
             let Some(local) = self.local.all().get(&shard).copied() else {
                 return Ok(None);
             };
@@ -94,6 +102,8 @@ impl NodeControl for Node {
         })
     }
 
+    /// The last slot that this node's replica has after its whole log, if the map has another one.
+    /// The two then disagree about a split or merge.
     fn other_last_slot(&self, shard: ShardId) -> BoxFuture<'_, anyhow::Result<Option<Slot>>> {
         Box::pin(async move {
             let placed = self.cluster().meta().map.shard(shard).map(|of| of.slots);
@@ -106,6 +116,8 @@ impl NodeControl for Node {
 
             // The log may hold splits and merges that the state has not applied yet.
             carillon_raft::visit_unapplied(self.log.group(GroupId(shard.0)), applied, |payload| {
+                // A split or merge is alone in its batch, so only the first command of such a batch
+                // is read.
                 let batch = is_exclusive_batch(&payload).then(|| BatchReader::new(payload));
                 let command = batch.and_then(|batch| batch.ok()?.next_sized()?.0.ok());
                 let next = match command {
@@ -122,6 +134,8 @@ impl NodeControl for Node {
 
     fn recover_meta_group(&self, lost: Vec<NodeId>) -> BoxFuture<'_, anyhow::Result<()>> {
         Box::pin(async move {
+            // A *rewind* is a recovery that may lose acknowledged data. It is `None` again once the
+            // meta group has recorded it, and so works without the lost nodes.
             self.begin_rewind(lost).await?;
             self.rewind.subscribe().wait_for(Option::is_none).await?;
             Ok(())
@@ -143,6 +157,7 @@ impl NodeControl for Node {
 
     fn flush_and_purge<'a>(&'a self, replica: &'a Replica) -> BoxFuture<'a, anyhow::Result<u64>> {
         Box::pin(async move {
+            // Force a new flush, even if one has just run.
             self.flusher.expire();
             let position = replica.group().flush_and_purge(Retention::NONE).await?;
             Ok(position.map_or(0, |position| position.index))

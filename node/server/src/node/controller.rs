@@ -1,6 +1,12 @@
 //! Runs the controller on the meta group's leader: observes all nodes and Raft groups, asks
 //! `carillon_control::controller` for the next steps, and executes them, in a loop.
 //!
+//! The *meta group* is the Raft group with the list of nodes and the map of shards. The
+//! *controller* moves replicas, and splits and merges shards, until they meet the cluster's
+//! settings. A *step* is one action of its plan, and a *blocker* is a reason why it cannot proceed.
+//! A merge first *prepares* the absorbed shard, which stops its writes, and then commits. The *log
+//! archive* copies the Raft logs to an object store, up to a *checkpoint*.
+//!
 //! Owner of the state: [`NodeLiveness`], which covers only the current leadership, and the blockers
 //! shown to operators. Everything else is in the meta group's state, so the next leader continues
 //! where this one stopped.
@@ -179,7 +185,8 @@ impl Node {
             };
 
             changes.borrow_and_update();
-            // The plan requires that this state is read before anything is observed.
+            // The plan requires that this state is read before anything is observed. If a cancelled
+            // move then has no learner in the observation, the learner was really removed.
             let meta = self.cluster().meta();
             let observed = self.observe(&meta, &meta_group).await;
             let unreachable = observed.nodes.iter().filter(|(_, node)| !node.up);
@@ -195,6 +202,8 @@ impl Node {
                 next_check = tokio::time::Instant::now() + CHECK_INTERVAL_MOVING;
             }
 
+            // This step only records that a node has gone or returned, so it is no part of the
+            // plan.
             let event = reachability_step(&meta, &observed);
             for step in planned.steps.into_iter().chain(event) {
                 let is_merge_step = step.is_merge_step();
@@ -295,7 +304,8 @@ impl Node {
     }
 
     /// The meta group's replica if this node is its confirmed leader and has applied everything
-    /// committed before. The time is trusted then, so the caller may act on it.
+    /// committed before. It also waits until the node trusts the cluster time, so the caller may
+    /// act on that time.
     pub(super) async fn meta_group_if_leader(&self) -> Option<Arc<Replica>> {
         let replica = self.replicas().get(META_SHARD)?;
         if !replica.is_leader() || !self.cluster().meta().exists() {
@@ -335,6 +345,8 @@ impl Node {
             observed.load_per_second = liveness.loads.smoothed(*shard, observed.load_per_second);
         }
 
+        // Merges wait while the archive fails, and during the pause after a failed checkpoint of a
+        // merge.
         let failed = liveness.failed_checkpoint.as_ref();
         let failed = failed.filter(|failed| now < failed.at + failed.pause);
         let archive_blocker = if self.archive.is_failing() {
@@ -356,11 +368,15 @@ impl Node {
         }
     }
 
+    // A step's `config` is the log position of the Raft membership that the plan has seen. The
+    // change applies only to that membership.
     #[expect(clippy::too_many_lines, reason = "one arm for each kind of step")]
     async fn run_step(&self, step: Step, meta_group: &Replica) -> Result<(), String> {
         match step {
             Step::Propose(mut command) => {
                 self.archive_before_merge(&mut command).await?;
+                // The recovered shard is activated first. After the command, no plan would retry a
+                // failed activation.
                 if let MetaCommand::FinishRecovery(finish) = &command {
                     let activated = activate_recovered(&self.node_context(), finish.shard_id).await;
                     activated.map_err(|error| format!("{error:#}"))?;
@@ -476,6 +492,8 @@ impl Node {
             Step::MetaChangeVoters { voters, config } => {
                 let change = MembershipChange::Voters {
                     voters: voters.into_iter().map(meta_member).collect(),
+                    // Former voters stay as learners, because each node needs the meta group's
+                    // state.
                     retain: true,
                 };
                 change_meta(meta_group, change, config).await
@@ -499,6 +517,8 @@ impl Node {
                 match prepared_at {
                     // The time limit of the preparation begins now.
                     Some(at) => *at = clock::now(),
+                    // Only the second checkpoint resets the backoff. Otherwise a merge that always
+                    // fails there would never pause longer.
                     None => self.liveness.lock().await.failed_checkpoint = None,
                 }
                 return Ok(());
@@ -647,6 +667,7 @@ fn running_voters(statuses: &Statuses) -> impl Iterator<Item = ReplicaId> {
 /// The replicas whose preparation for a merge is on disk, each with that merge.
 fn prepared_replicas(statuses: &Statuses) -> impl Iterator<Item = (ReplicaId, MergeId)> {
     all_replicas(statuses)
+        // 0 means no merge.
         .filter(|replica| replica.persisted_merge_id > 0)
         .filter_map(|replica| {
             let id = ReplicaId(replica.status?.replica_id);

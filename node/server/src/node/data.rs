@@ -2,6 +2,10 @@
 //! with damaged data must not vote, so it rebuilds itself: it joins under a new id, and the cluster
 //! copies the replicas of the old one to it.
 //!
+//! The *state* is the RocksDB store with the applied data, and the *log* is the Raft log.
+//! *Watermarks* are positions in the log that the state and other nodes remember, so they reveal an
+//! old copy of a disk. An optional *warm* disk holds rarely read state.
+//!
 //! Has no state. Invariant: data is set aside only after the cluster has accepted the new node, and
 //! only while the data directory has the record of its [`Damage`]. `replaced` deletes it later.
 
@@ -102,9 +106,11 @@ pub(super) async fn save_peers(cluster: Arc<Cluster>, data_dir: PathBuf) {
     loop {
         let meta = changes.borrow_and_update().clone();
         let own = meta.map.node(cluster.me()).map(|node| &node.peer_address);
+        // In a large cluster, keep the nodes that have joined last.
         let addresses = meta.map.nodes.iter().rev().map(|node| &node.peer_address);
         let others = addresses.filter(|address| Some(*address) != own);
         let others = Vec::from_iter(others.take(SAVED_PEERS_MAX).cloned());
+        // A map without this node is empty or old, and must not replace the saved addresses.
         if own.is_some() && saved.as_ref() != Some(&others) {
             let (data_dir, addresses) = (data_dir.clone(), others.clone());
             match task::run_blocking(move || files::write_peers(&data_dir, &addresses)).await {
@@ -176,6 +182,7 @@ pub(super) fn die_of(error: &anyhow::Error) -> ! {
 /// Ends the process when its files are deleted. It would still write to those that are open, and
 /// acknowledge messages that no start can read.
 pub(super) async fn exit_when_deleted(data_dir: PathBuf) {
+    // One file of the state and one of the log, which both exist as long as the node runs.
     let files = Arc::new([
         data_dir.join(STATE).join("CURRENT"),
         data_dir.join("log/lock"),
@@ -209,11 +216,13 @@ async fn open_checked(
     if accepts_data_loss {
         tracing::warn!("--accept-data-loss is set: this node does not notice old data; remove it");
     }
+    // An earlier process may have recorded damage before it ended.
     match Damage::read(&config.data_dir).context("cannot read data_dir")? {
         Some(_) if accepts_data_loss => Damage::clear(&config.data_dir)?,
         Some(damage) => return Err(damage.into()),
         None => {}
     }
+    // The cluster has revoked this node's identity, and an earlier process has recorded that.
     if files::is_revoked(&config.data_dir) {
         let node = config.node_id;
         anyhow::ensure!(accepts_data_loss, IdentityError::Revoked { node });
@@ -229,6 +238,8 @@ async fn open_checked(
     let watermarks = Watermarks::open(log.clone(), &store, record.version, accepts_data_loss)?;
     let watermarks = Arc::new(watermarks);
 
+    // A node with `[join]` gets its id from the cluster. An initial peer has the configured id, or
+    // a newer one after a rebuild.
     let node = match &config.join {
         Some(cluster) => join(&store, config, cluster, dialer).await?,
         None => successor(&store, config.node())?,
@@ -259,6 +270,8 @@ async fn rebuild(config: &Config, dialer: &Dialer, damage: &Damage) -> anyhow::R
     let data = &config.data_dir;
     damage.write(data).context("cannot record the damage")?;
     replaced::set_aside(config, admission.node())?;
+    // The log and the state are set aside. The other directories, such as the search index, are
+    // derived from them.
     let derived = OWN_DIRECTORIES.iter().filter(|name| !KEPT.contains(name));
     empty_directories(derived.map(|name| data.join(name)))?;
     admission.store(&open_store(config)?, config.node())?;
@@ -323,6 +336,7 @@ fn open_store(config: &Config) -> anyhow::Result<Store> {
     let mut options = StoreOptions::new(data.join(STATE));
     options.memtable_bytes = config.store.memtable_bytes;
     options.block_cache_bytes = config.store.block_cache_bytes;
+    // The cache of conversation lists takes its share from the same setting.
     options.shard_cache_bytes = config.store.shard_cache_bytes - config.store.list_cache_bytes();
     options.compaction_rate_bytes_per_second = config.store.compaction_rate_bytes_per_s;
     options.warm = warm_tier(config, &options.path)?;
@@ -335,7 +349,8 @@ fn open_store(config: &Config) -> anyhow::Result<Store> {
     }
 
     options.failpoint = carillon_log::failpoint::hit;
-    // After its first bad block a node starts again, and serves without compactions and leaderships.
+    // A *bad block* is a part of the state that cannot be read. After the first one, the node ends
+    // without a record of damage. It starts again, and serves without compactions and leaderships.
     // Only a node that fails even so stays down until its rebuild.
     let had_bad_block = bad_block_in(&options.path).is_some();
     options.on_fatal = Arc::new(move |error| {
@@ -346,7 +361,8 @@ fn open_store(config: &Config) -> anyhow::Result<Store> {
     });
 
     let opened = Store::open(&options);
-    // A disk that is not mounted is no damage.
+    // A disk that is not mounted is no damage, and must not start a rebuild. The error then names a
+    // file in the empty warm directory. The new error has no cause that `damage_in` recognizes.
     if let (Err(error), Some(warm)) = (&opened, warm)
         && error.to_string().contains(&*warm.to_string_lossy())
         && !has_files(warm)

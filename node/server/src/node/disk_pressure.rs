@@ -2,6 +2,9 @@
 //! these shards. The preferred leaders stay the same, so the leaderships return when there is free
 //! space (`preferred_leaders`).
 //!
+//! A node under disk pressure rejects the commands of clients, so a shard that it leads would
+//! accept no writes. A *preferred leader* is the node that the shard map names for a shard.
+//!
 //! Has no state. Invariant: a leadership goes only to a node that reports enough free space.
 
 use std::sync::Arc;
@@ -29,6 +32,7 @@ impl Node {
             {
                 return;
             }
+            // No further condition is needed: the transfer already skips nodes under disk pressure.
             self.transfer_leaders_away("low disk space", |_| true).await;
             // Check again: other nodes may have free space by now, and elections may bring
             // leaderships here.

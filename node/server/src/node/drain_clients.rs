@@ -1,6 +1,11 @@
 //! Disconnects clients while this node is drained or decommissioned. The controller moves
 //! leaderships and replicas.
 //!
+//! An operator *drains* a node before a restart, and *decommissions* it before its removal. The
+//! node first rejects new streams, then waits briefly for its leaderships to move, and then asks
+//! its clients to leave. That is spread over `drain_time`, so that they do not all connect
+//! elsewhere at once. If the drain is cancelled, this stops at any step.
+//!
 //! Has no state: the meta group has the node's state, and the gateway knows whether it accepts
 //! streams.
 
@@ -27,7 +32,9 @@ impl Node {
             let drained = is_drained(&changes.borrow_and_update());
             let changed = changes.wait_for(|meta| is_drained(meta) != drained);
             if !drained {
+                // Accept streams, at the start or after a drain.
                 sessions.open();
+                // An error means that the node is stopping.
                 if changed.await.is_err() {
                     return;
                 }

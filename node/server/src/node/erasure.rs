@@ -1,6 +1,10 @@
 //! Removes the bytes of an erased user from the files of this node. A deletion only hides a value,
 //! and a quiet node would never overwrite it.
 //!
+//! Each node gets this call after the shards have deleted the user's data. It waits until its
+//! replicas have applied these deletions, and then rewrites each place with old bytes. These are
+//! the search index, the Raft log, the state's table files, and the cache of old messages.
+//!
 //! Has no state: a repeated call begins again.
 
 use std::collections::BTreeMap;
@@ -41,6 +45,8 @@ async fn becomes_true(condition: impl Fn() -> bool) -> bool {
 }
 
 impl Node {
+    /// With `skip_compaction`, the users leave only the recent errors and the search results, and
+    /// no file is rewritten.
     pub(super) async fn erase_from_disk(
         &self,
         request: EraseFromDiskRequest,
@@ -62,6 +68,8 @@ impl Node {
             erased.context("cannot remove the users from the search index")?;
         }
         if compacts {
+            // The log comes first: its step flushes the deletions into the table files that the
+            // next one compacts.
             self.rewrite_log(&replicas).await?;
             self.rewrite_state().await?;
             if let Some(cold) = self.services.cold.clone() {
@@ -74,11 +82,14 @@ impl Node {
 
     /// Whether this node keeps data that no running replica changes, or that it cannot compact.
     fn has_unerasable_data(&self) -> bool {
+        // A *left-out* node was lost when a shard was recovered without it, and keeps its old data.
+        // `replaced_bytes` is damaged data that a rebuild has set aside.
         let is_left_out = self.cluster().meta().left_out.contains(&self.config.node());
         is_left_out || self.damage().is_some() || self.problems.replaced_bytes.lock().is_some()
     }
 
-    /// Waits until each replica here has applied what any node has. Returns them with that index.
+    /// Waits until each replica here has applied what any node has. Returns them with that log
+    /// index. The leaders have applied the deletions before this call, so that index includes them.
     async fn catch_up_with_erasure(&self) -> anyhow::Result<Vec<(Arc<Replica>, u64)>> {
         let mut statuses = self.calls.statuses().await;
         statuses.insert(self.config.node(), Some(self.status()));
@@ -96,6 +107,8 @@ impl Node {
         for replica in self.replicas().all() {
             let shard = replica.shard();
             let index = newest.get(&shard.0).copied().unwrap_or(0);
+            // The meta group has no messages or profiles, and a shard that has applied nothing has
+            // no data.
             if shard != META_SHARD && index > 0 {
                 let applied = timeout(WAIT_LIMIT, replica.group().applied(index)).await;
                 ensure!(applied.is_ok(), "its replica of shard {} lags", shard.0);
@@ -107,6 +120,7 @@ impl Node {
 
     /// Flushes the state, purges each log through its index, and replaces the files of the log.
     async fn rewrite_log(&self, replicas: &[(Arc<Replica>, u64)]) -> anyhow::Result<()> {
+        // Force a new flush, even if one has just run.
         self.flusher.expire();
         for (replica, index) in replicas {
             let (shard, group, index) = (replica.shard(), replica.group(), *index);
@@ -141,12 +155,16 @@ impl Node {
 
     /// Compacts all table files. The state must be flushed.
     async fn rewrite_state(&self) -> anyhow::Result<()> {
+        // A compaction keeps each value that an open snapshot can read, so older snapshots must end
+        // first.
         let sequence = self.store.sequence();
         ensure!(
             becomes_true(|| !self.store.has_snapshot_before(sequence)).await,
             "a backup or a snapshot for another node still reads the old state; wait until it ends"
         );
 
+        // Keys begin with their slot, a hash value. So equal ranges of slots have about
+        // `STEP_BYTES` each.
         let steps = 1 + self.store.stats().table_bytes / STEP_BYTES;
         let slots = SLOTS.div_ceil(u16::try_from(steps).unwrap_or(SLOTS));
         for first in (0..SLOTS).step_by(slots.into()) {

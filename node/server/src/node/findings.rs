@@ -1,6 +1,10 @@
 //! Keeps the findings and the progress of the scrub across restarts. The scrub is the background check of
 //! all stored data.
 //!
+//! A *finding* is damage of this node's data, replicas of a shard with different checksums, or a
+//! lost *segment*: a file with old messages in an object store. Without this file, a restart would
+//! hide a finding until the next pass. A node that restarts often would also never finish a pass.
+//!
 //! Owner of the state: the directory `scrub/` of the data directory, which a rebuild empties.
 //! Invariant: the node checks each stored finding again, so a wrong or lost file does no harm.
 
@@ -55,6 +59,7 @@ pub(super) struct Progress {
 /// The content of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
 struct Findings {
+    /// The description of damage in this node's own log or state.
     damage: Option<String>,
     /// The node id and the checksum of each replica, for the shards whose replicas differ.
     checksums: BTreeMap<ShardId, Vec<(u64, String)>>,
@@ -80,6 +85,7 @@ impl Findings {
         })
     }
 
+    /// Replaces the file atomically, so a crash leaves the old or the new content.
     fn save(&self, data_dir: &Path) -> io::Result<()> {
         let directory = data_dir.join(DIRECTORY);
         carillon_log::directory::create(&directory)?;
@@ -131,6 +137,7 @@ impl Node {
                     tracing::warn!(%error, "cannot save the findings of the scrub; will retry");
                     sleep(RETRY_DELAY).await;
                 }
+                // The runtime is stopping.
                 Err(_) => return,
             }
         }

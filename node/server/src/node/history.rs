@@ -1,5 +1,11 @@
 //! Samples the metrics and the load of this node, and keeps them for an hour.
 //!
+//! The admin API reads them, so that the console has charts without Prometheus. A *sample* has the
+//! changes of the totals within one step. The *load* is the commands that this node has handled as
+//! a leader. It is counted by minute and by *slot*, a hash value of ids, and for the busiest ids of
+//! each shard. All nodes sample at the same *cluster time*, their agreed clock, so that their
+//! samples can be added.
+//!
 //! Owner of the state: [`History`], behind its mutexes. It is only in memory.
 
 use std::sync::Arc;
@@ -31,8 +37,11 @@ impl Node {
         let (mut before, mut before_at) = (self.totals(), Instant::now());
         for number in 1_u64.. {
             let now_ms = clock::now().0;
+            // The timer may have fired a little before or after its step. Starting from the nearest
+            // step neither repeats nor skips one.
             let delay_ms = nearest_step_ms(now_ms) + STEP_MS - now_ms;
             let due = tokio::time::Instant::now() + Duration::from_millis(delay_ms as u64);
+            // The grid lets the node's periodic tasks wake together.
             tokio::time::sleep_until(grid::round_up(due)).await;
 
             let (totals, now) = (self.totals(), Instant::now());
@@ -42,7 +51,8 @@ impl Node {
                 .lock()
                 .record(at_ms, now - before_at, &before, &totals);
             (before, before_at) = (totals, now);
-            // The step ends at `at_ms`, so its commands belong to the minute before a full one.
+            // The step ends at `at_ms`. If that begins a minute, the step's commands belong to the
+            // previous one.
             self.collect_load(at_ms - 1);
             self.history.load.lock().trim(at_ms);
             if number.is_multiple_of(SAMPLES_PER_PERIOD) {
@@ -83,10 +93,12 @@ impl Node {
 
     /// The load that this node has counted as a leader.
     pub(super) fn load(&self, request: GetLoadRequest) -> GetLoadResponse {
+        // Include the commands since the last sample.
         self.collect_load(clock::now().0);
         let (mut parts, now) = (Vec::new(), Instant::now());
         for replica in self.replicas().all() {
             let shard = replica.shard();
+            // 0 selects all shards.
             if request.shard_id == 0 || request.shard_id == shard.0 {
                 parts.extend(replica.load_counter().lock().parts(shard, now));
             }

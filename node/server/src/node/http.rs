@@ -2,6 +2,10 @@
 //! mode also the files that clients upload.
 //!
 //! The probes are also served on a socket in the data directory, which the network cannot reach.
+//!
+//! The port has no authentication, so it limits its connections and the work that `/metrics`
+//! causes. `/healthz` only shows that the process answers. `/readyz` shows whether the node serves
+//! clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,6 +88,8 @@ type MetricsState = (Arc<Node>, Arc<Mutex<Option<RenderedMetrics>>>);
 async fn metrics(State((node, last)): State<MetricsState>) -> Response {
     let asked_at = Instant::now();
     let mut last = last.lock().await;
+    // The lock is held while a page is rendered. A page that began after this request arrived is
+    // new enough. Otherwise wait for the end of the pause, and render one.
     let text = match &*last {
         Some(page) if page.began_at > asked_at => page.text.clone(),
         earlier => {

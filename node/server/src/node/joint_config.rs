@@ -2,6 +2,10 @@
 //! joint configuration, and its replica move would never complete.
 //!
 //! Keeps only the joint configurations of the last check. Each leader handles its own Raft groups.
+//!
+//! Raft changes its voters in two log entries. The first one starts the *joint* configuration, in
+//! which the old and the new voters each need a majority. The second one ends it. Only the leader
+//! that began the change writes the second, so a new leader needs this task.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,6 +27,8 @@ impl Node {
     /// Checks the Raft groups led here, until the node stops.
     pub(super) async fn finish_voter_changes(self: Arc<Self>) {
         let mut ticks = grid::interval(CHECK_INTERVAL);
+        // The joint configuration of each shard at the last check. Only one that is still the same
+        // is finished.
         let mut previous = HashMap::new();
         while !self.stopping.load(Ordering::Acquire) {
             ticks.tick().await;

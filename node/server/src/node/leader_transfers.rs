@@ -1,6 +1,11 @@
 //! Transfers leaderships away from a node that should not lead. The preferred leaders stay the same,
 //! so the leaderships return afterwards (`preferred_leaders`).
 //!
+//! This file has the task for a node that is *unfit*, and the transfer that the tasks for full
+//! disks and network partitions share. A clock is *skewed* if it differs too much from that of the
+//! other nodes. A replica has *stopped at an entry* if it cannot apply a committed one. A replica
+//! that *defers* elections campaigns only if the group stays without a leader.
+//!
 //! Has no state. Invariants: a leadership goes only to a node that can lead. A shard that no other
 //! node can lead stays here.
 
@@ -33,13 +38,15 @@ impl Node {
             let damage = self.damage().map(|_| "damaged data");
             let reason = clock::is_skewed().then_some("skewed clock").or(damage);
             let mut unfit = self.replicas().all();
+            // This also ends the deferral of replicas that are fit again.
             unfit.retain(|replica| {
                 let is_unfit = reason.is_some() || replica.group().failed_entry().is_some();
                 replica.group().defer_elections(is_unfit);
                 is_unfit
             });
 
-            // The controller would take the leaderships away from a draining node again.
+            // Skip targets whose state forbids leading, such as a draining node. The controller
+            // would take the leaderships away from them again.
             let meta = self.cluster().meta();
             let may_lead = |status: &StatusResponse| {
                 let node = status.node.as_ref().map(|node| NodeId(node.node_id));
@@ -63,6 +70,8 @@ impl Node {
             .await;
     }
 
+    /// Like [`Self::transfer_leaders_away`], for those of `replicas` that lead. `reason` is for the
+    /// log.
     async fn transfer_leaders_of(
         &self,
         replicas: Vec<Arc<Replica>>,
@@ -72,10 +81,13 @@ impl Node {
         let me = self.config.node();
         // Each node is asked once. `None`: the node gets no leadership.
         let mut statuses: BTreeMap<NodeId, Option<StatusResponse>> = BTreeMap::new();
+        // The leaderships that each node has got here. Its status is from before these.
         let mut transferred: BTreeMap<NodeId, u32> = BTreeMap::new();
         for replica in replicas {
             let (shard, group) = (replica.shard(), replica.group());
             let own = group.status();
+            // `is_leader` also demands that the replica has applied all committed entries. A
+            // stopped one may not have, although Raft still has it as the leader.
             let has_stopped = own.role == Role::Leader && group.failed_entry().is_some();
             if !replica.is_leader() && !has_stopped {
                 continue;
@@ -95,6 +107,7 @@ impl Node {
                 }
             }
 
+            // Try the node with the fewest leaderships first, and the next one after a failure.
             targets.sort_unstable();
             let shard = shard.0;
             for (_, node) in targets {

@@ -3,6 +3,11 @@
 //!
 //! Each node uploads the entries of its shards. After a restore, the leader of the meta group applies them.
 //!
+//! A restore has three steps. `Listing` finds the entries that the backup lacks, and `Applying`
+//! executes them. The cluster *awaits the ledger* during these two, and serves no client.
+//! `Rewriting` then removes the erased data from the nodes' files, while clients are served. The
+//! *meta group* is the Raft group with the cluster's own state.
+//!
 //! Has no state: the shards have the entries, and the meta group has the step of the restore.
 
 use std::sync::Arc;
@@ -37,12 +42,14 @@ impl Node {
     /// Runs the steps of a restore with the ledger while this node leads the meta group. Returns when
     /// none remains.
     pub(super) async fn apply_ledger(self: Arc<Self>) {
+        // `streak` records consecutive failures, which `ledger_problems` reports.
         let (admin, streak) = (self.admin_service(), &self.problems.ledger_steps);
         let cluster = self.cluster();
         cluster.until(MetaState::exists).await;
         let mut delay = Duration::ZERO;
         loop {
             let meta = cluster.meta();
+            // Retry soon while clients wait. Rewriting is expensive, and no client waits for it.
             let (ledger, (delay_min, delay_max)) = match &meta.source_ledger {
                 Some(ledger) if meta.awaits_ledger() => (ledger, (CHECK_INTERVAL, RETRY_DELAY_MAX)),
                 Some(ledger) if ledger.step == LedgerStep::Rewriting => (ledger, REWRITE_DELAYS),
@@ -70,6 +77,8 @@ impl Node {
                 let error = format!("{error:#}");
                 tracing::warn!(error, step = ?ledger.step, "cannot apply the ledger; will retry");
             }
+            // Wait also after a success, until this node sees the next step. That step starts with
+            // the shortest delay.
             delay = (delay * 2).clamp(delay_min, delay_max);
             if timeout(delay, next_step()).await.is_ok() {
                 delay = Duration::ZERO;
@@ -86,8 +95,10 @@ impl Node {
         is_fetched && is_due && self.meta_group_if_leader().await.is_some()
     }
 
+    /// The problems for operators: failing uploads, and failing steps of a restore.
     pub(super) fn ledger_problems(&self) -> impl Iterator<Item = Problem> {
         let uploads = self.problems.ledger_uploads.error().map(|error| {
+            // In a *contest*, a copy of this cluster uses the same object stores.
             let action = match self.cluster().meta().ownership.contest {
                 Some(_) => "end the contest for the stores first; the entries then follow",
                 None => "check the address and the keys of the object store: carillon-node --check-stores",

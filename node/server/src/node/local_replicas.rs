@@ -1,6 +1,10 @@
 //! The record of the replicas on this disk. After a crash, the meta group's state on this node may
 //! be older than the changes that were made to its replicas.
 //!
+//! The *meta group* is the Raft group with the *map*, which says which nodes have replicas of each
+//! shard. The node compares this record with the map to decide which replicas it starts and
+//! deletes. The map's *epoch* grows with each change.
+//!
 //! Owner of the state: one record in the state store, with a copy in memory.
 //!
 //! Invariants: a replica's record is durable before the replica starts, so its data cannot be
@@ -39,7 +43,8 @@ pub struct LocalReplica {
     pub replica_id: ReplicaId,
     /// The slots whose keys the replica has.
     pub slots: SlotRange,
-    /// The map's epoch when the replica started. Its deletion has a later one.
+    /// The map's epoch when the replica started. Only a later map can order its deletion: an older
+    /// one lacks the replica because it did not exist yet.
     pub since: Epoch,
     /// Whether the replica exists, is being created, or was deleted.
     pub state: LocalReplicaState,
@@ -48,8 +53,8 @@ pub struct LocalReplica {
 /// The last replica of each shard on this disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Decode, Encode)]
 pub struct ReplicaRecord {
-    /// The number of changes. The log knows it too, because an older record would take the log of a
-    /// replica for that of its predecessor.
+    /// The number of changes. The Raft log stores it too, so that a start detects an older record.
+    /// That would take the log of a replica for that of its predecessor.
     pub version: u64,
     replicas: BTreeMap<ShardId, LocalReplica>,
 }
@@ -116,6 +121,8 @@ impl LocalReplicas {
         next.replicas.extend(replicas);
         if next != *record {
             next.version += 1;
+            // The store comes first. A crash must not leave a log that demands a version which the
+            // store lacks.
             self.store.meta_put(RECORD_KEY, &next.encoded())?;
             self.watermarks.set_state_version(next.version);
             *record = next;

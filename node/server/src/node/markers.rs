@@ -1,7 +1,13 @@
 //! Writes the cluster's markers to its stores, and looks there for those of a copy (decision 0143).
 //!
-//! The meta group's leader does that in rounds. Has no state besides its problems. Invariant: the meta
-//! group has a marker before any store.
+//! A cluster that runs on a copy of the disks, as for staging, has the same id and the same object
+//! stores. Each of the two would delete objects that only the other needs. So in each round, the
+//! meta group records a *marker*: the next number, with a random token. Its leader writes that to
+//! each store as an empty object, and lists the markers there. An unknown one starts a *contest*,
+//! in which neither cluster deletes until an admin chooses one.
+//!
+//! Has no state besides its problems. Invariant: the meta group has a marker before any store, or
+//! the cluster would take its own marker for that of a copy.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -78,6 +84,8 @@ async fn is_missing(url: &str) -> bool {
 }
 
 impl Node {
+    /// The ages from which unreferenced objects are deleted. Rounds must be much more frequent, so
+    /// that a copy is found before its objects are that old.
     fn orphan_ttls(&self) -> impl Iterator<Item = Duration> {
         let cold = self.config.cold.iter().map(|cold| cold.orphan_ttl);
         cold.chain(self.config.media.iter().map(|media| media.orphan_ttl))
@@ -98,6 +106,8 @@ impl Node {
             grid::sleep(POLL_INTERVAL).await;
             let meta = self.cluster().meta();
             let group = self.replicas().get(META_SHARD);
+            // Markers need cluster version 2. Only the current leader reports the problems of
+            // stores.
             if !group.is_some_and(|group| group.is_leader())
                 || meta.cluster_version < ClusterVersion::V2
             {
@@ -125,6 +135,7 @@ impl Node {
 
     /// The stores that the cluster writes to.
     async fn marked_stores(&self, meta: &MetaState) -> Vec<MarkedStore> {
+        // A URL that serves several purposes is marked once. A standby writes no ledger.
         let archive = self.archive.store().filter(|_| self.archive.is_on());
         let archive = archive.map(|url| url.trim_end_matches('/'));
         let mut stores = Vec::from_iter(archive.map(|url| MarkedStore::Archive(url.to_owned())));
@@ -157,6 +168,8 @@ impl Node {
     }
 
     async fn run_marker_round(&self, stores: &[MarkedStore]) -> anyhow::Result<()> {
+        // Wait until this node's state has the new marker, because the stores get the one in
+        // `meta`.
         let before = self.cluster().meta().ownership.current_marker();
         if update_ownership(&self.services.router, OwnershipChange::AddMarker).await? {
             let mut changes = self.cluster().watch_meta();
@@ -192,6 +205,7 @@ impl Node {
                 .insert(store.clone(), problem);
         };
 
+        // Write the own marker, and get the marker of a copy if the store has one.
         let sign = markers.exchange(meta).await.inspect_err(|error| {
             // The user of another store of backups may have withdrawn the access on purpose.
             let is_configured = !matches!(store, MarkedStore::Backups(_));
@@ -203,6 +217,9 @@ impl Node {
             let report = OwnershipChange::ReportMarker {
                 store: store.name().to_owned(),
                 marker,
+                // To *fork* is to continue the backups in a directory of their own. The cluster
+                // whose markers are behind does that, unless the checkpoints of its log archive
+                // decide.
                 may_fork: !self.archive.is_on()
                     || matches!(store, MarkedStore::Ledger(_) | MarkedStore::Backups(_)),
             };
@@ -214,6 +231,8 @@ impl Node {
             }
         }
 
+        // Test whether the store honours conditional writes, until it has passed once.
+        // `Some(&None)` is a tested store without a problem.
         let has_passed = self.problems.store_tests.lock().get(store) == Some(&None);
         if !has_passed {
             let ignores = markers.ignores_conditions(meta).await?;

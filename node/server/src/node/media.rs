@@ -1,5 +1,11 @@
 //! Work on uploaded files that the meta group's leader does for all nodes: deletes unreferenced
 //! uploads, and rebuilds the references after a rewind.
+//!
+//! The *meta group* is the Raft group with the cluster's own state. A file has a *reference* for
+//! each conversation or user that uses it, and these may be in different shards. A *rewind* is a
+//! recovery that may have lost data, and so references of files that are still used. No file is
+//! deleted for lack of a reference until the rebuild has gone through all *slots*, the hash values
+//! of ids.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +14,8 @@ use tokio::time::{Instant, interval_at, sleep};
 
 use crate::node::Node;
 
-/// Delay of the first search after a start, for nodes that never run for an hour.
+/// Delay of the first search after a start. It is shorter than the interval, so that nodes which
+/// restart often search, too.
 const FIRST_DELAY: Duration = Duration::from_secs(60);
 /// Pause of a rebuild after a failed step, and between two checks whether this node leads.
 const REBUILD_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -19,6 +26,8 @@ impl Node {
         let mut changes = self.cluster().watch_meta();
         loop {
             let meta = changes.borrow_and_update().clone();
+            // `first` is the first slot that remains. A step stores the next one in the meta group,
+            // and that change wakes this loop for the next step.
             if let Some(first) = meta.reference_rebuild.filter(|_| !meta.is_read_only()) {
                 if self.meta_group_if_leader().await.is_none() {
                     sleep(REBUILD_RETRY_DELAY).await;
@@ -53,10 +62,13 @@ impl Node {
             Instant::now() + FIRST_DELAY,
             carillon_media::COLLECT_INTERVAL,
         );
+        // The number of completed runs. Only some of them list all files.
         let mut run = 0;
         loop {
             ticks.tick().await;
             let is_leader = self.meta_group_if_leader().await.is_some();
+            // A restored cluster or a standby may share the store with its source, and must not
+            // delete that one's files.
             if is_leader && self.gateway.files().owns_store() {
                 run = media.collect(run, self.cluster().watch_meta()).await;
             }

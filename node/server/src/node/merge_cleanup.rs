@@ -1,6 +1,11 @@
 //! The local part of merges: makes the prepared shard durable, and ends replicas that were merged
 //! into their neighbour. The left shard of a merge survives, and absorbs the right one.
 //!
+//! The controller first *prepares* the right shard, which stops its writes. Each node then persists
+//! that state, and reports it. Last, the left shard commits a log entry with which each replica
+//! takes over the right shard's keys on its own disk. The entry carries no data, so each replica
+//! must have that state, also after a crash.
+//!
 //! Has no state. Invariants: a prepared shard is reported as persisted only when it is durable, and
 //! when no replica of the absorbing shard can be built from the start of its log; the log of a
 //! merged shard is deleted only after the merge is durable.
@@ -26,6 +31,7 @@ impl Node {
     pub(super) async fn persist_prepared_merge(&self, merge: &Merge) -> Result<(), MergeStepError> {
         let left = self.replicas().get(merge.shard_id);
         let left = left.ok_or(MergeStepError::NoReplica)?;
+        // Merge ids grow, so this is a repeated call after the merge.
         if left.merges().absorbed >= merge.merge_id {
             return Ok(());
         }
@@ -33,6 +39,8 @@ impl Node {
         let right = self.replicas().get(merge.absorbed_shard_id);
         let right = right.ok_or(MergeStepError::NoReplica)?;
         right.wait_until_prepared(merge.merge_id).await?;
+        // Without the start of the log, a new replica of the left shard gets a snapshot. See
+        // `is_ready_for`.
         if !flush::purge_log_starts(&self.flusher, std::slice::from_ref(&left)).await {
             return Err(MergeStepError::NotReady);
         }
@@ -48,6 +56,7 @@ impl Node {
                 tracing::error!(%error, "cannot persist the prepared merge");
                 return Err(MergeStepError::Disk);
             }
+            // The runtime is stopping.
             Err(_) => return Err(MergeStepError::Disk),
         }
         right.set_persisted_merge(merge.merge_id);
@@ -86,6 +95,7 @@ impl Node {
         }
 
         let right = self.replicas().get(merge.absorbed_shard_id);
+        // Read the load now: the right replica ends with the merge.
         let load = right.map_or(0, |right| right.load_per_second());
         left.commit_merge(merge.merge_id, merge.absorbed_shard_id, slots)
             .await?;

@@ -1,20 +1,24 @@
 //! Runs a node from start to stop. `run_until` has the order of the steps, and each module has one duty:
 //!
 //! - **Start:** `data` checks the disks, `open` builds the components, and `restore` fetches a backup.
-//! - **Replicas:** `replicas` starts and deletes them as the shard map says, and `local` records them.
-//!   `split_replicas` and `merge_cleanup` follow splits and merges.
+//! - **Replicas:** `replicas` starts and deletes them as the shard map says, and `local_replicas`
+//!   records them. `split_replicas` and `merge_cleanup` follow splits and merges.
 //! - **Ports:** `serve`, `http` and `status` answer clients and operators. `control` answers other nodes.
 //! - **Leaderships:** `preferred_leaders`, `disk_pressure`, `partial_partitions` and `leader_transfers`
 //!   move them to better nodes.
 //! - **The cluster:** `controller` runs while this node leads the meta group.
 //! - **Checks:** `scrub` reads the data in the background, and `findings` saves the results. `problems`
-//!   and `mismatches` report what is wrong.
+//!   and `store_mismatches` report what is wrong.
 //! - **Repairs:** `rewind` records unsafe recoveries, `skips` records skipped log entries, and `replaced`
 //!   keeps damaged data for a while after a rebuild.
 //! - **Records:** `history` keeps the metrics of the last hour, and `last_backup` the latest backup.
 //!   `ledger` uploads changes of accounts, and applies them after a restore.
 //! - **Tokens:** `token_keys` fetches the keys of identity providers.
 //! - **Stop:** `shutdown`.
+//!
+//! The *meta group* is the Raft group with the list of nodes, the shard map and the cluster's
+//! settings. Each node has a replica of it, and needs that before it starts those of shards. A
+//! *rewind* is a recovery that may lose acknowledged data.
 //!
 //! Owner of the state: [`Node`] has the components; each component owns its state.
 
@@ -293,6 +297,8 @@ async fn run_until(
     let probe_listener = Socket::Probe.bind(&config.data_dir)?;
     let node = Node::open(config, data, security)?;
     node.load_findings();
+    // A standby may have taken over, or a restore may be unfinished. The gateway then admits no
+    // client until it knows the meta group's state.
     node.gateway.set_awaits_role(node.awaits_role_at_start());
     let peers = node.peers();
     node.spawn_background();
@@ -310,9 +316,13 @@ async fn run_until(
         () = &mut stop => return Ok(ExitReason::Stopped),
     }
 
+    // The node may run on old data, so the cluster must record a rewind. One from an earlier start
+    // may still be pending.
     if policy == DamagePolicy::AcceptDataLoss && node.rewind.borrow().is_none() {
         node.begin_rewind(Vec::new()).await?;
     }
+    // Compare the configured object stores with those that the cluster has recorded. The node only
+    // reads them until that has a result.
     node.spawn_store_checks()?;
     if let Err(error) = node.start_meta().await {
         data::die_of(&error);
@@ -328,7 +338,8 @@ async fn run_until(
         task::spawn(serve_console(node.clone(), listener));
     }
 
-    // Without a majority the node serves nevertheless: operators may use the client port.
+    // The time is trusted once a majority of the clocks agrees. Without a majority the node serves
+    // nevertheless: operators may use the client port.
     let _ = tokio::time::timeout(FIRST_COMPARISON_WAIT_MAX, clock::until_trusted()).await;
     task::spawn(
         node.gateway
@@ -405,6 +416,7 @@ fn check_empty_data_dir(
 /// timeout otherwise, for example when all nodes start and ask each other.
 async fn close_connections(listener: &TcpListener) -> std::convert::Infallible {
     loop {
+        // Dropping the accepted connection closes it.
         if listener.accept().await.is_err() {
             tokio::time::sleep(RETRY_INTERVAL).await;
         }

@@ -2,6 +2,10 @@
 //!
 //! Each step uses the results of earlier ones: telemetry, then routing, then the gateway, then the
 //! workers, and last the services that all replicas share. No replica runs yet when `Node::open` returns.
+//!
+//! This file only connects the components. The *gateway* serves clients, and the *router* sends
+//! their operations to the leaders of shards. `Base`, `ClientSide` and `Workers` hold the results
+//! of the steps. A feature whose section is missing in the configuration is `None`.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -71,6 +75,8 @@ impl Node {
             watermarks,
             local,
         } = data;
+        // What must survive a restart: a pending recovery with possible data loss, the last backup,
+        // and the log entries that an operator has chosen to skip.
         let rewind = watch::Sender::new(rewind::read(&store)?);
         let last_backup = Mutex::new(last_backup::read(&store)?);
         let skipped = watch::Sender::new(skips::read(&store)?);
@@ -78,6 +84,7 @@ impl Node {
         let disk_monitor = open_disk_monitor(&config)?;
 
         let mut metrics = registry();
+        // The clock is global, so it starts before the components that read the time.
         clock::start(config.node(), &config.clock, &mut metrics);
         let telemetry = Telemetry::start(&config, &store, &mut metrics)?;
         let client_connections = serve::client_connections(&config, &security);
@@ -197,6 +204,7 @@ impl<'a> Base<'a> {
     ) -> Self {
         let cluster = Cluster::new(config.node());
         let replicas = Replicas::new();
+        // The router reaches the replicas of this node directly, without a link.
         cluster.set_local(replicas.clone());
         let calls = Arc::new(PeerCalls::new(cluster.clone(), identity.clone()));
         let router = Router::new(cluster.clone(), config.clients.load_shedding_delay);
@@ -352,6 +360,8 @@ impl<'a> Base<'a> {
         let config = self.config;
 
         let webhooks = workers.webhooks.clone();
+        // The fan-out delivers stored messages to inboxes. The worker for webhooks observes it and
+        // the replicas, to learn of new events.
         let observer = webhooks.map(|worker| worker as Arc<dyn ShardObserver>);
         let fanout = Fanout::new(
             config.raft.deferral_interval,

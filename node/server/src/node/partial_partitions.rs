@@ -6,6 +6,10 @@
 //! more. So it does not come back while the failure lasts. The preferred leaders stay the same, and
 //! get their shards back afterwards (`preferred_leaders`).
 //!
+//! For example, the link between nodes 1 and 2 fails, and node 3 reaches both. Nodes 1 and 2 then
+//! pass their leaderships to node 3. If node 2 is down instead, no node reaches more than the
+//! others, and nothing moves.
+//!
 //! Owner of the state: [`WiderReach`], which knows since when others have reached more nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,6 +47,7 @@ impl WiderReach {
             let theirs = others.get(node);
             theirs.is_some_and(|theirs| theirs.is_superset(reachable) && theirs != reachable)
         };
+        // An interruption starts the node's time again.
         self.0.retain(|node, _| reaches_more(node));
         for node in others.keys().filter(|node| reaches_more(node)) {
             self.0.entry(*node).or_insert(now);
@@ -88,6 +93,8 @@ impl Node {
             return BTreeMap::new();
         }
 
+        // Only voters can take a leadership, so only they are asked. One that does not answer is
+        // left out.
         let mut others = BTreeSet::new();
         for replica in self.replicas().all() {
             if replica.is_leader() {

@@ -5,6 +5,10 @@
 //! Each leader handles its own shards, and needs only the shard map. If the map is outdated, the
 //! leadership first goes to the old preferred leader, and continues from there.
 //!
+//! The controller spreads the *preferred leaders* over the nodes. The delay keeps a node that comes
+//! and goes from getting leaderships. It also counts from the start of the Raft term, so a
+//! leadership that has just come here does not return at once.
+//!
 //! Owner of the state: [`LeaderTimers`], which knows since when nodes are reachable and shards are
 //! led here.
 
@@ -115,6 +119,7 @@ impl Node {
                         new.insert(self.status_if_keeping_leaders(misplaced.preferred).await)
                     }
                 };
+                // The node's replica must not have stopped at a log entry that it cannot apply.
                 let accepts =
                     (status.as_ref()).is_some_and(|of| has_working_replica(of, misplaced.shard));
                 if accepts && self.return_leader(misplaced).await {
@@ -136,6 +141,7 @@ impl Node {
             let replica = self.replicas().get(descriptor.shard_id)?;
             (preferred != me).then_some(MisplacedLeader {
                 shard: descriptor.shard_id,
+                // The epoch is `None` unless this replica leads.
                 term: replica.leader_epoch()?.term(),
                 preferred,
             })
@@ -170,6 +176,8 @@ impl Node {
             }
             Err(error) => {
                 tracing::info!(shard = misplaced.shard.0, %error, "cannot transfer leadership to preferred leader");
+                // After these errors the transfer had begun and paused the shard, so it counts as
+                // this check's transfer.
                 matches!(
                     error,
                     TransferError::ElectionLost { .. } | TransferError::Timeout { .. }

@@ -10,6 +10,12 @@
 //!
 //! No I/O; the caller passes the time. Owner of the state: the node's [`Suspects`] and each shard's
 //! [`SetAside`], under mutexes. A new leader starts without either.
+//!
+//! A *dead letter* is an event that the cluster stores for an operator, and no longer retries. The
+//! *kind* of an event is that of its timeline. For example, the backend fails on one message of
+//! Eve. Its conversation is retried alone, and Eve's other events leave the shared requests. After
+//! 10 failures with 5 strikes the message is a dead letter. In an outage the balance does not grow,
+//! so there are no strikes, and all events wait.
 
 use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
@@ -26,9 +32,10 @@ const SUSPECTED_FOR: Duration = Duration::from_secs(5 * 60);
 const SUSPECTS_MAX: usize = 10_000;
 /// Maximum number of timelines of a shard that are set aside. Further ones share their requests.
 const SET_ASIDE_MAX: usize = 4_096;
-/// Maximum number of concurrent retries of a shard. Each sender has one.
+/// Maximum number of concurrent retries of a shard. Each sender has at most one of them.
 const RETRIES_IN_FLIGHT_MAX: usize = 8;
-/// After this number of failed retries in a row, a shard begins one in [`OUTAGE_INTERVAL`].
+/// After this number of failed retries in a row, a shard begins only one retry in each
+/// [`OUTAGE_INTERVAL`], so that thousands of timelines do not flood a backend that is down.
 const OUTAGE_FAILURES: u32 = 32;
 const OUTAGE_INTERVAL: Duration = Duration::from_secs(1);
 /// An event becomes a dead letter after this number of failures, if it has enough strikes.
@@ -70,6 +77,8 @@ impl Suspects {
             self.senders.retain(|_, (_, until)| *until > now);
         }
         for Origin { sender, .. } in events {
+            // If the table is full, a new sender is not suspected. Their failed timelines are still
+            // set aside.
             let may_store = match self.suspicion(sender, now) {
                 Some(known) => known <= suspicion,
                 None => self.senders.len() < SUSPECTS_MAX,
@@ -104,6 +113,7 @@ impl Suspects {
 
     /// Counts a round of events that were posted for the first time. Retries do not count, because
     /// even a backend that fails most requests accepts each event in the end.
+    /// A *round* is one read of a shard's new events; `is_done` means that none must be retried.
     pub fn count_round(&mut self, events: &[Origin], is_done: bool) {
         let kinds = events.iter().map(|event| discriminant(&event.id.timeline));
         for kind in kinds.collect::<HashSet<_>>() {
@@ -135,6 +145,7 @@ pub struct Stuck {
 impl Stuck {
     /// Records a failed retry of the event at `seq`, which began at this [`Suspects::balance`].
     pub fn failed(before: Option<Self>, seq: u64, balance: i64) -> Self {
+        // The counts belong to one event, and start again if the timeline has moved on.
         let (failures, strikes) = match before.filter(|before| before.seq == seq) {
             Some(before) => (
                 before.failures,
@@ -219,6 +230,8 @@ impl SetAside {
             .last_begun_at
             .filter(|_| self.failures >= OUTAGE_FAILURES);
         let earliest = paced.map_or(now, |at| now.max(at + OUTAGE_INTERVAL));
+        // The smallest tuple wins. All due timelines have the same first field, `earliest`, so the
+        // fewest failures decide, and then the longest wait. Running ones have no `due_at`.
         let first = self
             .timelines
             .iter()

@@ -14,6 +14,10 @@
 //! their own. [`sending`] posts them.
 //!
 //! Owner of the state: a task for each shard that this node leads, with its [`PendingTimelines`].
+//!
+//! A *round* has the events of one read. A timeline whose request has failed is *set aside*, and
+//! retried in requests of its own. A *dead letter* is a stored event that is no longer retried. A
+//! *missed* message is one that no device of its recipient has acknowledged.
 
 mod isolation;
 mod pending;
@@ -87,6 +91,7 @@ pub struct Webhooks {
     workers: Mutex<HashMap<ShardId, Arc<ShardWorker>>>,
     suspects: Mutex<Suspects>,
     metrics: WebhookMetrics,
+    /// Lets `on_leadership_change`, which has only `&self`, start a task that owns this value.
     me: Weak<Webhooks>,
 }
 
@@ -95,7 +100,9 @@ struct ShardWorker {
     shard: ShardId,
     pending: Mutex<PendingTimelines>,
     aside: Mutex<SetAside>,
+    /// Wakes the task for the shared requests.
     wake: Notify,
+    /// Wakes the task for the timelines that are set aside.
     wake_retries: Notify,
     /// Ends all pauses.
     ended: Notify,
@@ -131,6 +138,7 @@ impl Webhooks {
         })
     }
 
+    /// Tells a shard's worker that these timelines may have new events.
     fn hint(&self, shard: ShardId, timelines: impl Iterator<Item = TimelineId>) {
         // Without a worker, the hint is not needed: a new worker reads all markers.
         let worker = self.workers.lock().get(&shard).cloned();
@@ -166,7 +174,9 @@ impl Webhooks {
             .replicas
             .get(worker.shard)
             .filter(|_| !worker.has_ended())?;
-        // Read before the events, so that no lost event takes the id of a later one.
+        // The history generation changes when data is rewound, as by a restore, and is part of each
+        // event's id. Read after the events, a new generation could label an event that the rewind
+        // has lost. The backend would then drop the new event at that position as a duplicate.
         let generation = self.cluster.meta().history_generation();
         let collect = {
             let (worker, replica) = (worker.clone(), replica.clone());
@@ -182,6 +192,7 @@ impl Webhooks {
     }
 
     /// Reads the messages that users have missed. If this fails for a user, it is retried later.
+    /// An inbox has only references, and the messages may be in other shards.
     async fn resolve_missed(&self, worker: &ShardWorker, view: &impl ReadView, round: &mut Round) {
         for (user, missed, badge) in std::mem::take(&mut round.missed) {
             let reference = |message: &MissedMessage| (message.conversation.clone(), message.seq);
@@ -226,6 +237,8 @@ impl Webhooks {
 
     /// Advances the webhook markers. Returns false if this node loses the leadership first.
     async fn advance(&self, worker: &ShardWorker, positions: Vec<WebhookPosition>) -> bool {
+        // `positions` must not be empty. Any of their slots routes the command to the shard. After
+        // a split it skips the others, whose events the new shard sends again.
         let slot = positions[0].timeline.slot();
         self.submit(worker, slot, AdvanceWebhooks { positions })
             .await
@@ -284,6 +297,7 @@ impl ShardObserver for Webhooks {
     }
 
     fn reported(&self, shard: ShardId, report: ReportId) {
+        // The policy has no flag for reports. Without a marker, the hint leads to no event.
         self.hint(shard, std::iter::once(TimelineId::Report(report)));
     }
 
@@ -330,6 +344,7 @@ impl ShardWorker {
 
     /// Waits for `length`. Returns false if this node loses the leadership first.
     async fn pause(&self, length: Duration) -> bool {
+        // Created before the check, so that an `end` between the two is not missed.
         let ended = self.ended.notified();
         if !self.has_ended() {
             let _ = tokio::time::timeout(length, ended).await;
@@ -349,6 +364,7 @@ async fn until(wake: &Notify, at: Option<Instant>) {
     }
 }
 
+/// Reads a round on a blocking thread. Fails if that thread panics or is cancelled.
 async fn collect_round(
     worker: Arc<ShardWorker>,
     replica: Arc<dyn LocalReplica>,
@@ -380,7 +396,8 @@ fn add_missed_events(
     let mut through = missed.through;
     let mut is_end = missed.is_end;
     if resolved.messages.len() < missed.messages.len() {
-        // The messages exceeded the size of a page.
+        // The messages exceeded the size of a page, so the marker stops at the last resolved one.
+        // The resolver always returns at least one.
         through = missed.messages[resolved.messages.len() - 1].inbox_seq;
         is_end = false;
     }
@@ -453,6 +470,8 @@ where
             Ok(round) => return Some(round),
             Err(error) => {
                 tracing::error!(shard = worker.shard.0, %error, "cannot read webhook events; will retry");
+                // The failed read may have taken timelines from the list, so all markers are read
+                // again.
                 worker.pending.lock().set_incomplete();
                 if !worker.pause(READ_RETRY_INTERVAL).await {
                     return None;

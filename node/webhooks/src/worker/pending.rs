@@ -4,6 +4,9 @@
 //! Owner of the state: the shard's worker, under a mutex. The list only contains hints; the webhook
 //! markers in the shard's state are the source of truth. The worker reads them again when there
 //! were too many hints to store.
+//!
+//! An inbox causes an event only for a message that its user has missed. So it is checked
+//! [`MISSED_AFTER`] after its hint, when the devices have had time to acknowledge.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -24,9 +27,11 @@ pub const MISSED_AFTER: Duration = Duration::from_secs(3);
 pub struct PendingTimelines {
     /// Conversations and reports, whose events are due at once.
     due: VecDeque<TimelineId>,
+    /// The content of `due`, so that each timeline is listed once.
     listed: HashSet<TimelineId>,
     /// Sorted by the time at which the inbox must be checked.
     inboxes: VecDeque<(Instant, UserId)>,
+    /// The same for `inboxes`.
     listed_users: HashSet<UserId>,
     /// The shard may have markers that are not listed here.
     is_incomplete: bool,
@@ -103,6 +108,9 @@ impl PendingTimelines {
         self.has_space() && std::mem::take(&mut self.is_incomplete)
     }
 
+    /// Whether a read of all markers is worthwhile. With full lists it would overflow them at once,
+    /// and repeat without progress. `inboxes` need not be empty: its entries wait, so under load it
+    /// never is.
     fn has_space(&self) -> bool {
         self.listed.is_empty() && self.listed_users.len() < LISTED_MAX / 2
     }

@@ -3,6 +3,10 @@
 //! A *timeline* is a conversation, an inbox or a report. A round has the new events of some timelines,
 //! and the position to store for each timeline once the application backend has accepted its events.
 //!
+//! The stored position is the timeline's *marker*, which exists only while it has unsent events. A
+//! timeline is *set aside* while another task retries it. A *bad block* is a part of the state that
+//! the local disk cannot read.
+//!
 //! Has no state.
 
 use carillon_api::reports;
@@ -52,7 +56,8 @@ pub struct Round {
     event_bytes: usize,
     /// The positions of the timelines after these events.
     pub positions: Vec<WebhookPosition>,
-    /// References to the missed messages of users, with the badge number of each.
+    /// References to the missed messages of users, with the badge (unread count) of each user. The
+    /// caller reads the messages, and turns them into events.
     pub missed: Vec<(UserId, MissedMessagesPage, u64)>,
     /// Timelines with more events.
     pub remaining: Vec<TimelineId>,
@@ -75,8 +80,10 @@ impl Round {
         self.origins.push(origin);
     }
 
-    /// Removes the events of which `is_held` holds, and keeps the positions before them. It gets the
-    /// index of each event, and must also hold of all later events of the same timeline.
+    /// Removes and returns the events for which `is_held` is true. The position of each such
+    /// timeline moves before its first removed event, so that a later round reads it again.
+    /// `is_held` gets the index of each event. It must also be true for all later events of the
+    /// same timeline.
     pub fn hold_back(&mut self, is_held: impl Fn(usize, &Origin) -> bool) -> Vec<Origin> {
         let events = std::mem::take(&mut self.events);
         let origins = std::mem::take(&mut self.origins);
@@ -107,7 +114,8 @@ pub fn collect(
 ) -> Round {
     let reader = replica.reader();
     if pending.lock().take_incomplete() {
-        // The timelines behind a bad block continue with their next event, or at the next leader.
+        // A bad block ends the scan, and that is accepted. The timelines behind it are listed again
+        // with their next event, or by the next leader on another disk.
         unless_bad_block(|| read_markers(pending, reader));
     }
     let mut round = Round::default();
@@ -133,7 +141,8 @@ pub fn read_timeline(replica: &dyn LocalReplica, timeline: TimelineId, round: &m
     if !reader.slots().contains(timeline.slot()) {
         return;
     }
-    // Each of these reads before it changes the round. The events in a bad block keep their marker.
+    // A bad block interrupts these functions. Each reads before it changes the round, so the round
+    // gets no partial result. The timeline keeps its marker, and loses no event.
     unless_bad_block(|| match timeline {
         TimelineId::Conversation(conversation) => read_entries(reader, conversation, round),
         TimelineId::Inbox(user) => read_inbox(replica, user, round),
@@ -141,6 +150,7 @@ pub fn read_timeline(replica: &dyn LocalReplica, timeline: TimelineId, round: &m
     });
 }
 
+/// Lists all timelines of the shard that have a marker.
 fn read_markers(pending: &Mutex<PendingTimelines>, reader: &ShardReader) {
     let mut after = None;
     loop {
@@ -156,12 +166,14 @@ fn read_markers(pending: &Mutex<PendingTimelines>, reader: &ShardReader) {
     }
 }
 
+/// Adds the unsent entries of a conversation, as many as fit into the round.
 fn read_entries(reader: &ShardReader, conversation: ConversationId, round: &mut Round) {
     let max = EVENTS_MAX.saturating_sub(round.events.len()).max(1);
     let mut bytes = EVENT_BYTES_MAX.saturating_sub(round.event_bytes);
     let Some(page) = read::pending_webhook_entries(reader, &conversation, max, bytes) else {
         return;
     };
+    // An empty page moves the marker to the end: no unsent entry exists any longer.
     let (mut through, mut found) = (page.last_seq, Vec::new());
     for (seq, record) in page.messages {
         through = seq;
@@ -176,7 +188,8 @@ fn read_entries(reader: &ShardReader, conversation: ConversationId, round: &mut 
                 at_ms: record.at.0,
             };
             let event = events::message_created(reader, &conversation, seq, record);
-            // The page has not counted the messages that edits bring with them.
+            // The event of an edit includes the edited message, which the page has not counted. So
+            // the size is checked again here.
             bytes = bytes.saturating_sub(event.encoded_len());
             found.push((event, origin));
             if bytes == 0 {
@@ -217,11 +230,13 @@ fn read_report(reader: &ShardReader, id: ReportId, round: &mut Round) {
     });
 }
 
+/// Adds the messages that no device of a user has acknowledged, unless a device may be connected.
 fn read_inbox(replica: &dyn LocalReplica, user: UserId, round: &mut Round) {
     let reader = replica.reader();
     let Some(missed) = read::missed(reader, &user, now(), INBOX_ENTRIES_MAX) else {
         return;
     };
+    // Without a missed message there is no event, but the marker must still pass the read entries.
     if missed.messages.is_empty() {
         let timeline = TimelineId::Inbox(user);
         if !missed.is_end {
@@ -234,6 +249,7 @@ fn read_inbox(replica: &dyn LocalReplica, user: UserId, round: &mut Round) {
         // it has disconnected.
         round.remaining.push(TimelineId::Inbox(user));
     } else {
+        // Large groups are in other shards, and are not asked for their newest messages.
         let badge = replica
             .unread_rows(&user)
             .badge(&LargeGroupSummaries::default(), now());

@@ -6,6 +6,11 @@
 //!
 //! Owner of the state: two tasks for each shard, and one for each retry. Invariant: only one task at
 //! a time posts the events of a timeline, so they stay in order.
+//!
+//! The *position* of a timeline says through which event it is done. A *dead letter* is a stored
+//! event that is no longer retried. A sender is *suspected* after a failed or slow request with
+//! their events. The *balance* grows while the backend accepts most new events of a kind. It tells
+//! an event that fails alone from an outage.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,7 +30,8 @@ const TOO_MANY_REQUESTS: u16 = 429;
 /// How the events of a round are divided into requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
-    /// One request. If it fails, the events of all senders must not wait for further ones.
+    /// One request. If it must be retried, it is not divided: the events of all senders would wait
+    /// for the further requests. Only a rejection divides it, to find the rejected event.
     Shared,
     /// One request. If it fails, smaller ones find the first event that fails.
     Alone,
@@ -53,7 +59,8 @@ struct Outage {
 }
 
 impl Outage {
-    /// Counts a failure, and returns the number that decides the pause.
+    /// Counts a failure, and returns the number that decides the pause. `accepted` is the node's
+    /// total of accepted events: if it has grown, the backend is not down.
     fn add_failure(&mut self, status: u16, accepted: u64) -> u32 {
         // Only an outage lengthens the pause. Otherwise a few senders could take turns, and delay
         // all events of the shard by the longest one.
@@ -87,11 +94,14 @@ impl Webhooks {
                 .lock()
                 .count_round(&round.origins, failure.is_none());
 
+            // Store the progress before the failed timelines are set aside. Their retries read from
+            // the stored positions, and would repeat accepted events.
             let failed = round.hold_back(|index, _| index >= done);
             if !self.record(&worker, &mut round, dead_letters).await {
                 break;
             }
             for event in failed {
+                // If too many are set aside, the timeline stays in the shared requests.
                 if !worker.set_aside(&event) {
                     round.remaining.push(event.id.timeline);
                 }
@@ -159,6 +169,7 @@ impl Webhooks {
         let Some(mut round) = self.read(&worker, Some(timeline.clone())).await else {
             return;
         };
+        // Read before the request, so that only successes before a failure count against the event.
         let balance = self.suspects.lock().balance(&timeline);
         let mode = if before.is_some() {
             Mode::Stuck
@@ -173,6 +184,7 @@ impl Webhooks {
             let (stuck, now) = (Stuck::failed(before, event.id.seq, balance), Instant::now());
             let mut suspects = self.suspects.lock();
             let suspicion = suspects.suspicion(&event.sender, now);
+            // A backend that asks for a slower pace says nothing against this event.
             if status != TOO_MANY_REQUESTS && stuck.is_dead_letter(suspicion) {
                 if stuck.is_proven() {
                     suspects.suspect(std::slice::from_ref(event), Suspicion::Proven, now);
@@ -190,7 +202,8 @@ impl Webhooks {
         } = sent;
         round.hold_back(|index, _| index >= done);
         if done == 0 && postponed.is_some() {
-            // An outage must not cost a log entry for each retry.
+            // No event is done, so storing the position can wait. An outage must not cost a log
+            // entry for each retry.
             round.positions.clear();
         }
         if !self.record(&worker, &mut round, dead_letters).await {
@@ -201,6 +214,7 @@ impl Webhooks {
             let due_at = Instant::now() + back_off(stuck.failures);
             worker.aside.lock().postpone(event, stuck, due_at);
         } else {
+            // The shared task has dropped the timeline's hints meanwhile, so it is listed again.
             worker.aside.lock().remove(&timeline);
             worker.pending.lock().add(timeline);
             worker.wake.notify_one();
@@ -212,7 +226,8 @@ impl Webhooks {
     /// leadership.
     async fn send(&self, worker: &ShardWorker, round: &Round, mode: Mode) -> Sent {
         let mut sent = Sent::default();
-        // The ends of the parts that remain. The last part is sent first.
+        // A stack with the ends of the parts that remain; each part begins at `sent.done`. For 8
+        // events, a failure turns [8] into [8, 4]: events 0..4 go next, and then 4..8.
         let mut ends = vec![round.events.len()];
         if mode == Mode::Stuck && round.events.len() > 1 {
             ends.push(1);
@@ -273,6 +288,7 @@ impl Webhooks {
 
     /// Stores the dead letters of a round, and then its positions. Returns false if this node loses
     /// the leadership first.
+    /// In the other order, a crash between the two would lose the rejected events.
     async fn record(
         &self,
         worker: &ShardWorker,

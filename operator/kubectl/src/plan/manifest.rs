@@ -1,4 +1,8 @@
 //! Reads an ImCluster from a file, and asks the API server what `kubectl apply` would store.
+//!
+//! `kubectl carillon plan` needs the spec with its defaults, and without the fields that the file
+//! no longer has. A server-side apply removes these by their field manager. A client-side apply
+//! compares with an annotation, which this module imitates with a merge patch.
 
 use std::path::Path;
 
@@ -41,6 +45,7 @@ fn remove_dropped(patch: &mut Value, last: &Value) {
         return;
     };
     for (field, before) in last {
+        // A missing field becomes null, which removes it. An object in both is compared in turn.
         remove_dropped(patch.entry(field).or_insert(Value::Null), before);
     }
 }
@@ -55,6 +60,8 @@ pub(super) async fn dry_run(
     let clusters = connection.all::<StoredCluster>();
     let explained = |error| connection.explained(name, error);
     let current = clusters.get_opt(name).await.map_err(explained)?;
+    // The manager of a server-side apply, if one has written the object. Entries of subresources,
+    // such as the operator's status, do not count. Only an apply can create a missing object.
     let applier = match &current {
         None => Some("kubectl".to_owned()),
         Some(current) => current.managed_fields().iter().find_map(|entry| {
@@ -64,6 +71,8 @@ pub(super) async fn dry_run(
         }),
     };
     let (params, patch) = match applier {
+        // `force` takes over fields that others have changed since, instead of failing on a
+        // conflict.
         Some(manager) => (PatchParams::apply(&manager).force(), Patch::Apply(object)),
         None => {
             let last = current.as_ref().and_then(|current| {

@@ -1,5 +1,9 @@
 //! A compressed archive of files. Until it is complete, its name ends in `.part`. Only its owner
 //! may read it.
+//!
+//! It is the `.tar.gz` file of a support bundle. The late rename keeps an interrupted run from
+//! leaving a file that looks complete. The next run with the same name overwrites a leftover
+//! `.part`. The mode is strict because the logs may have sensitive data.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;

@@ -1,4 +1,9 @@
 //! Reads the contents of a support bundle, one item after the other, each with its own timeout.
+//!
+//! A bundle is needed most when the cluster is broken. So the error of a read goes to [`Bundle`],
+//! which notes the item as missing, and the collection continues. The `?` after `bundle.object` and
+//! `bundle.log` only passes on a failure to write. Long lists and logs are cut on purpose; the
+//! bundle states the [`limits`].
 
 use std::time::Duration;
 
@@ -117,6 +122,7 @@ async fn in_time<T>(asked: impl Future<Output = Result<T, kube::Error>>) -> anyh
 }
 
 /// Returns the events of the cluster's objects.
+/// Events have no labels of their objects, so all of the namespace are read and filtered by name.
 async fn events(connection: &Connection, name: &str) -> anyhow::Result<Vec<Event>> {
     let found = timeout(READ_LIMIT, connection.events_of(ListParams::default())).await;
     let mut events = match found {
@@ -135,10 +141,14 @@ async fn events(connection: &Connection, name: &str) -> anyhow::Result<Vec<Event
 }
 
 /// Whether a name belongs to the cluster, one of its members, their volumes or its Services.
+/// For the cluster `chat`, these are names such as `chat`, `chat-0`, `chat-client`, `data-chat-0`
+/// and `data-chat-0-restore-0123abcdef`.
 fn is_of(cluster: &str, name: &str) -> bool {
+    // Reduce the name of a volume claim to that of its member.
     let volume = ["data-", "warm-"].iter();
     let member = volume.filter_map(|volume| name.strip_prefix(volume)).next();
     let restored = member.and_then(|member| member.rsplit_once("-restore-"));
+    // The cluster's own name may contain `-restore-`. A real suffix follows the whole member name.
     let restored = restored.filter(|(member, _)| member.len() > cluster.len());
     let name = restored
         .map(|(member, _)| member)
@@ -272,6 +282,7 @@ pub(super) async fn operator(
 ) -> anyhow::Result<()> {
     let wanted = ListParams::default().labels(OPERATOR).limit(OBJECTS_MAX);
     let everywhere = Api::<Pod>::all(connection.client.clone());
+    // Listing all namespaces may be forbidden. Then try the namespace from the command line.
     let found = match in_time(everywhere.list(&wanted)).await {
         Ok(found) => Ok(found),
         Err(_) => {

@@ -55,7 +55,8 @@ pub(super) async fn run(
     let file = arguments.to.clone();
     let file = file.unwrap_or_else(|| PathBuf::from(format!("{stem}.tar.gz")));
 
-    // Fails before the bundle is created if the ImCluster does not exist.
+    // Fails before the bundle is created if the ImCluster does not exist, or the API server is
+    // unreachable. A missing permission does not stop it: the user may be able to read other items.
     let cluster = connection.clusters().get(name).await;
     let cluster = match cluster {
         Err(error) if !super::connect::is_forbidden(&error) => {
@@ -105,6 +106,7 @@ pub(super) async fn run(
         Output::Table => output::line(&format!(
             "created {} with {} files; {} cannot be read. Check its contents before you share it.",
             file.display(),
+            // `files` lacks bundle.json.
             files.len() + 1,
             missing.len()
         ))?,
@@ -116,6 +118,7 @@ pub(super) async fn run(
 }
 
 /// Returns the name of the file and of the folder in it.
+/// The time is local, as in `chat-support-bundle-20270115-080000`.
 fn stem(name: &str, at_s: u64) -> String {
     let at_ms = i64::try_from(at_s * 1_000).unwrap_or(i64::MAX);
     let time = format::format_time(at_ms);

@@ -3,6 +3,9 @@
 //! The program does not read Secrets for a support bundle. This module handles secrets in wrong
 //! places: in environment variables, arguments, annotations and logs. It redacts too much rather
 //! than too little.
+//!
+//! A secret is recognised by its name (`password=x`), by its format (an API key or a JWT), or as a
+//! private key in PEM.
 
 use carillon_auth::api_keys::SECRET_PREFIX;
 use serde_json::Value;
@@ -35,7 +38,7 @@ const SECRET_NAMES: [&str; 10] = [
 /// Fields whose names look like secrets, but that only refer to a Secret.
 const REFERENCES: [&str; 2] = ["secretName", "tokenSecretName"];
 /// Minimum length of an API key's secret, without its prefix.
-const SERVER_SECRET_CHARS_MIN: usize = 40;
+const API_KEY_CHARS_MIN: usize = 40;
 /// The markers around a private key, which include its type.
 const KEY_MARK: &str = "PRIVATE KEY-----";
 const BEGIN_MARK: &str = "-----BEGIN ";
@@ -46,6 +49,7 @@ pub(super) fn object(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             fields.remove("managedFields");
+            // An environment variable has its name and its value in two fields.
             let named = fields
                 .get("name")
                 .and_then(Value::as_str)
@@ -55,6 +59,9 @@ pub(super) fn object(value: &mut Value) {
                     || (named && name == "value")
                     || (is_secret_name(name) && !REFERENCES.contains(&name.as_str()));
                 match value {
+                    // Only a text is replaced as a whole. An object under such a name, as
+                    // `secretKeyRef`, mostly refers to a Secret, so its fields are checked one by
+                    // one.
                     Value::String(text) if hide => HIDDEN.clone_into(text),
                     value => object(value),
                 }
@@ -66,6 +73,7 @@ pub(super) fn object(value: &mut Value) {
     }
 }
 
+/// Ignores case and separators, so `API_KEY`, `api-key` and `apiKey` all match.
 fn is_secret_name(name: &str) -> bool {
     let letters = name.chars().filter(char::is_ascii_alphabetic);
     let plain: String = letters.map(|letter| letter.to_ascii_lowercase()).collect();
@@ -102,6 +110,7 @@ fn words(said: &str, kept: &mut String) {
     let mut rest = said;
     let mut hide = false;
     while !rest.is_empty() {
+        // Each pass takes one word, and the separators (`gap`) up to the next one.
         let (word, behind) = rest.split_at(rest.find(|c| !is_word(c)).unwrap_or(rest.len()));
         let (gap, next) = behind.split_at(behind.find(is_word).unwrap_or(behind.len()));
         let hidden = !word.is_empty() && (hide || is_secret(word));
@@ -114,6 +123,8 @@ fn words(said: &str, kept: &mut String) {
             || (word.eq_ignore_ascii_case("bearer") && gap == " ")
             // A scheme is between the name of the header and the secret.
             || (hidden && ["bearer", "basic"].contains(&word.to_ascii_lowercase().as_str()));
+        // A quoted secret may have several words. Skip to its closing quote, or the end of the
+        // line.
         if hide && let Some(quote @ ('"' | '\'')) = gap.chars().last() {
             let end = rest.find([quote, '\n']).unwrap_or(rest.len());
             if end > 0 {
@@ -132,17 +143,18 @@ fn gives_value(gap: &str) -> bool {
 
 /// Whether a word has the format of an API key or a user token.
 fn is_secret(word: &str) -> bool {
-    let server = word.find(SECRET_PREFIX).is_some_and(|at| {
+    let is_api_key = word.find(SECRET_PREFIX).is_some_and(|at| {
         let secret = &word[at + SECRET_PREFIX.len()..];
         // Long names of metrics match too, but have only lower-case letters.
-        secret.len() >= SERVER_SECRET_CHARS_MIN
+        secret.len() >= API_KEY_CHARS_MIN
             && secret.contains(|c: char| c.is_ascii_uppercase() || c.is_ascii_digit())
     });
-    // The base64 form of a JSON header begins with `eyJ`, which stands for `{"`.
-    let token = word
+    // The base64 form of a JSON header begins with `eyJ`, which stands for `{"`. A JWT has
+    // three parts, and so two dots.
+    let is_jwt = word
         .find("eyJ")
         .is_some_and(|at| word[at..].matches('.').count() >= 2);
-    server || token
+    is_api_key || is_jwt
 }
 
 #[cfg(test)]

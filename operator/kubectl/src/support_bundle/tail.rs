@@ -1,6 +1,9 @@
 //! The end of a log. Pure.
 //!
 //! Invariant: at most `bytes_max` bytes are kept, and twice that while data arrives.
+//!
+//! A support bundle keeps the newest lines of each log. Kubernetes can limit the bytes only from
+//! the beginning of a log, so this cuts it while it streams.
 
 /// Keeps the last bytes of a stream.
 pub(super) struct Tail {
@@ -20,6 +23,7 @@ impl Tail {
 
     pub(super) fn push(&mut self, arrived: &[u8]) {
         self.kept.extend_from_slice(arrived);
+        // A cut moves all kept bytes. Waiting for twice the limit makes cuts rare.
         if self.kept.len() > 2 * self.bytes_max {
             self.cut();
         }

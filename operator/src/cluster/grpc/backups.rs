@@ -1,4 +1,8 @@
 //! The admin calls for backups. They last as long as the object store needs.
+//!
+//! The operator's backup tasks call them. A node works only while its call is open, and streams its
+//! progress. A broken stream is `BackupInterrupted`, which the caller retries: the next attempt
+//! keeps the files that exist.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +21,8 @@ use crate::cluster::{AdminError, Credentials, Endpoint};
 const LONG_CALL_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// Timeout of each further response. A member whose work hangs may still answer pings.
 const SILENCE_MAX: Duration = Duration::from_secs(3_600);
-/// The number of slots, in which `CreateBackupResponse` counts the progress.
+/// The number of slots: the fixed parts into which a cluster divides its data.
+/// `CreateBackupResponse` counts the progress in them.
 const SLOTS: u32 = 4_096;
 
 /// The progress of one attempt.
@@ -33,6 +38,7 @@ fn has_reason(status: &Status, reason: &str) -> bool {
         .is_some_and(|info| info.reason == reason)
 }
 
+/// Converts an error. A failure of a node or of the store is told apart from a rejected request.
 fn store_error(status: Status) -> AdminError {
     if has_reason(&status, "BACKUP_INTERRUPTED") {
         AdminError::BackupInterrupted(status.message().to_owned())
@@ -92,6 +98,7 @@ impl GrpcAdmin {
         let asked = proto::CreateBackupRequest {
             store: store.to_owned(),
             name: name.to_owned(),
+            // 0 selects the node's default rate.
             bytes_per_s_max: bytes_per_s_max.unwrap_or_default(),
         };
         let mut answers = match self.start(asked).await {
@@ -132,6 +139,7 @@ impl GrpcAdmin {
             is_complete = answer.files == answer.files_total;
             problem = problem.or(answer.problems.into_iter().next());
         }
+        // A stream that ends early proves nothing, even if it has shown no problem.
         if is_complete {
             Ok(problem)
         } else {
@@ -163,6 +171,7 @@ impl GrpcAdmin {
     }
 
     /// Deletes a backup, and the files that no other backup needs.
+    /// Fails with `CleanupDeferred` if those files must stay for now, so that the caller retries.
     pub async fn delete_backup(
         &self,
         store: &str,
