@@ -1,4 +1,8 @@
 //! Sends commands and queries to the shards, and turns their rejections into errors for clients.
+//!
+//! A *shard* is a Raft group that stores a part of the users and conversations. The router returns
+//! two nested results: the outer error is a failure to get an answer, and the inner one is the
+//! shard's rejection.
 
 use std::sync::Arc;
 
@@ -55,6 +59,9 @@ impl Shards {
 
     /// Reads the summaries of those large groups in which the user is a member. Each reference has
     /// the user's read position.
+    ///
+    /// The messages of a large group are in no inbox, so only the group's shard knows its unread
+    /// counts.
     pub async fn large_group_summaries(
         &self,
         user: &UserId,
@@ -71,6 +78,8 @@ impl Shards {
     }
 
     /// Creates a report of a user or a filter. Adds the profile of the reported user to `command`.
+    /// Returns a rejection as the inner error, because the caller may pay for the report and try
+    /// again.
     pub async fn create_report(
         &self,
         mut command: CreateReport,
@@ -86,6 +95,8 @@ impl Shards {
                     encoded: profile.encode_to_vec().into(),
                 })
             });
+            // The report shows the avatar, so it needs its own reference to that file. Otherwise
+            // the reported user could have the file deleted by changing the avatar.
             if let Some(file) = command.profile.as_deref().and_then(ProfileCopy::avatar) {
                 let change = FileChange::Refer {
                     holder: command.subject.holder(),

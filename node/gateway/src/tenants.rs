@@ -1,6 +1,9 @@
 //! Keeps each call and frame within the tenant of its user (decision 0125). A tenant is a prefix of
 //! ids: with the separator `.`, the user `acme.ann` may name only ids that begin with `acme.`.
 //!
+//! It walks the encoded request with the method's descriptor. So a new call is checked without any
+//! code of its own.
+//!
 //! The check reads only the request, so its answer does not tell whether an id exists. It finds the
 //! ids by the names of their fields, at any depth.
 //!
@@ -24,7 +27,9 @@ use crate::session::frames::Frame;
 /// Maximum depth of a request. prost rejects deeper ones.
 const DEPTH_MAX: u32 = 100;
 
-/// The fields that may name the sender of a broadcast, who can be of another tenant.
+/// The fields that may name the sender of a broadcast, who can be of another tenant. A *broadcast*
+/// is a conversation that reaches all users. These fields are not checked here, for the reason
+/// above each.
 const SENDER_FIELDS: [&str; 3] = [
     // The call returns empty profiles for other tenants.
     "carillon.v1.GetProfilesRequest.user_ids",
@@ -34,7 +39,8 @@ const SENDER_FIELDS: [&str; 3] = [
     "carillon.v1.ForwardedMessage.sender_id",
 ];
 
-/// The field that the intake removes from a request before any code reads it.
+/// The field that the intake, which validates contents, removes from a request before any code
+/// reads it. So its ids need no check.
 pub(crate) const ORIGINAL_FIELD: &str = "carillon.v1.Repost.original";
 
 static CONTENT: LazyLock<MessageDescriptor> = LazyLock::new(|| json::descriptor("Content"));
@@ -50,6 +56,8 @@ enum Field {
 }
 
 impl Field {
+    /// `None` for an unknown name. Such a field might hold an id, so a call of `Chat` must leave it
+    /// empty.
     fn named(name: &str) -> Option<Field> {
         Some(match name {
             "conversation_id" | "conversation_ids" => Field::Conversation,
@@ -158,6 +166,7 @@ pub(crate) fn check_backend_call(
     })?;
     for_each_text(&input, encoded, 0, &mut |name, text| {
         // Second pass: all ids must be in the conversation's tenant, if the call names one.
+        // Fields with unknown names pass, because these services have fields that `Chat` lacks.
         let tenant = of_conversation.filter(|_| Field::named(name).is_some());
         tenant.map_or(Ok(()), |tenant| check_field(tenant, name, text))
     })
@@ -208,6 +217,7 @@ fn ids_of(field: Option<Field>, text: &[u8]) -> impl Iterator<Item = &str> {
         let is_set = field == Some(wanted) && !text.is_empty();
         is_set.then(|| std::str::from_utf8(text).unwrap_or_default())
     };
+    // A conversation id can contain several ids, such as both users of a direct conversation.
     let in_conversation = text_of(Field::Conversation).into_iter().flat_map(ids_in);
     in_conversation.chain(text_of(Field::Id))
 }

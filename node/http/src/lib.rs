@@ -54,6 +54,8 @@ pub fn trusted_cas(section: &str, ca_file: Option<&Path>) -> anyhow::Result<Root
     if let Some(file) = ca_file {
         let failed = || format!("cannot read {section}.ca_file {}", file.display());
         let pem = std::fs::read(file).with_context(failed)?;
+        // Like the system's list, the file may have entries that cannot be parsed. One valid CA is
+        // enough.
         let certificates = CertificateDer::pem_slice_iter(&pem).filter_map(Result::ok);
         let (added, _) = cas.add_parsable_certificates(certificates);
         ensure!(added > 0, "{}: it has no certificate in PEM", failed());
@@ -76,6 +78,8 @@ pub fn tls_config(cas: RootCertStore) -> ClientConfig {
 /// # Errors
 /// If the URL has a password, or lacks HTTPS without both URLs being on this machine.
 pub fn check_discovered_url(source: &str, url: &str) -> anyhow::Result<()> {
+    // `key_url` allows plain HTTP for this machine. Only a `source` that is itself plain HTTP, and
+    // so on this machine, may name such a URL.
     let is_safe = url.starts_with("https://") || !source.starts_with("https://");
     ensure!(
         is_safe && key_url(url).is_some(),

@@ -1,6 +1,9 @@
 //! Prepares the next segment file and disposes of freed ones in a thread of its own, so that
 //! neither delays a write.
 //!
+//! A *segment* is one file of the Raft log. A *spare* is a freed file that is kept to become a
+//! later segment, which is called *recycling*. That saves filling a new file with zeros.
+//!
 //! This module owns the spare files. Invariants:
 //! - Segments are disposed of in the order of their numbers, each durably before the next. The
 //!   files in use are therefore always contiguous.
@@ -64,8 +67,10 @@ impl FillThrottle {
 /// The writer's handle to the file thread.
 pub(crate) struct Allocator {
     throttle: Arc<FillThrottle>,
+    /// `None` after `stop`. Dropping the sender ends the thread.
     commands: Option<SyncSender<Command>>,
     thread: Option<JoinHandle<()>>,
+    /// The segment in preparation, and the channel on which its file arrives.
     next: Option<(SegmentNumber, Receiver<PreparedSegment>)>,
     dir: PathBuf,
 }
@@ -144,6 +149,7 @@ impl Allocator {
             self.prepare(number)?;
         }
         let (_, prepared) = self.next.take().ok_or_else(|| self.stopped_error())?;
+        // Usually the file is ready. Otherwise the writer stalls until the thread has filled it.
         let first = match prepared.try_recv() {
             Ok(Ok(file)) => {
                 return Ok(AllocatedSegment {
@@ -158,6 +164,7 @@ impl Allocator {
             }
         };
         let file = match first {
+            // The first attempt may be long ago, and space may have been freed since.
             Err(error) if error.is_storage_full() => {
                 self.prepare(number)?;
                 self.hurry();
@@ -237,6 +244,8 @@ impl Files {
                     Ok(())
                 }
             };
+            // A file that was not disposed of would leave a gap after the next deletion. So the log
+            // fails permanently. A failed preparation is left to the writer, which may try again.
             if let Err(error) = done {
                 poison.set(&error);
                 return;
@@ -273,11 +282,14 @@ impl Files {
         let path = file.path().to_owned();
         failpoint::hit_io("log.delete_segment").map_err(LogError::io("dispose of", &path))?;
         let number = file.number();
+        // Only a file without other owners may be recycled: a reader would see it overwritten.
         match Arc::try_unwrap(file) {
             Ok(file) if self.recycles && self.spares.len() < self.spares_max => {
                 let (file, _) = file.into_parts();
                 let spare = segment::path(&self.dir, number, segment::SPARE_SUFFIX);
                 std::fs::rename(&path, &spare).map_err(LogError::io("rename", &path))?;
+                // The last batch may have made the file longer. `SegmentFile::create` does not
+                // resize it.
                 file.set_len(self.segment_bytes)
                     .map_err(LogError::io("resize", &spare))?;
                 self.spares.push((file, spare));

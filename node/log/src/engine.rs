@@ -1,5 +1,10 @@
 //! The log of a node: opening, groups, counters, shutdown.
 //!
+//! All Raft groups of a node share one log in *segment* files. One writer thread stores their
+//! requests in *batches*, each with one sync. A *completion* is the callback that reports a request
+//! as durable. It runs on the writer thread, so a call from it that waits for the writer would
+//! never return. After a failed write the log is *poisoned*, and rejects all requests.
+//!
 //! This module owns the set of groups, `Shared::groups`. A group leaves the set under the same lock
 //! under which its removal is queued, so a new group with the same id is written after the removal.
 
@@ -152,7 +157,9 @@ impl<E: LogEntry> LogEngine<E> {
     pub fn rewrite_all(&self) -> Result<(), LogError> {
         let shared = &self.owner.shared;
         let _one_at_a_time = self.owner.rewriting.lock();
-        // The writer takes all earlier requests before the second step.
+        // The erasure of a user calls this. The first step stops the reuse of files, which would
+        // keep old bytes. The writer takes all earlier requests before the second step, so their
+        // purges count.
         for step in [RewriteStep::Prepare, RewriteStep::Move] {
             let (done, receiver) = std::sync::mpsc::sync_channel(1);
             shared.queue.set_rewrite_step(step(done));
@@ -202,6 +209,8 @@ impl<E: LogEntry> Owner<E> {
     fn shutdown(&self) -> Result<(), LogError> {
         self.shared.queue.close();
         let writer = self.writer.lock().take();
+        // A completion may drop the last handle on the writer thread, which cannot join itself. An
+        // error of the join is a panic of that thread.
         if let Some(writer) = writer
             && writer.thread().id() != std::thread::current().id()
             && writer.join().is_err()

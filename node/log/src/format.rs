@@ -1,5 +1,8 @@
 //! The layout of a segment file. Integers are little-endian.
 //!
+//! The Raft log of all groups of a node is a series of such files. The writer appends one *batch*
+//! for each sync, and recovery and readers decode it with this module.
+//!
 //! ```text
 //! sector 0   segment header: magic, version, crc, number, salt
 //! sector 1…  batches, each starting at a sector
@@ -24,7 +27,8 @@ use crate::GroupId;
 pub(crate) const SECTOR_BYTES: u64 = 512;
 /// Offset of the first batch of a segment.
 pub(crate) const DATA_START: u64 = SECTOR_BYTES;
-/// Also stands for the format of the entries, and of the state that they have built.
+/// The version in the segment header. It also stands for the format of the entries, and of the
+/// state that they have built.
 pub(crate) const FORMAT_VERSION: u32 = 2;
 pub(crate) const BATCH_HEADER_BYTES: usize = 40;
 pub(crate) const RECORD_HEADER_BYTES: usize = 8;
@@ -107,6 +111,7 @@ impl Epoch {
         sector[8..12].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
         sector[16..24].copy_from_slice(&self.number.0.to_le_bytes());
         sector[24..32].copy_from_slice(&self.salt.to_le_bytes());
+        // The checksum is computed while its own field, bytes 12 to 15, is still zero.
         let crc = crc32fast::hash(&sector[..SEGMENT_HEADER_BYTES]);
         sector[12..16].copy_from_slice(&crc.to_le_bytes());
         sector
@@ -156,6 +161,7 @@ impl BatchHeader {
     /// Reads the header at the start of `data`. Returns `None` if there is no header of this epoch.
     pub(crate) fn decode(epoch: Epoch, data: &[u8]) -> Option<BatchHeader> {
         let mut fields = data.get(..BATCH_HEADER_BYTES)?;
+        // The checksum covers all that follows the magic and the checksum itself.
         let covered = &fields[8..];
         if fields.get_u32_le() != BATCH_MAGIC || fields.get_u32_le() != epoch.crc(covered) {
             return None;
@@ -177,7 +183,9 @@ impl BatchHeader {
     }
 }
 
-/// The state of a group at the start of a segment.
+/// The state of a group at the start of a segment. With it, recovery needs no older segment. The
+/// log has the entries `first..next`; `purged` is the last index that was removed from its start,
+/// with its log id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Checkpoint {
     pub(crate) first: u64,
@@ -245,6 +253,7 @@ fn put_optional(buffer: &mut BytesMut, value: Option<&Bytes>) {
     }
 }
 
+/// Reads what `put_optional` wrote. The outer `None` means that the data is incomplete.
 fn get_optional(data: &mut &[u8]) -> Option<Option<Bytes>> {
     let Some(len) = data.try_get_u32_le().ok()?.checked_sub(1) else {
         return Some(None);
@@ -255,7 +264,7 @@ fn get_optional(data: &mut &[u8]) -> Option<Option<Bytes>> {
 }
 
 impl Record {
-    /// Writes a record other than an entry.
+    /// Writes the payload of a record. For an entry it writes only the prefix.
     pub(crate) fn put(&self, buffer: &mut BytesMut, group: GroupId) {
         let kind = match self {
             Record::Entry { index, moved } => {
@@ -369,6 +378,7 @@ pub(crate) fn decode_batch(
 pub(crate) struct BatchBuffer {
     buffer: BytesMut,
     epoch: Epoch,
+    /// The offset of the batch in its segment.
     base: u64,
     records: u32,
 }

@@ -7,6 +7,10 @@
 //! The group's lock protects the state. Invariants: `first ≤ tail_first ≤ next` and
 //! `first ≤ durable_next`. Entries from `tail_first` on are in memory. Entries before `tail_first`
 //! are durable, and no queued request except a purge changes them.
+//!
+//! `GroupLog` changes this state and queues the same change for the writer thread, which reports
+//! back with `mark_durable`. A *truncation* removes the newest entries, a *purge* the oldest.
+//! *Eviction* only drops entries from memory.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -153,6 +157,7 @@ impl<E: LogEntry> GroupState<E> {
         }
     }
 
+    /// Removes the entries after an index, or all of them for `None`.
     pub(crate) fn truncate_after(&mut self, after: Option<u64>, counters: &Counters) {
         let next = after
             .map_or(0, |index| index.saturating_add(1))
@@ -160,6 +165,7 @@ impl<E: LogEntry> GroupState<E> {
         while self.next() > next {
             match self.tail.pop_back() {
                 Some(entry) => _ = self.uncount(&entry, counters),
+                // The tail is used up: the remaining entries to remove are only on disk.
                 None => self.tail_first = next,
             }
         }
@@ -168,6 +174,7 @@ impl<E: LogEntry> GroupState<E> {
         self.debug_check();
     }
 
+    /// Removes the entries through an index, which may be beyond the last entry.
     pub(crate) fn purge(&mut self, through: u64, log_id: Bytes, counters: &Counters) {
         self.first = self.first.max(through.saturating_add(1));
         while self.tail_first < self.first {
@@ -176,6 +183,7 @@ impl<E: LogEntry> GroupState<E> {
                     self.uncount(&entry, counters);
                     self.tail_first += 1;
                 }
+                // The purge passes the last entry, so the empty log continues after it.
                 None => self.tail_first = self.first,
             }
         }
@@ -184,6 +192,7 @@ impl<E: LogEntry> GroupState<E> {
         self.debug_check();
     }
 
+    /// Marks the group as removed, and frees its tail.
     pub(crate) fn remove(&mut self, counters: &Counters) {
         counters
             .memory_tail_bytes
@@ -197,12 +206,15 @@ impl<E: LogEntry> GroupState<E> {
     /// Records that a change is durable. The change was made visible in `generation` and ended the
     /// log at `next`.
     pub(crate) fn mark_durable(&mut self, generation: u64, next: u64) {
+        // After a later truncation, these indexes may belong to new entries that are not durable
+        // yet. The truncation's own report then advances `durable_next`.
         if self.generation == generation {
             self.durable_next = self.durable_next.max(next);
         }
         self.debug_check();
     }
 
+    /// Makes a vote visible. Call it only once the vote is durable.
     pub(crate) fn publish_vote(&mut self, vote: Bytes) {
         self.vote = Some(vote);
     }

@@ -1,5 +1,9 @@
 //! The interface for one Raft group. Changes are visible at once and queued for the writer in the
 //! same order. Only a vote becomes visible after it is durable.
+//!
+//! All groups of a node share one writer thread. A replica must not act on a vote that a crash
+//! could undo, because it might then vote twice in one term. Entries may be read early, because
+//! Raft counts them only after their completion, the callback `on_durable`.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -132,6 +136,7 @@ impl<E: LogEntry> GroupLog<E> {
     /// nothing if the log is already purged through `through`.
     pub fn purge(&self, through: u64, log_id: Bytes) -> Result<(), LogError> {
         self.submit(log_id.len() as u64, None, |_, state, counters| {
+            // An older purge repeats the current one, so that the purged position never goes back.
             let (through, log_id) = match &state.purged {
                 Some((purged, purged_id)) if *purged >= through => (*purged, purged_id.clone()),
                 _ => (through, log_id),
@@ -230,6 +235,9 @@ impl<E: LogEntry> GroupLog<E> {
     ) -> Result<(), LogError> {
         self.check_bytes(bytes)?;
         self.shared.poison.check()?;
+        // Wait before taking the group's lock: the writer needs that lock to empty the queue. The
+        // lock is then held through the push, so that the queue has the order of the visible
+        // changes.
         self.shared.queue.wait_for_space();
         let mut state = self.usable_state()?;
         let operation = change(self.group.id, &mut state, &self.shared.counters)?;

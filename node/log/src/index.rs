@@ -2,6 +2,11 @@
 //! the vote, committed and purged values. The writer thread and recovery change it. Readers use it
 //! under the group's lock for entries that are no longer in memory.
 //!
+//! An entry is *live* until it is purged from the start of the log or truncated from its end. A
+//! *segment* is one file of the log, and can be deleted once it has no live bytes. A *checkpoint*
+//! is a group's state at the start of a segment, without its entries. `Location::MISSING` stands
+//! for an entry of a checkpoint that recovery has not found yet.
+//!
 //! Invariant: `locations[i]` is the location of entry `first + i`. `LiveBytes` counts the bytes of
 //! all live entries under their segment.
 
@@ -89,6 +94,7 @@ impl WrittenState {
 
     /// Appends entry `index`. Returns false if the entry does not continue the log.
     pub(crate) fn append(&mut self, index: u64, location: Location, live: &mut LiveBytes) -> bool {
+        // An empty log may begin at any index that is not purged, as after a snapshot.
         if self.locations.is_empty() && index >= self.first {
             self.first = index;
         }
@@ -138,6 +144,7 @@ impl WrittenState {
             live.remove(location);
             self.first += 1;
         }
+        // The purge may pass the last entry.
         self.first = self.first.max(through.saturating_add(1));
         self.purged = Some((through, log_id));
     }
@@ -175,7 +182,8 @@ impl WrittenState {
     }
 
     /// Restores the state from the checkpoint at the start of the oldest segment. The entries
-    /// themselves are in other segments: a later record must move or purge each of them.
+    /// themselves were in segments that are deleted: a later record must move or purge each of
+    /// them. `None` if the checkpoint's range is invalid.
     pub(crate) fn from_checkpoint(checkpoint: Checkpoint) -> Option<Self> {
         let entries = usize::try_from(checkpoint.next.checked_sub(checkpoint.first)?).ok()?;
         Some(WrittenState {

@@ -1,4 +1,7 @@
 //! Options of the log, their defaults and their limits.
+//!
+//! A *segment* is one file of the log. An entry is *live* until it is purged or truncated; all
+//! other bytes of a segment are *dead*.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! The first fatal error of the log.
+//!
+//! After a failed write or sync it is unknown what is on disk, and a second sync may report success
+//! wrongly. So the log stays failed, or *poisoned*, until the process restarts and recovers.
 
 use std::sync::{Arc, OnceLock};
 

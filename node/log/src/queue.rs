@@ -4,6 +4,9 @@
 //! - The order of one group's requests is the order in which its visible state changed.
 //! - The writer receives a committed value only together with everything that was queued before it.
 //!   So the value never reaches the disk before its entry.
+//!
+//! A *committed value* is the id of a group's last committed entry. It need not be durable, so only
+//! the newest one of each group is kept, and it joins the next write.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -79,7 +82,9 @@ struct PendingRequests<E> {
     rewrite_step: Option<RewriteStep>,
     requests: VecDeque<Request<E>>,
     committed: HashMap<GroupId, CommittedValue<E>>,
+    /// The writer sleeps on `work`. Only the first push wakes it, which saves system calls.
     writer_waiting: bool,
+    /// The number of callers that sleep on `space`.
     callers_waiting: usize,
     closed: bool,
 }
@@ -88,6 +93,7 @@ pub(crate) struct Queue<E> {
     waiting: Mutex<PendingRequests<E>>,
     work: Condvar,
     space: Condvar,
+    /// The weight of the waiting requests. It changes under the lock, but is also read without it.
     bytes: AtomicU64,
     bytes_max: u64,
     writer: OnceLock<ThreadId>,
@@ -122,7 +128,8 @@ impl<E> Queue<E> {
         }
     }
 
-    /// Registers the calling thread as the writer, which never waits for space.
+    /// Registers the calling thread as the writer, which never waits for space. A completion may
+    /// queue a request on that thread, and would otherwise wait for itself.
     pub(crate) fn register_writer(&self) {
         self.writer.get_or_init(|| std::thread::current().id());
     }
@@ -144,6 +151,7 @@ impl<E> Queue<E> {
     }
 
     /// Queues a request and wakes the writer. Returns the request if the queue is closed.
+    /// It never blocks, so concurrent callers may exceed the limit by one request each.
     pub(crate) fn push(&self, request: Request<E>) -> Result<(), Request<E>> {
         let mut waiting = self.waiting.lock();
         if waiting.closed {
@@ -158,7 +166,8 @@ impl<E> Queue<E> {
         Ok(())
     }
 
-    /// Queues a step and wakes the writer. Drops it if the queue is closed.
+    /// Queues a step and wakes the writer. Drops it if the queue is closed, which ends its caller's
+    /// wait. The engine runs one step at a time, so none is replaced.
     pub(crate) fn set_rewrite_step(&self, step: RewriteStep) {
         let mut waiting = self.waiting.lock();
         if !waiting.closed {
@@ -214,6 +223,8 @@ impl<E> Queue<E> {
         } else {
             requests.append(&mut waiting.requests);
         }
+        // Committed values are taken only if a write follows: for requests, or the last one at
+        // shutdown.
         if !requests.is_empty() || waiting.closed {
             committed.extend(waiting.committed.drain().map(|(_, committed)| committed));
         }

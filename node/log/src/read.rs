@@ -1,6 +1,10 @@
 //! Reads entries: the newest from memory, older ones from the segment files.
 //!
 //! Locations and files are collected under the group's lock. The files are read without the lock.
+//!
+//! That is safe because each [`Run`] holds an `Arc` of its file, and the log never reuses a file
+//! that has another owner. The records of all groups are mixed in a file. So one call reads several
+//! nearby records, with the bytes of other groups between them.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -56,6 +60,8 @@ pub(crate) fn entries<E: LogEntry>(
             .written
             .location(index)
             .expect("entries leave memory after they are on disk");
+        // The limit never excludes the first entry. The result must have no gap, so it ends here
+        // without the entries in memory.
         if bytes > 0 && bytes + u64::from(location.len) > bytes_max {
             drop(state);
             return read_runs(group.id, &runs);
@@ -110,6 +116,7 @@ fn read_runs<E: LogEntry>(group: GroupId, runs: &[Run]) -> Result<Vec<E>, LogErr
     Ok(entries)
 }
 
+/// Decodes a record, and checks that it is the entry for which the index has listed it.
 fn decode<E: LogEntry>(
     group: GroupId,
     index: u64,

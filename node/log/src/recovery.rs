@@ -5,6 +5,10 @@
 //! the log never reported it as durable. If a later batch exists, the damaged position was durable
 //! before that batch was written. Recovery then rejects the log as corrupt. It also rejects a log
 //! that ends before its watermark, the separately stored number of the last durable batch.
+//!
+//! A *segment* is one file of the log, and a *batch* is one write with its sync. The writer starts
+//! a batch only after the previous one is durable; all conclusions above rest on that. Each segment
+//! after number 1 begins with a *checkpoint*, the state of all groups without their entries.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{File, TryLockError};
@@ -65,13 +69,10 @@ pub(crate) fn recover(options: &LogOptions) -> Result<RecoveredLog, LogError> {
 
     // Remove what an interrupted write has left after the end of the log.
     for file in &files[segments.len()..] {
-        remove_unused(
-            file,
-            file.number()
-                == segments
-                    .last()
-                    .map_or(SegmentNumber(1), |(last, _)| last.number().next()),
-        )?;
+        let first_unused = segments
+            .last()
+            .map_or(SegmentNumber(1), |(last, _)| last.number().next());
+        remove_unused(file, file.number() == first_unused)?;
     }
     if let Some((file, end)) = segments.last() {
         replay.check_complete(file, *end)?;
@@ -106,6 +107,8 @@ fn replay_segments(
         let oldest = at == 0;
         let end = replay.segment(file, &data, oldest)?;
 
+        // An interrupted batch may have an intact header at `end`, so the search starts a sector
+        // later.
         if let Some(later) = later_batch(file.epoch(), &data, end + SECTOR_BYTES) {
             return Err(damaged(
                 file,
@@ -114,8 +117,8 @@ fn replay_segments(
             ));
         }
         if end == DATA_START && file.number() != SegmentNumber(1) {
-            // The first batch of this segment was interrupted, so the log ends in the previous
-            // segment.
+            // The first batch of this segment was interrupted, or the file was only prepared. So
+            // the log ends in the previous segment. Segment 1 has no checkpoint, and may be empty.
             if oldest {
                 return Err(damaged(
                     file,
@@ -227,6 +230,7 @@ fn later_batch(epoch: Epoch, data: &[u8], from: u64) -> Option<u64> {
 
 /// Checks that the first batch of `next`, if there is one, says that the log was durable exactly up
 /// to `end`.
+/// Otherwise the end of the previous segment is damaged, which that segment alone cannot show.
 fn check_continuation(next: &SegmentFile, end: Position) -> Result<(), LogError> {
     let start = next.read_at(DATA_START, format::BATCH_HEADER_BYTES)?;
     match BatchHeader::decode(next.epoch(), &start) {
@@ -272,6 +276,8 @@ fn remove_unused(file: &SegmentFile, may_be_begun: bool) -> Result<(), LogError>
 /// Makes the end of the log durable and clean. The last batch may never have been synced, or a
 /// failed sync may have left it only in the page cache. So recovery writes the batch again, and the
 /// following sync covers it.
+///
+/// The rest of the file is zeroed, so that no part of an interrupted batch can mix with later ones.
 fn settle_tail(file: &SegmentFile, last_batch: u64, end: u64) -> Result<(), LogError> {
     if last_batch < end {
         let data = file.read_at(
@@ -341,7 +347,9 @@ impl Replay {
         Ok(offset)
     }
 
-    /// Applies a record. Returns false if the record contradicts the state.
+    /// Applies a record. Returns false if the record contradicts the state. `oldest` says that it
+    /// is in the first batch of the oldest segment. A checkpoint there sets the state; any later
+    /// one must equal it.
     fn record(&mut self, payload: &[u8], location: Location, oldest: bool) -> bool {
         let Some((id, record)) = Record::decode(payload) else {
             return false;

@@ -1,5 +1,10 @@
 //! Moves the live entries of the oldest segment forward, a limited amount with each write. Without
 //! this, an idle or lagging group would keep old segments in use.
+//!
+//! A *segment* is one file of the log, which all groups share. An entry is *live* until it is
+//! purged or truncated. The writer deletes a segment only when it has no live entry. This module
+//! copies the entries into the writer's batch. The writer updates their locations once that batch
+//! is durable.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -25,6 +30,7 @@ pub(crate) struct MovedEntry<E> {
 /// The process of emptying one segment. Owned by the writer thread.
 pub(crate) struct Rewrite<E> {
     source: Arc<SegmentFile>,
+    /// The indexes of each group that were live in `source` at the start, and are not copied yet.
     pending: VecDeque<(Arc<Group<E>>, Range<u64>)>,
 }
 
@@ -45,6 +51,9 @@ impl<E: LogEntry> Rewrite<E> {
 
     /// Adds the next entries to `batch`, after all other records. Skips entries that were purged,
     /// truncated or replaced in the meantime.
+    ///
+    /// They must come last. A purge or truncation later in the batch would remove an entry whose
+    /// location the writer then updates.
     pub(crate) fn add_to(
         &mut self,
         batch: &mut BatchBuffer,
@@ -86,6 +95,7 @@ impl<E: LogEntry> Rewrite<E> {
             });
         }
 
+        // Remove finished ranges, so that `is_done` is true without another write.
         while self
             .pending
             .front()

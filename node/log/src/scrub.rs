@@ -1,5 +1,8 @@
 //! Reads the durable batches again, beside the writer. A running node rarely reads its log, so it
 //! would notice damage only at its next start.
+//!
+//! The log is a series of *segment* files with numbered *batches*. The caller runs a pass in small
+//! steps, to limit its reads. Between the steps the writer may delete the oldest segments.
 
 use crate::LogError;
 use crate::format::{self, BATCH_HEADER_BYTES, BatchHeader, DATA_START, Position, SegmentNumber};
@@ -16,6 +19,7 @@ pub struct LogScrub {
 impl LogScrub {
     pub(crate) fn new(through: u64) -> Option<Self> {
         let position = Position {
+            // No segment has this number, so the first step moves to the oldest one.
             segment: SegmentNumber(0),
             offset: DATA_START,
         };
@@ -41,13 +45,15 @@ impl LogScrub {
             offset,
             detail: detail.to_owned(),
         };
-        // A segment leaves the set before its file loses its name.
-        let is_in_use = || {
+        // An open file stays readable after its deletion, so check its name. A segment leaves the
+        // set before its file loses its name. So a segment without a name that is still in the set
+        // was deleted from outside. The name must be checked first.
+        let first_in_use = || {
             segments
                 .first_from(file.number())
                 .map(|segment| segment.number())
         };
-        if !file.path().exists() && is_in_use() == Some(file.number()) {
+        if !file.path().exists() && first_in_use() == Some(file.number()) {
             return Err(corrupt(0, "the segment is missing"));
         }
 
@@ -56,6 +62,7 @@ impl LogScrub {
             let Some(header) = batch_at(&file, self.position.offset)? else {
                 // This is the segment's end if the next segment says so, or has been disposed of.
                 // Otherwise a batch is damaged.
+                // The first batch of a segment records where the log ended before it.
                 let next = segments.first_from(file.number().next());
                 let next = next.filter(|next| {
                     let first = batch_at(next, DATA_START).ok().flatten();

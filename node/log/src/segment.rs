@@ -1,5 +1,16 @@
 //! Segment files: creation, reading of records, and the set of files for readers.
 //!
+//! A *segment* is one file of the Raft log that all groups share. It gets its final name only after
+//! its header is durable, so a crash leaves no segment without a header.
+//!
+//! A new file is filled with zeros first. Its blocks are then allocated and written, so the sync of
+//! a batch needs no update of file metadata. `fallocate` would leave that update to the first
+//! write.
+//!
+//! A *spare*, the file of a freed segment, is reused without zeroing. Its old records do no harm:
+//! each checksum covers the file's [`Epoch`], which is its number and a new random salt, not a Raft
+//! term.
+//!
 //! Invariants: a reader clones the `Arc` of a file under the lock of the group that has the entry.
 //! The writer removes a segment from the set only after no group's index refers to it. So a reader
 //! never finds a segment missing, and a file that a reader still uses is deleted instead of
@@ -51,6 +62,9 @@ impl SegmentFile {
     /// Creates the file of segment `number` with a length of `bytes`, from `spare` if given. On
     /// return, the file has its header and its final name, both durable. Calls `pause` after each
     /// MiB that is written to a new file.
+    ///
+    /// A spare must already have that length; the allocator resizes it. `pause` lets the allocator
+    /// slow the filling, so that it does not delay the log's writes.
     pub(crate) fn create(
         dir: &Path,
         number: SegmentNumber,
@@ -70,6 +84,8 @@ impl SegmentFile {
 
         let epoch = Epoch {
             number,
+            // The standard library seeds this randomly. Clients cannot know the salt, so no message
+            // can contain bytes that pass for a batch.
             salt: RandomState::new().build_hasher().finish(),
         };
         file.write_all_at(&epoch.encode_segment_header(), 0)
@@ -198,12 +214,15 @@ impl SegmentFile {
         let record_bytes =
             usize::try_from(location.record_bytes()).expect("records fit into memory");
         let mut record = self.read_at(u64::from(location.offset), record_bytes)?;
+        // Only checks the length and the checksum. The payload then stays in the same allocation.
         self.payload_in(&record, u64::from(location.offset), location)?;
         record.drain(..format::RECORD_HEADER_BYTES);
         Ok(record)
     }
 
     /// Overwrites all non-zero bytes from `offset` on with zeros, and syncs.
+    /// Recovery removes the rest of an interrupted write with it, whose checksums are of this
+    /// epoch.
     pub(crate) fn zero_from(&self, mut offset: u64) -> Result<(), LogError> {
         let zeros = vec![0; ZERO_CHUNK_BYTES as usize];
         loop {
@@ -220,6 +239,7 @@ impl SegmentFile {
     }
 }
 
+/// Creates a file that is filled with zeros and synced.
 fn create_zeroed(path: &Path, bytes: u64, mut pause: impl FnMut()) -> Result<File, LogError> {
     let file = OpenOptions::new()
         .read(true)
@@ -261,6 +281,7 @@ impl SegmentSet {
         self.files.write().remove(&number);
     }
 
+    /// Call it under the lock of a group whose index names this segment. Otherwise it may panic.
     pub(crate) fn get(&self, number: SegmentNumber) -> Arc<SegmentFile> {
         let files = self.files.read();
         Arc::clone(

@@ -53,6 +53,8 @@ pub(crate) struct Counters {
     pub(crate) segments: AtomicU64,
     pub(crate) live_bytes: AtomicU64,
     pub(crate) memory_tail_bytes: AtomicU64,
+    /// The number of the last durable batch. It is no metric: the engine reports it as the
+    /// watermark.
     pub(crate) durable_sequence: AtomicU64,
 }
 

@@ -23,7 +23,8 @@ pub(crate) struct WatermarkFile {
 }
 
 impl WatermarkFile {
-    /// Creates or overwrites the file. It has its disk space when this returns.
+    /// Creates or overwrites the file. It has its disk space when this returns, so later updates do
+    /// not fail on a full disk.
     pub(crate) fn create(dir: &Path, sequence: u64) -> Result<Self, LogError> {
         let path = dir.join(FILE_NAME);
         let mut options = File::options();
@@ -51,6 +52,8 @@ fn encode(sequence: u64) -> [u8; 12] {
 }
 
 /// Returns the number of a batch that was durable. A missing or damaged file counts as 0.
+/// That only disables the check for a lost end. A power cut may damage this unsynced file, and must
+/// not prevent the start.
 pub(crate) fn read(dir: &Path) -> Result<u64, LogError> {
     let path = dir.join(FILE_NAME);
     let bytes = match fs::read(&path) {

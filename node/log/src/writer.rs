@@ -4,6 +4,14 @@
 //! The writer owns the files, the state on disk (`WrittenState` of each group) and the completions.
 //! Invariants: at most one write is not durable yet. Completions run in the order of the requests.
 //! After a failed write, the writer writes nothing else.
+//!
+//! The log is a series of *segment* files. The writer appends to the *active* one; the earlier ones
+//! are *sealed*. Each new segment starts with a *checkpoint*, the state of all groups without their
+//! entries. So the oldest segment can be deleted once it has no *live* entry, one that is not
+//! purged or truncated. A *rewrite* copies its last live entries to the active segment.
+//!
+//! A *completion* is the callback of a request. A *committed value* is the id of a group's last
+//! committed entry, which only joins other writes.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -52,9 +60,11 @@ pub(crate) struct Writer<E: LogEntry> {
     /// End of the last durable batch.
     durable: Position,
     next_sequence: u64,
+    /// Stores the number of the last durable batch, so that recovery notices a lost end of the log.
     watermark: WatermarkFile,
     live: LiveBytes,
     batch: BatchBuffer,
+    /// The running rewrite of the oldest segment. Each write copies some of its entries.
     rewrite: Option<Rewrite<E>>,
     /// All segments before this one must be deleted, and then the channel gets a value.
     rewrite_before: Option<(SegmentNumber, SyncSender<()>)>,
@@ -157,10 +167,12 @@ impl<E: LogEntry> Writer<E> {
         let mut committed = Vec::new();
         loop {
             self.shared.counters.writer_idle();
+            // During a rewrite, do not wait for requests: an idle log must finish it, too.
             let queue_state =
                 self.shared
                     .queue
                     .dequeue(backlog, &mut committed, self.rewrite.is_none());
+            // The allocator's thread may have failed meanwhile.
             self.shared.poison.check()?;
 
             while !backlog.is_empty() {
@@ -191,6 +203,8 @@ impl<E: LogEntry> Writer<E> {
         }
     }
 
+    /// Runs a step of `rewrite_all`, which removes all old bytes from the files. It stops the reuse
+    /// of files, because a reused file keeps such bytes.
     fn run_rewrite_step(&mut self, step: RewriteStep) -> Result<(), LogError> {
         match step {
             RewriteStep::Prepare(done) => {
@@ -209,7 +223,8 @@ impl<E: LogEntry> Writer<E> {
         }
     }
 
-    /// Returns the number of waiting requests that fit into one batch.
+    /// Returns the number of waiting requests that fit into one batch. The last one may exceed the
+    /// limit, so that a request of any size is written.
     fn batch_len(&self, backlog: &VecDeque<Request<E>>) -> usize {
         let mut bytes = 0;
         let fits = backlog.iter().take_while(|request| {
@@ -276,6 +291,8 @@ impl<E: LogEntry> Writer<E> {
         let (id, batch, live) = (request.group.id, &mut self.batch, &mut self.live);
         let mut state = request.group.state.lock();
         let written = &mut state.written;
+        // The writer learns of a group from its first request, and needs it for checkpoints. An id
+        // may be used again after a removal, so compare the instances.
         let known = self
             .groups
             .get(&id)
@@ -325,6 +342,7 @@ impl<E: LogEntry> Writer<E> {
 
     fn encode_committed(&mut self, group: &Arc<Group<E>>, value: bytes::Bytes) {
         let mut state = group.state.lock();
+        // A value after the record of the removal would create the group again in recovery.
         if state.is_removed() {
             return;
         }
@@ -399,6 +417,8 @@ impl<E: LogEntry> Writer<E> {
             .bytes
             .fetch_add(data.len() as u64, Relaxed);
 
+        // After the sync, so that it is never too high. Before the completions, so that it covers
+        // all that the node has promised.
         self.watermark.set(self.next_sequence)?;
         let durable_sequence = &self.shared.counters.durable_sequence;
         durable_sequence.store(self.next_sequence, Release);
@@ -485,6 +505,7 @@ impl<E: LogEntry> Writer<E> {
         let total: u64 = evictable.iter().map(|(_, bytes)| bytes).sum();
         for (group, bytes) in evictable.into_iter().filter(|(_, bytes)| *bytes > 0) {
             let share = u128::from(bytes) * u128::from(excess.min(total)) / u128::from(total);
+            // Round up, so that the shares together reach the excess.
             group.state.lock().evict(share as u64 + 1, counters);
         }
     }
@@ -496,6 +517,8 @@ impl<E: LogEntry> Writer<E> {
             self.rewrite = None;
         }
 
+        // A running rewrite still reads the oldest segment. Only the oldest may go, because
+        // recovery needs the segments without gaps.
         while self.rewrite.is_none()
             && let Some(oldest) = self
                 .sealed
@@ -530,6 +553,7 @@ impl<E: LogEntry> Writer<E> {
                 .map(|sealed| self.live.of(sealed.file.number()))
                 .sum();
             let dead = used.saturating_sub(live);
+            // With more dead than live bytes, copying frees more than it writes.
             let is_wasteful = dead > self.options.garbage_bytes_max && dead > live;
             if is_wasteful || self.rewrite_before.is_some() {
                 self.rewrite = Some(Rewrite::new(Arc::clone(&oldest.file), &self.groups));

@@ -1,5 +1,8 @@
 //! Moves an upload to `kept/`, so that all nodes that move it write the same bytes.
 //!
+//! A client uploads a file to `new/ID`. When the first message refers to it, a node moves it to
+//! `kept/ID`, which recipients download. The sender must not be able to change it afterwards.
+//!
 //! The uploader can replace `new/ID` until the upload URL expires, and several nodes may move the
 //! file at the same time. So each node first makes a copy that no client can write, and then
 //! creates `claims/ID` with the name of that copy, unless the claim exists. Every node copies only
@@ -29,6 +32,8 @@ impl Media {
             let new = self.path(FileState::New, id);
             tokio::join!(self.discard(&copy), self.discard(&new));
         }
+        // Without an upload, another node may have finished the move. So `kept/` decides in each
+        // case.
         let moved = self.size(FileState::Referenced, id).await?;
         moved.ok_or(MediaError::NotFound(id))
     }

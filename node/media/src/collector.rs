@@ -1,4 +1,8 @@
 //! Deletes uploads that no message referred to in time, and files whose retention has ended.
+//!
+//! An upload stays in `new/` until a message refers to it, and then moves to `kept/`. A *claim* in
+//! `claims/` fixes which bytes are moved. It must outlive each upload of its id, or the uploader
+//! could replace a sent file.
 
 use std::time::Duration;
 
@@ -20,15 +24,19 @@ impl Media {
     /// Deletes expired files. `run` counts the completed runs: it is 0 at first, and then the result of the
     /// previous call. Only some runs list all sent files. The next call retries what has failed.
     pub async fn collect(&self, run: u64, meta: MetaWatch) -> u64 {
+        // A copy of this cluster may need the files, the store may be another cluster's, or it does
+        // not answer. The next call checks again.
         if self.check_deletion(meta).await.is_err() {
             return run;
         }
         self.delete_older(FileState::New, self.config.orphan_ttl)
             .await;
-        // An upload may be repeated until its URL expires.
+        // An upload may be repeated until its URL expires, and then stays for `orphan_ttl`.
         let claim_ttl = self.config.url_ttl + self.config.orphan_ttl;
         self.delete_older(FileState::Claimed, claim_ttl).await;
         if let Some(retention) = self.config.retention {
+            // Listing all sent files is costly. With a retention of 1,000 hours, each tenth run
+            // does it. After a failure `run` does not advance, so the next call lists them again.
             let runs = retention.as_secs() / COLLECT_INTERVAL.as_secs();
             if run.is_multiple_of((runs / LISTINGS_PER_RETENTION).max(1))
                 && !self.delete_older(FileState::Referenced, retention).await
@@ -63,6 +71,7 @@ impl Media {
                 }
             }
         }
+        // The metric counts files, and a claim is none.
         if !matches!(state, FileState::Claimed) {
             self.metrics.deleted.inc_by(deleted);
         }

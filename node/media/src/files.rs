@@ -105,6 +105,8 @@ impl Files {
         uploader: &UserId,
         deadline: Instant,
     ) -> Result<(), Failure> {
+        // The name comes with the first message. The file waits for that until its upload URL has
+        // expired, and for `orphan_ttl` after it.
         let info = FileInfo {
             uploader: uploader.clone(),
             name: FileName::default(),
@@ -203,6 +205,7 @@ impl Files {
             };
             Ok(!router.query(query, deadline).await??.items.is_empty())
         };
+        // The store is the cluster's if any object of a sample has a record here.
         let has_uses = router.ask_range(SlotRange::ALL, deadline, ask).await?;
         let sample = match &self.media {
             Some(media) => media.sample().await?,
@@ -223,13 +226,18 @@ impl Files {
         };
         match timer {
             FileTimer::ReportUse(_, file, holder) => {
+                // The holder has got its first use, or lost its last. Tell the file before `run`
+                // removes the timer, so that a crash repeats the report.
                 let change = FileChange::Recheck(holder);
                 self.change(file, change, shard_deadline()).await?;
                 self.router.command(&run, shard_deadline()).await??;
             }
+            // The command itself removes further uses of a deleted group.
             FileTimer::ReleaseAll(_) => {
                 self.router.command(&run, shard_deadline()).await??;
             }
+            // Ask the holder's shard whether it uses the file, and store the answer. `audience`
+            // says who sees the uses, and is `None` without any.
             FileTimer::CheckReference(check, file, holder) => {
                 let query = query::FileUse {
                     holder: holder.clone(),
@@ -257,6 +265,7 @@ impl Files {
             return self.change(file, change, shard_deadline()).await;
         }
 
+        // The command marks the file as deleted, unless it has got a reference meanwhile.
         self.router.command(run, shard_deadline()).await??;
         let delay_ms = match self.purge(file).await {
             Ok(Purge::Done) => return Ok(()),
@@ -292,11 +301,14 @@ impl Files {
         rewound_at: TimestampMs,
         first: Slot,
     ) -> Result<Option<Slot>, Failure> {
+        // A slot is a hash range of ids. The step ends with its shard, because one query reads it.
         let shard = self.router.shard_of(first);
         let end_max = SLOTS.min(first.0 + REBUILD_STEP_SLOTS_MAX);
         let end = (first.0 + 1..end_max).find(|slot| self.router.shard_of(Slot(*slot)) != shard);
         let end = end.unwrap_or(end_max);
         let last = Slot(end - 1);
+        // First the uses, which may lack their reference. Then the references, which may lack a
+        // use.
         for of_references in [false, true] {
             let mut next = Some(Vec::new());
             while let Some(after_key) = next {
@@ -338,11 +350,14 @@ impl Files {
         let Some(record) = record.flatten() else {
             return Ok(Purge::Done);
         };
+        // A stored file is still in use, so there is nothing to do. The object of a deleted file is
+        // deleted twice, an hour apart, and only then is the record removed.
         let change = match record.state {
             FileState::Stored(_) => return Ok(Purge::Done),
             FileState::Deleted(_) => FileChange::Purged,
             FileState::Purged => FileChange::Remove,
         };
+        // A restored cluster may always delete the files that were uploaded to itself.
         let is_own = record.cluster_id == self.cluster.meta().cluster_id || self.owns_store();
         let Some(media) = self.media.as_ref().filter(|_| is_own) else {
             return Ok(Purge::Foreign);

@@ -1,5 +1,8 @@
 //! The type and the name with which a file is served.
 //!
+//! A user could upload HTML or SVG with a script, which must not run when another user opens the
+//! file. An *inline* file is shown by the browser; an *attachment* is only saved.
+//!
 //! Browsers parse types more leniently than any check. So no response repeats the text of a client:
 //! it has the parsed type, and only types that cannot contain a script are shown inline.
 
@@ -54,7 +57,8 @@ impl FileType {
         Some(Self { essence, is_utf8 })
     }
 
-    /// Whether `media.types` allows the type. `image/*` does not include SVG or other XML.
+    /// Whether `media.types` allows the type; an empty list allows all. `image/*` does not include
+    /// SVG or other XML, which can contain scripts.
     pub(super) fn is_among(&self, patterns: &[String]) -> bool {
         let kind = self.essence.split('/').next().unwrap_or_default();
         let fits = |pattern: &String| match pattern.strip_suffix("/*") {
@@ -89,18 +93,21 @@ pub(super) fn overrides(info: &FileInfo) -> Vec<(String, String)> {
 /// The `content-disposition` of RFC 6266.
 fn disposition(mime_type: &str, name: &str) -> String {
     let is_playable = mime_type.starts_with("audio/") || mime_type.starts_with("video/");
+    // A suffix such as `+xml` makes browsers treat any type as a document.
     let is_inline = INLINE_IMAGES.contains(&mime_type) || (is_playable && !mime_type.contains('+'));
     let kind = if is_inline { "inline" } else { "attachment" };
     if name.is_empty() {
         return kind.to_owned();
     }
-    // A path, or marks of direction that show "exe" as another extension.
+    // Replace the characters of a path, and the marks of text direction that can show "exe" as
+    // another extension.
     let misleads = |character: char| {
         character.is_control()
             || matches!(character, '/' | '\\' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
             || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}')
     };
     let name = name.replace(misleads, "_");
+    // `filename` is an ASCII fallback for clients that do not know the encoded `filename*`.
     let needs_encoding = |character: char| !character.is_ascii() || matches!(character, '"' | '%');
     let (ascii, encoded) = (name.replace(needs_encoding, "_"), escaped(&name));
     format!("{kind}; filename=\"{ascii}\"; filename*=UTF-8''{encoded}")

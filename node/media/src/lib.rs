@@ -144,7 +144,10 @@ pub struct Media {
     encryption: HeaderMap,
     /// The directory that the nodes serve, if there is one.
     local: Option<Arc<LocalFiles>>,
+    /// The cluster has not recorded this store as its own, so the node must not write or delete
+    /// there.
     is_foreign: AtomicBool,
+    /// Objects by which the cluster notices that a running copy of it uses the same store.
     markers: Arc<Markers>,
     metrics: Metrics,
 }
@@ -214,6 +217,7 @@ impl Media {
         (!is_foreign).then(|| self.markers.clone())
     }
 
+    /// Checks that the store is this cluster's, and that no copy of the cluster needs its files.
     async fn check_deletion(&self, meta: MetaWatch) -> Result<(), MediaError> {
         self.check_writable()?;
         let checked = self.markers.check_deletion(meta).await;
@@ -332,6 +336,7 @@ impl Media {
         }
     }
 
+    /// Moves one file to `kept/` unless it is there, and compares its size with the stated one.
     async fn retain_one(
         self: &Arc<Self>,
         ReferencedFile { id, size_bytes }: ReferencedFile,
@@ -400,7 +405,8 @@ impl Media {
         clock::after(self.config.url_ttl).0
     }
 
-    /// Logs a store error. Clients only learn that the store failed.
+    /// Logs a store error. Clients only learn that the store failed. The log gets no file ids,
+    /// because an id permits a download.
     fn failed(&self, error: &dyn fmt::Display) -> MediaError {
         self.metrics.failures.inc();
         let error = MediaId::redact(&error.to_string());

@@ -79,6 +79,7 @@ impl LocalFiles {
     ) -> Result<Path, Rejection> {
         let target = with_query(&path, query);
         let text = signed_text(method, &target, expires_at_ms, headers);
+        // A signature that is not Base64 becomes empty, and fails the verification.
         let signature = URL_SAFE_NO_PAD.decode(signature).unwrap_or_default();
         let why = if hmac::verify(&self.key, text.as_bytes(), &signature).is_err() {
             "the URL is not signed for this request; a file must have the type and the size of its CreateUpload"
@@ -163,6 +164,7 @@ fn key(directory: &std::path::Path) -> std::io::Result<hmac::Key> {
             _ => {}
         }
     }
+    // Also for an existing key: the node that has just created it may not have synced its name yet.
     carillon_log::directory::sync(directory)?;
     Ok(hmac::Key::new(hmac::HMAC_SHA256, &fs::read(path)?))
 }
@@ -186,11 +188,14 @@ async fn allow_pages(response: Response) -> Response {
     (headers, response).into_response()
 }
 
+/// Serves a file. As in S3, each query parameter `response-NAME` sets the header `NAME`. The
+/// signature covers the query, so a client cannot choose the headers.
 async fn read(
     State(local): State<Arc<LocalFiles>>,
     Parts(signed): Parts<(i64, String, String)>,
     uri: Uri,
 ) -> Result<Response, Rejection> {
+    // The host is a dummy: only the query is decoded.
     let url = Url::parse(&format!("http://node/?{}", uri.query().unwrap_or_default()));
     let url = url.map_err(|error| (StatusCode::BAD_REQUEST, to_text(error)))?;
     let query: Vec<(String, String)> = url.query_pairs().into_owned().collect();
@@ -201,6 +206,7 @@ async fn read(
     let no_sniffing = HeaderValue::from_static("nosniff");
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, no_sniffing);
     for (name, value) in &query {
+        // Any other parameter gets the empty name, which is no header, and is skipped.
         let name = name.strip_prefix(OVERRIDE_PREFIX).unwrap_or_default();
         if let (Ok(name), Ok(value)) = (name.parse::<HeaderName>(), value.parse::<HeaderValue>()) {
             headers.insert(name, value);

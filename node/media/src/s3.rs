@@ -1,5 +1,8 @@
 //! Signs URLs of S3 for a content length, which `object_store` does not support.
 //!
+//! With the length in the signature, S3 itself rejects an upload of another size than the node has
+//! allowed.
+//!
 //! `object_store` signs the URL first, and so chooses the endpoint, the region and the time. This
 //! module then signs it again with more headers. The algorithm is Signature Version 4:
 //! <https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-query-string-auth.html>.
@@ -50,13 +53,15 @@ impl Signer for S3Signer {
     }
 }
 
-/// Returns `None` if the URL is not signed, or a header is not text.
+/// Replaces the signature of a URL with one that also covers `headers`. Returns `None` if the URL
+/// is not signed, or a header is not text.
 fn sign_again(
     mut url: Url,
     method: &Method,
     headers: &HeaderMap,
     credential: &AwsCredential,
 ) -> Option<Url> {
+    // The canonical headers: sorted by name, with single spaces in their values.
     let port = url.port().map(|port| format!(":{port}"));
     let host = format!("{}{}", url.host_str()?, port.unwrap_or_default());
     let mut signed = BTreeMap::from([("host", host)]);
@@ -67,6 +72,7 @@ fn sign_again(
     let names = signed.keys().copied().collect::<Vec<_>>().join(";");
 
     let mut query: BTreeMap<String, String> = url.query_pairs().into_owned().collect();
+    // The credential is `KEY_ID/DATE/REGION/s3/aws4_request`. All after the key id is the scope.
     let scope = query.get("X-Amz-Credential")?.split_once('/')?.1.to_owned();
     let date = query.get("X-Amz-Date")?.clone();
     query.remove("X-Amz-Signature");

@@ -45,6 +45,7 @@ macro_rules! metrics {
         impl Default for $table {
             fn default() -> Self {
                 $(let $field = $crate::metrics!(@new $type $(, $argument)?);)+
+                // The other fields come first, because their values may borrow the metrics.
                 Self { $($($other: $value,)+)? $($field,)+ }
             }
         }
@@ -66,6 +67,7 @@ macro_rules! metrics {
 }
 
 /// Adds one metric to a registry, with the unit at the end of its name.
+/// The library appends a unit to the name itself, so it gets the name without it.
 pub fn register(registry: &mut Registry, (name, help): (&str, &str), metric: impl Metric) {
     match name.rsplit_once('_') {
         Some((stem, "seconds")) => registry.register_with_unit(stem, help, Unit::Seconds, metric),

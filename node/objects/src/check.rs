@@ -1,4 +1,8 @@
 //! Tries the stores of a configuration, for `carillon-node --check-stores`.
+//!
+//! The stores are buckets or directories for old messages (the cold tier), backups, logs and
+//! uploads. The check finds wrong credentials or endpoints before a node depends on them, and its
+//! error names the remedy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +32,8 @@ const CONTENT: &str = "Written by carillon-node --check-stores. You can delete t
 /// # Errors
 /// For the first store that fails: its field, the operation, the cause and the remedy.
 pub async fn check_stores(config: &Config) -> anyhow::Result<()> {
+    // Each list has prefixes of environment variables, and a later one overrides an earlier one. So
+    // these stores use the cold tier's settings, unless they have their own.
     let backups = [COLD_VARIABLES, BACKUP_VARIABLES];
     if let Some(cold) = &config.cold {
         let mut check = Check::open("cold.store", &cold.store, &[COLD_VARIABLES])?;
@@ -136,7 +142,7 @@ impl Check {
             Err(_) => format!("no answer within {STORE_TIMEOUT:?}"),
         };
         let (field, url, remedy) = (self.field, &self.url, self.remedy(&cause));
-        // The cause is last because it is long, and the operator shortens the message.
+        // The cause is last because it is long, and the Kubernetes operator shortens the message.
         Err(anyhow!(cause).context(format!("{field}: cannot {operation} {url}: {remedy}")))
     }
 
@@ -152,6 +158,8 @@ impl Check {
                 "its certificate is not trusted; check the endpoint, or set {purpose}{CA_FILE} for a private CA"
             )
         } else if has(&["169.254.169.254", "metadata.google.internal"]) {
+            // Without keys, the library asks the cloud's metadata service at one of these
+            // addresses.
             format!("the node has no credentials; put them into {credentials}")
         } else if has(&["KMS", "kms:"]) {
             "the store cannot encrypt; check encryption.kms_key_id, and the access to the key"

@@ -2,6 +2,9 @@
 //!
 //! `object_store` adds the headers to each write and copy. This module sets the configured
 //! encryption, checks the variables, and gives the same headers to the uploads of clients.
+//!
+//! A client uploads with a signed URL, past the library, so the node must tell it these headers. A
+//! *purpose* is what a store is for, named by the prefix of its environment variables.
 
 use anyhow::{Context as _, bail};
 use carillon_config::Config;
@@ -38,6 +41,8 @@ pub fn encryption_headers(purposes: &[&str]) -> anyhow::Result<HeaderMap> {
     headers(&Sources::new(purposes).read()?)
 }
 
+/// Checks the two variables, and converts them to headers. `aws:kms` without a key uses the default
+/// key of KMS.
 pub(super) fn headers(settings: &Settings) -> anyhow::Result<HeaderMap> {
     let (kind, key) = (settings.get(ENCRYPTION), settings.get(KMS_KEY_ID));
     match (kind, key) {

@@ -7,6 +7,8 @@
 //!
 //! An open store follows changes of the files ([`Reloading`]). [`check_stores`] tries the stores of
 //! a configuration. [`Markers`] show whether a copy of the cluster uses a store, too.
+//!
+//! The *cold tier* is the store for old messages.
 
 mod check;
 mod encryption;
@@ -92,7 +94,8 @@ pub fn endpoint(store: &str, purposes: &[&str]) -> anyhow::Result<String> {
         _ => return Ok(String::new()),
     };
     let settings = Sources::new(purposes).read()?;
-    // A URL may have a password before its host.
+    // The result only tells stores apart, so all set values are joined. A URL may have a password
+    // before its host, which is cut off.
     let values = names.iter().filter_map(|name| settings.get(name));
     let values: Vec<&str> = values.filter_map(|url| url.rsplit('@').next()).collect();
     Ok(values.join(" "))
@@ -132,6 +135,7 @@ fn bucket(
 }
 
 fn s3(url: &str, settings: &Settings, retry: RetryConfig) -> anyhow::Result<AmazonS3> {
+    // Only a check of the variables. The builder adds the headers itself.
     encryption::headers(settings)?;
     let builder = AmazonS3Builder::new().with_client_options(settings.client()?);
     // The builder would also take unrelated variables, such as `TOKEN` or `REGION`.

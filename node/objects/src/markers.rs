@@ -1,6 +1,12 @@
 //! The markers of a cluster in one store, and the check before each deletion there.
 //! [`Ownership`](carillon_control::map::Ownership) judges them.
 //!
+//! A *copy* is a second cluster that runs from copies of the same disks, so it has the same id and
+//! stores. If either deleted an object, the other could lose data. So each regularly writes a
+//! *marker*, named by a number and a random token that its meta group records. A marker that a
+//! cluster has not recorded is a *sign* of a copy. It starts a *contest*, during which neither
+//! deletes until an admin chooses one.
+//!
 //! Owner of the state: the last listing. All markers are empty objects, and their names differ between
 //! a cluster and its copy. So they also work in a store that ignores conditional writes.
 
@@ -84,6 +90,7 @@ impl Markers {
 
         let markers = self.list(cluster).await?;
         let sign = ownership.sign_of_copy(&markers);
+        // While there is a sign of a copy, nothing is deleted, not even markers.
         if sign.is_none() && markers.len() > MARKERS_MAX {
             let is_old = |marker: &Marker| ownership.judge_marker(*marker) == Verdict::Old;
             let old = markers.into_iter().filter(is_old);
@@ -105,6 +112,8 @@ impl Markers {
         };
         let (path, once) = (self.path(&meta.cluster_id, own), PutMode::Create.into());
         match self.store.put_opts(&path, PutPayload::new(), once).await {
+            // `exchange` has written this marker, so a store that checks the condition must reject
+            // it.
             Ok(_) | Err(Error::NotImplemented { .. }) => Ok(true),
             Err(Error::AlreadyExists { .. }) => Ok(false),
             Err(error) => Err(error),
@@ -121,10 +130,12 @@ impl Markers {
         mut meta: MetaWatch,
     ) -> Result<(Arc<[Marker]>, Arc<MetaState>), Error> {
         let first = meta.borrow().clone();
+        // A known contest blocks all deletions, so it needs no listing.
         if first.cluster_version < ClusterVersion::V2 || first.ownership.contest.is_some() {
             return Ok((Arc::default(), first));
         }
 
+        // The lock is held during the request, so that concurrent deletions share one listing.
         let mut listing = self.listing.lock().await;
         let markers = match &*listing {
             Some((at, markers)) if at.elapsed() < LISTING_TTL => markers.clone(),
@@ -138,7 +149,8 @@ impl Markers {
         let knows_them = |meta: &Arc<MetaState>| {
             meta.ownership.contest.is_some() || meta.ownership.sign_of_copy(&markers).is_none()
         };
-        // Otherwise the caller finds the sign.
+        // The cluster's own newest marker looks like a sign until this node's state has it, so wait
+        // for that. After the timeout the sign counts as real, and the caller finds it.
         drop(timeout(META_LAG_MAX, meta.wait_for(knows_them)).await);
         let current = meta.borrow().clone();
         Ok((markers, current))

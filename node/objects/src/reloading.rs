@@ -1,5 +1,8 @@
 //! Replaces the client of a store when its credentials files change.
 //!
+//! So an admin can rotate the keys of an object store, such as in a mounted Secret, without a
+//! restart. Invalid files leave the old client in use.
+//!
 //! A new client works the same way for all providers, and for CAs. A thread reads the files, so no
 //! request waits for a disk.
 
@@ -57,6 +60,7 @@ impl<S: ObjectStore + ?Sized> Reloading<S> {
         let (shared, mut watcher) = (client.clone(), Watcher::new(store, sources, settings));
         let (stop, stopped) = mpsc::channel::<()>();
         let watch = move || {
+            // Nothing is ever sent. The channel disconnects when the store is dropped.
             while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 if let Some(next) = watcher.poll(&build) {
                     *shared.write() = next;

@@ -4,6 +4,9 @@
 //! `CARILLON_COLD_AWS_REGION` overrides `AWS_REGION` for the cold tier's store.
 //! `CARILLON_COLD_CREDENTIALS_DIR` names a directory with one file for each variable, such as a mounted
 //! Secret of Kubernetes.
+//!
+//! From weakest to strongest: variables without a prefix, and then for each purpose its variables,
+//! its files and its configured encryption.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -85,6 +88,7 @@ impl Settings {
         last.map(|(_, value)| value.as_str())
     }
 
+    /// Adds the variables of one source, which override those of all earlier ones.
     fn add_variables(&mut self, variables: Variables) {
         // A KMS key belongs to the kind of encryption that it came with.
         if variables.iter().any(|(name, _)| name == ENCRYPTION) {
@@ -128,6 +132,7 @@ impl Settings {
         for (name, value) in &files {
             ensure!(!value.is_empty(), "{name} is empty; fill it or delete it");
             // Most values go into HTTP headers, where `object_store` panics on a line break.
+            // A key file or a certificate is parsed instead, and has several lines.
             let is_document =
                 name.ends_with("_SERVICE_ACCOUNT_KEY") || name.ends_with("_CERTIFICATE");
             ensure!(
@@ -226,6 +231,7 @@ fn encryption_variables(encryption: &EncryptionConfig) -> Variables {
 /// Reads all files from the same version of a directory that is replaced through a symbolic link.
 fn read_one_version(directory: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     let link = directory.join(DATA_LINK);
+    // An ordinary directory has no such link, and is read directly.
     let current = || fs::canonicalize(&link).or_else(|_| fs::canonicalize(directory));
     for _ in 0..READS_MAX {
         let version = current()?;

@@ -2,6 +2,11 @@
 //! over the relay links, and answers such requests. `carillon_clock` derives the cluster time from the
 //! answers.
 //!
+//! The *cluster time* is the time that a majority of their wall clocks considers possible. Nodes
+//! use it instead of their own clock, so one wrong clock does no harm. The *meta group* is the Raft
+//! group with the cluster's map. A *relay link* carries all traffic between two nodes except
+//! Raft's.
+//!
 //! Frame bodies are little-endian i64 milliseconds. A request has the monotonic clock of its
 //! sender. The answer repeats it, then has the wall clock and, if it is confirmed, the cluster
 //! time. A frame that a link rejects is not repeated: the next request follows soon.
@@ -35,14 +40,17 @@ impl Peers {
         let started = Instant::now();
         loop {
             let references = self.reference_nodes(started.elapsed() < CONNECTS_WITHIN);
+            // `None`: this process does not keep a cluster time.
             let Some(asked_ms) = clock::begin_comparison(references.clone()) else {
                 return;
             };
             for link in references.iter().filter_map(|id| self.cluster.relay(*id)) {
+                // Each frame has a shard and a correlation id. These frames use neither.
                 let _ = link.send(CLOCK_REQUEST, META_SHARD, 0, |body| {
                     body.put_i64_le(asked_ms)
                 });
             }
+            // Wait for the next interval, but compare at once if the time loses its trust.
             if clock::trusted_now().is_some() {
                 let _ = timeout_at(grid::after(COMPARE_INTERVAL), clock::until_untrusted()).await;
             } else {

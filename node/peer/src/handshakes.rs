@@ -4,6 +4,10 @@
 //! A node's *watermark* is the number of the last durable batch of its log, with the id of the process that
 //! wrote it. Its peers remember the last one that they have seen, and show it in the handshake.
 //! `carillon_routing::watermarks` has that state.
+//!
+//! A node whose log ends before that watermark has lost votes or entries that it had promised. Raft
+//! is unsafe with it, so it exits. A *boot id* identifies one process of a node. Each pair of nodes
+//! has a Raft link, and a relay link for all other traffic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,6 +64,7 @@ impl Peers {
         }
     }
 
+    /// Whether either link to a peer responds. Only peers of this node have a relay link.
     pub(crate) fn is_connected(&self, peer: NodeId) -> bool {
         let relay = self.cluster.relay(peer);
         relay.is_some_and(|relay| relay.is_responsive() || self.links.link(peer).is_responsive())
@@ -83,6 +88,8 @@ impl Peers {
             ready => ready.map(|frames| frames.map(Some)),
         });
         let packets = ticked.flat_map(move |frames| {
+            // Read the watermark after the frames were taken, and send it before them. So the peer
+            // never acts on a promise without knowing the watermark that covers it.
             let sequence = watermarks.own().sequence;
             let is_new = std::mem::replace(&mut sent, sequence) < sequence;
             let watermark = is_new.then(|| watermark_frame(sequence));
@@ -113,15 +120,17 @@ impl Peers {
     }
 }
 
-/// The size of a frame without a body.
+/// The size of a frame without a body: length (4), kind (1), shard (4) and correlation id (8).
 const WATERMARK_BYTES: usize = 17;
 
+/// A watermark is a packet of its own: one frame, with the number in place of the correlation id.
 fn watermark_frame(sequence: u64) -> Bytes {
     let mut frame = BytesMut::with_capacity(WATERMARK_BYTES);
     put_frame(&mut frame, WATERMARK, META_SHARD, sequence, |_| {});
     frame.freeze()
 }
 
+/// The number in a packet from `watermark_frame`; `None` for any other packet.
 fn sequence_in(packet: &Bytes) -> Option<u64> {
     let mut packet = (packet.len() == WATERMARK_BYTES).then(|| packet.clone())?;
     let frame = next_frame(&mut packet).ok()??;

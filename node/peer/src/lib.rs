@@ -7,6 +7,11 @@
 //!
 //! Owner of the state: each link's task. Each pair of nodes has two links with separate
 //! connections: one for Raft, and one for everything else. The node with the smaller id connects.
+//!
+//! The link for everything else is the *relay link*. A link outlives its connections, and a
+//! `LinkEpoch` numbers them. A `LeaderEpoch` is unrelated: it names one period in which a replica
+//! leads a shard. A leader *announces* it over the relay links, and so the other nodes learn where
+//! to send operations.
 
 mod clocks;
 mod handshakes;
@@ -120,6 +125,8 @@ impl Peers {
                 peers
                     .filter(|peer| !is_current(*peer))
                     .for_each(|peer| self.remove(peer));
+                // An id from `next_node_id` on may be of a node whose join this node has not
+                // applied yet.
                 let is_removed = |peer| peer < meta.next_node_id && meta.map.node(peer).is_none();
                 self.watermarks.remove_peers(is_removed);
             }
@@ -180,7 +187,8 @@ impl Peers {
                     self.clone().serve(kind, link.clone(), epoch, inbound).await;
                 }
                 Err(error) => {
-                    // The first attempts fail at each restart of the peer.
+                    // The first attempts fail at each restart of the peer. So warn only once the
+                    // delay is at its maximum, and once for each error.
                     let error = error.root_cause().to_string();
                     if DIAL_BACKOFF.wait(attempts) == DIAL_BACKOFF.max() && error != reported {
                         let peer = peer.0;
@@ -196,6 +204,8 @@ impl Peers {
         self.cluster.remove_relay(peer);
     }
 
+    /// Opens one connection of a link, and exchanges handshakes. Returns its epoch and the peer's
+    /// packets.
     async fn connect(
         &self,
         kind: LinkKind,
@@ -219,8 +229,11 @@ impl Peers {
         match inbound {
             Ok(inbound) => Ok((epoch, inbound)),
             Err(status) => {
-                // The link has accepted frames during the handshake.
+                // The link has accepted frames during the handshake. Close it, so that their
+                // operations are sent again.
                 self.close(kind, link, epoch);
+                // A rejection has the peer's handshake, too. It may show that this node's data is
+                // an old copy, which ends the process.
                 if let Some(handshake) = Handshake::of(status.metadata()) {
                     self.check_own(peer, &handshake)?;
                 }
@@ -305,6 +318,7 @@ impl Peers {
     /// Subscribes again at the peer, which may have lost the subscriptions or missed updates while
     /// the link was down.
     fn resubscribe(&self, peer: NodeId) {
+        // A shard without a known leader may be led by the peer, too.
         for shard in self.cluster.routed_shards() {
             let leader = self.cluster.leader(shard);
             if leader.is_none_or(|route| route.node == peer) {
@@ -434,6 +448,7 @@ impl Peers {
                     has_exited = true;
                     break;
                 }
+                // The process runs: only the connection was lost.
                 Ok(_) => return,
                 Err(_) => tokio::time::sleep(CONNECT_RETRY_DELAY).await,
             }
@@ -448,6 +463,8 @@ impl Peers {
             if !was_leader {
                 continue;
             }
+            // Simultaneous candidates would split the votes. A later node acts only if there is
+            // still no new leader at its turn.
             let turn = self.election_turn(&replica, peer);
             task::spawn(async move {
                 tokio::time::sleep(ELECTION_TURN * turn).await;

@@ -1,4 +1,8 @@
 //! What other nodes ask of this node as a whole. `carillon-node` implements it.
+//!
+//! The peer service passes such calls to this trait, so that this crate does not depend on the
+//! node's. The *meta group* is the Raft group with the *map*, which assigns slots (hash ranges of
+//! ids) to shards. In a *merge*, the left one of two neighbouring shards absorbs the right one.
 
 use carillon_api::error::Failure;
 use carillon_control::map::{Merge, SupportedVersions};
@@ -70,7 +74,8 @@ pub trait NodeControl: Send + Sync + 'static {
         shard: ShardId,
     ) -> BoxFuture<'_, anyhow::Result<Option<(ReplicaId, LogEnd)>>>;
 
-    /// The last slot that a local replica has after its whole log, if the map has another one.
+    /// The last slot that a local replica has after its whole log, if the map has another one. They
+    /// differ if only one of them has a split or a merge.
     ///
     /// # Errors
     /// When the log or the state cannot be read.

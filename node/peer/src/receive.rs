@@ -1,6 +1,9 @@
 //! Receives snapshots of shards: checks the announced header, then writes the chunks to files. The
 //! sender is in `carillon_shard::snapshot`.
 //!
+//! A *snapshot* is the whole state of a shard. A leader sends it to a replica that cannot catch up
+//! from the log.
+//!
 //! Owner of the state: [`SnapshotInbox`] knows how many announced bytes are still missing, so that
 //! two snapshots cannot reserve the same disk space.
 //!
@@ -36,7 +39,8 @@ const FILES_MAX: u64 = 100_000;
 const FILE_BYTES_MAX: u64 = 2 * FILE_BYTES_TARGET;
 /// Maximum size of all files in a snapshot.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 40;
-/// Maximum size of the record in the header.
+/// Maximum size of the header's field `clock`. It has the clock of a shard's message ids, or the
+/// whole state of the meta group.
 const RECORD_BYTES_MAX: u64 = 16 << 20;
 /// Timeout for the next chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -85,6 +89,8 @@ fn check_limit(limit: &'static str, max: u64, actual: u64) -> Result<(), Status>
     Ok(())
 }
 
+/// The slots (hash ranges of ids) that the shard had at the snapshot. `None` for the meta group,
+/// which has none.
 fn slots(header: &SnapshotHeader) -> Result<Option<SlotRange>, Status> {
     let (Some(first), Some(last)) = (header.first_slot, header.last_slot) else {
         return Ok(None);
@@ -166,6 +172,7 @@ impl SnapshotInbox {
             bytes,
             all: Arc::clone(&self.reserved_bytes),
         };
+        // A snapshot without files needs no space, so it is accepted also on a full disk.
         if bytes > 0 {
             let space = space_bytes(Disk::of(&self.directory).map_err(disk_error)?);
             check_limit("snapshot_disk_bytes_max", space, reserved)?;
@@ -188,6 +195,7 @@ impl SnapshotInbox {
             merges: merge_state_from_proto(header.merge_state),
             directory: new_directory(&self.directory, shard).map_err(disk_error)?,
         };
+        // A chunk may span two files.
         let mut rest = Bytes::new();
         for (index, announced) in header.files.iter().enumerate() {
             let path = received.directory.join(format!("{index:06}.sst"));

@@ -1,6 +1,9 @@
 //! Decides whether a node with damaged data may join again under a new id. The data may be the last
 //! copy of something, so the other nodes must first show that they do without it.
 //!
+//! They do if each shard of the old node, and the meta group with the cluster's map, has a current
+//! majority elsewhere. `statuses` has the answer of each node, or `None` if it is unreachable.
+//!
 //! Has no state.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +24,7 @@ pub(crate) fn check(
     meta: &MetaState,
     statuses: &BTreeMap<NodeId, Option<StatusResponse>>,
 ) -> Result<(), Status> {
+    // The map may have several nodes at this address: the old one, and those that have replaced it.
     let nodes = meta.map.nodes.iter();
     let nodes = nodes.filter(|node| node.peer_address == request.peer_address);
     let nodes: Vec<_> = nodes.collect();
@@ -31,7 +35,7 @@ pub(crate) fn check(
         )));
     }
     if nodes.iter().any(|node| node.identity == request.identity) {
-        // The caller has missed the first answer.
+        // The caller has already joined with its new identity, but missed the answer.
         return Ok(());
     }
     for old in nodes.iter().map(|node| node.node_id) {
@@ -54,7 +58,8 @@ pub fn shard_that_needs(
     meta: &MetaState,
     statuses: &BTreeMap<NodeId, Option<StatusResponse>>,
 ) -> Option<ShardId> {
-    // A leader still counts a follower briefly after it has exited.
+    // A leader still counts a follower briefly after it has exited. So a voter counts only if its
+    // own node has answered, and is not stopping.
     let stays = |other: NodeId| {
         let status = statuses.get(&other).and_then(Option::as_ref);
         let status = status.and_then(|status| status.node.as_ref());
@@ -64,6 +69,7 @@ pub fn shard_that_needs(
         .values()
         .flatten()
         .flat_map(|status| &status.replicas);
+    // Only a leader reports `group`, so a shard without a leader is not among these.
     let independent = replicas.filter(|replica| {
         let group = replica.group.as_ref();
         group.is_some_and(|group| has_majority_among(group, stays))

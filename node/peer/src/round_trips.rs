@@ -1,6 +1,10 @@
 //! Measures the round trip of each relay link. The answer repeats the body of the request: the
 //! sender's monotonic clock, as little-endian u64 microseconds.
 //!
+//! So only the sender's clock is used, and no request has to be remembered. A *relay link* carries
+//! all traffic between two nodes except Raft's. These frames use neither their shard nor their
+//! correlation id.
+//!
 //! Has no state: each link has its last round trip.
 
 use std::sync::{Arc, LazyLock};

@@ -1,5 +1,10 @@
 //! The internal service between nodes: links, snapshots, and the calls that the admin service of
 //! any node makes.
+//!
+//! Most methods only convert a request, and pass it to a local replica or to [`NodeControl`]. The
+//! *meta group* is the Raft group with the cluster's map. The controller on its leader drives
+//! splits, merges and moves of replicas, and repeats each call until it succeeds. So this node
+//! checks such a call against its own copy of the map, which rejects late ones.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,7 +70,8 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a checksum, which reads the whole shard.
 const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Converts the result of a merge step into a response.
+/// Converts the result of a merge step into a response. Only a superseded step can never succeed,
+/// so all other errors are temporary.
 fn merge_response(done: Result<(), MergeStepError>) -> Result<MergeResponse, Status> {
     match done {
         Ok(()) => Ok(MergeResponse {}),
@@ -143,7 +149,7 @@ impl PeerService {
     }
 
     /// Checks the caller's identity, and runs the method with the name of the call. Only `Identify`,
-    /// `Status` and `Join` need no identity.
+    /// `Status` and `Join` need no identity: nodes call them before they belong to the cluster.
     async fn dispatch(
         self: Arc<Self>,
         request: http::Request<Body>,
@@ -171,6 +177,7 @@ impl PeerService {
                     }
                 }
                 let message = read_message(request.into_inner()).await?;
+                // The macro maps the name of a call to the method of this type with that name.
                 carillon_proto::peer_methods!(handlers)
                     .start(method, self, message)
                     .await?
@@ -179,12 +186,14 @@ impl PeerService {
         Ok(answer.into_http())
     }
 
+    /// The node that has sent a request. Fails unless it belongs to this cluster.
     fn caller(&self, request: &Request<Body>) -> Result<NodeId, Status> {
         self.peers
             .identity
             .caller(request.metadata(), &self.peers.cluster.meta())
     }
 
+    /// Tells another node who this one is. The response has the handshake for that node.
     async fn identify(&self, request: Request<Body>) -> Result<HttpResponse, Status> {
         let (metadata, extensions, body) = request.into_parts();
         let message: IdentifyRequest = rpc::decode(read_message(body).await?)?;
@@ -211,6 +220,7 @@ impl PeerService {
         response
     }
 
+    /// Accepts a connection of a link. The request and the response stream its packets.
     fn accept(
         &self,
         kind: LinkKind,
@@ -221,6 +231,7 @@ impl PeerService {
         let boot_id = peers
             .admit(node, request.metadata())
             .map_err(|mut status| {
+                // From the handshake, a rejected node learns that its data is an old copy.
                 peers.add_handshake(node, status.metadata_mut());
                 status
             })?;
@@ -292,6 +303,7 @@ impl PeerService {
         Ok(InstallSnapshotResponse { vote })
     }
 
+    /// Takes part in the backup that node `from` makes. The response streams the progress.
     fn backup(&self, from: NodeId, commands: Streaming<BackupCommand>) -> Answer {
         let (events, receiver) = mpsc::channel(1);
         let context = self.context.clone();
@@ -318,6 +330,7 @@ impl PeerService {
         Ok(self.node.status())
     }
 
+    /// Waits for the checksum that the replica computes for the log entry with this nonce.
     async fn checksum(&self, request: ChecksumRequest) -> Result<ChecksumResponse, Status> {
         let ChecksumRequest { shard_id, nonce } = request;
         let replica = self.replica(shard_id)?;
@@ -412,6 +425,7 @@ impl PeerService {
         let (replica, end) = position.ok_or_else(|| {
             Status::not_found(format!("shard {shard_id} has no replica on this node"))
         })?;
+        // Only an entry with commands has a time. Without one, the response has 0.
         let payload = end
             .payload
             .and_then(|payload| BatchReader::new(payload).ok());
@@ -446,6 +460,7 @@ impl PeerService {
 
     async fn restart(&self, request: RestartRequest) -> Result<RestartResponse, Status> {
         let RestartRequest { boot_id } = request;
+        // Another boot id means that the process has already restarted, so the call succeeds, too.
         let accepted = self.node.request_restart(boot_id);
         tracing::info!(accepted, "answering restart request");
         Ok(RestartResponse {})
@@ -528,6 +543,7 @@ impl PeerService {
             }
             Some(Change::Voters(voters)) => MembershipChange::Voters {
                 voters: voters.voters.into_iter().map(replica_from_proto).collect(),
+                // Former voters leave the group instead of becoming learners.
                 retain: false,
             },
             None => return Err(Status::invalid_argument("change is missing")),

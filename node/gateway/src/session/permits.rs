@@ -1,4 +1,7 @@
 //! Limits the number of streams and waiting calls on this node.
+//!
+//! The session table takes a permit for each stream and each `Sync` call that waits for entries. A
+//! stopping node waits until all permits are returned.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -44,6 +47,8 @@ impl SessionPermits {
     /// Waits until no permit is in use.
     pub async fn empty(&self) {
         loop {
+            // Subscribe before the check, so that a permit that is returned in between still wakes
+            // this task.
             let emptied = self.emptied.notified();
             if self.in_use() == 0 {
                 return;

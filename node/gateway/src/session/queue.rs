@@ -1,5 +1,10 @@
 //! The frames that one stream still has to send: the session's state machine, without I/O.
 //!
+//! An *inbox* is a user's list of everything new, numbered by `inbox_seq`. Its *head* is its last
+//! number. The messages of a *large group* are in no inbox, so a `TimelineHead` tells the client
+//! the group's last `seq`. A *room* has no members: a stream enters it to get its messages. The
+//! *budget* limits the bytes that all calls and streams of one user hold on this node.
+//!
 //! A slow client cannot make the queue grow. Instead, inbox entries are dropped, and a `Resync`
 //! frame tells the client which range to read with `Sync`. For a large group, a `TimelineHead` does
 //! the same.
@@ -31,7 +36,8 @@ use crate::admission::budget::{Charge, UNCHARGED_BYTES};
 use crate::session::frames::{Entry, inbox_entry_len, put_frame, put_inbox_entry};
 use crate::session::rooms::Rooms;
 
-/// Frames that may be dropped or sent later can fill only the queue's size divided by this.
+/// Frames that may be dropped or sent later can fill only the queue's size divided by this. The
+/// rest stays free for deliveries.
 const EPHEMERAL_QUEUE_PARTS: usize = 4;
 
 /// How a stream ends.
@@ -158,6 +164,7 @@ impl SessionQueue {
     /// Whether the buffer may grow by these bytes. If so, they are charged.
     fn reserve(&mut self, bytes: usize) -> bool {
         let bytes = self.buffer.len() + bytes;
+        // A short queue is free of charge, so that one message fits even if the budget is used up.
         let charge = self.charge.as_mut().filter(|_| bytes > UNCHARGED_BYTES);
         bytes <= self.bytes_max && charge.is_none_or(|charge| charge.try_resize(bytes).is_ok())
     }
@@ -169,6 +176,8 @@ impl SessionQueue {
         let Phase::Registering { dropped_max } = self.phase else {
             return None;
         };
+        // Entries that were dropped while registering may be newer than `head`. Welcome announces
+        // an end that includes them, so the client reads them with `Sync`.
         self.last_inbox_seq = head.max(dropped_max);
         self.phase = Phase::Live;
         Some(self.last_inbox_seq)
@@ -189,6 +198,8 @@ impl SessionQueue {
         if inbox_seq <= self.last_inbox_seq {
             return PushOutcome::Dropped;
         }
+        // The position also advances for a dropped entry. After an overflow, all entries are
+        // dropped until the queue is empty, and then one Resync covers them.
         let after = self.last_inbox_seq;
         self.last_inbox_seq = inbox_seq;
         if self.overflowed_after.is_some() {
@@ -212,7 +223,8 @@ impl SessionQueue {
     }
 
     /// Queues a message of a large group or a room, as a complete frame. Messages of a room go only
-    /// to the streams that have entered it.
+    /// to the streams that have entered it. `is_member` says whether the stream's user is a member
+    /// of the large group.
     pub fn push_timeline(
         &mut self,
         group: &ConversationId,
@@ -223,6 +235,7 @@ impl SessionQueue {
         if self.is_ending() {
             return PushOutcome::Dropped;
         }
+        // `None`: the stream has entered no such room. `Some(true)`: an older message was dropped.
         match self.rooms.push_timeline(group, frame) {
             Some(true) => return PushOutcome::DeliveredForOlder,
             Some(false) => return PushOutcome::Delivered,
@@ -243,6 +256,7 @@ impl SessionQueue {
 
     /// Queues the last `seq` of a large group or a room. The messages after it follow.
     pub fn timeline_head(&mut self, group: &ConversationId, last: Seq, is_member: bool) {
+        // `Rooms::head` queues the frame for an entered room. Otherwise only a member gets it.
         if !self.is_ending() && !self.rooms.head(group, last) && is_member {
             self.pending_heads.insert(group.clone(), last);
         }
@@ -387,10 +401,12 @@ impl SessionQueue {
         }
         if !self.buffer.is_empty() {
             let bytes = std::mem::take(&mut self.buffer).freeze();
-            // The guard charges the bytes from here on.
+            // The guard, the layer in front of the port, charges these bytes as a part of the
+            // response.
             if let Some(charge) = &mut self.charge {
                 charge.resize(0);
             }
+            // The buffer is empty again. Queue the Resync now, so that deliveries resume after it.
             self.queue_missed();
             return NextFrame::Frames(bytes);
         }
@@ -401,6 +417,8 @@ impl SessionQueue {
     }
 
     /// Whether more frames may be read from the client.
+    /// Each frame may cause an answer, which is never dropped. So reading pauses unless the queue
+    /// has space for one more byte.
     pub fn gate(&mut self) -> ReadGate {
         if self.is_ending() {
             ReadGate::Closed
@@ -446,6 +464,7 @@ impl SessionQueue {
         put_frame(&mut self.buffer, Frame::Resync(resync));
     }
 
+    /// Closes a finishing stream after its last answer. Disconnect is then the last frame.
     fn end_if_finished(&mut self) {
         let is_answering = self.sends_in_flight > 0 || self.read_marks_in_flight > 0;
         if is_answering || !matches!(self.phase, Phase::Finishing(_)) {

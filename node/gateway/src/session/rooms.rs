@@ -1,6 +1,8 @@
 //! The rooms of one stream, and the room messages that wait to be sent. Part of [`super::queue`],
 //! without I/O. Broadcasts are rooms that a stream joins automatically.
 //!
+//! A *room* is a conversation without a member list. A stream enters it by watching it.
+//!
 //! Rooms are live: late messages are useless to a slow stream. So new messages replace the oldest
 //! ones, and the stream is told how many it missed. Each message is in memory once for all streams
 //! that wait for it.
@@ -50,6 +52,7 @@ impl Rooms {
         if self.0.iter().any(|room| room.id == *id) {
             return true;
         }
+        // The client does not choose its broadcasts, so they do not count against the limit.
         let entered = self.0.iter().filter(|room| !room.id.is_broadcast());
         let has_space = id.is_broadcast() || entered.count() < ROOMS_MAX;
         if has_space {
@@ -97,6 +100,7 @@ impl Rooms {
         let room = self.0.iter_mut().find(|room| room.id == *id)?;
         let mut skips = false;
         if room.waiting.len() >= ROOM_WAITING_MAX {
+            // A dropped head is no missed message, so it is not counted.
             skips = matches!(room.waiting.pop_front(), Some(WaitingFrame::Message(_)));
             room.skipped = room.skipped.saturating_add(u32::from(skips));
         }

@@ -1,5 +1,9 @@
 //! All sessions of this node, and whether it accepts new ones.
 //!
+//! A *session* is the state of one client stream. A *waiting call* is a `Sync` that waits for
+//! entries. Both hold a permit, and count against `sessions_max`. A *drain* moves the clients to
+//! other nodes. It spreads them over some time, so that they do not all reconnect at once.
+//!
 //! Owner of the state: [`SessionTable`]. Each session owns its own state.
 
 use std::collections::HashMap;
@@ -159,11 +163,13 @@ impl SessionTable {
         for (number, session) in (0..).zip(sessions) {
             tokio::time::sleep_until(began + pause * number).await;
             if let Some(session) = session.upgrade() {
+                // No delay and no other node: the client reconnects to the address that it knows.
                 session.drain(0, None);
             }
         }
     }
 
+    /// Changes the phase, unless the node stops: the end of a drain must not open it again.
     fn set_phase(&self, phase: Phase) {
         self.phase.send_if_modified(|now| {
             let is_final = matches!(now, Phase::Stopping { .. } | Phase::Closed);
@@ -196,12 +202,14 @@ impl SessionTable {
                 .wait_for(|phase| *phase != Phase::Open)
                 .await
                 .map(|now| *now);
+            // In the phase `Closed`, the call must end at once.
             let Ok(Phase::Draining { spread } | Phase::Stopping { spread }) = now else {
                 return;
             };
             let delay = rand::rng().random_range(Duration::ZERO..=spread);
             tokio::select! {
                 () = tokio::time::sleep(delay) => return,
+                // The drain has ended, or the new phase has another spread: decide again.
                 _ = phase.changed() => {}
             }
         }

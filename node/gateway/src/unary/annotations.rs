@@ -1,5 +1,9 @@
 //! Reactions, pins and read positions of members: `AddReaction`, `DeleteReaction`, `ListReactions`,
 //! `PinMessage`, `UnpinMessage` and `ListReceipts`.
+//!
+//! An *annotation* is a reaction or a pin. It creates no timeline entry and no inbox entry, so this
+//! node reports the change as an event. A *revision* numbers the changes of messages within a
+//! conversation.
 
 use carillon_api::error::Failure;
 use carillon_api::pages::RECEIPTS;
@@ -33,6 +37,7 @@ impl Call {
         self.apply_annotation(command).await
     }
 
+    /// Executes the command, and emits an event unless the annotation was already as requested.
     async fn apply_annotation(&self, command: AnnotateMessage) -> Result<u64, Failure> {
         let changed = self.execute(&command).await?;
         if let Some(events) = self
@@ -85,6 +90,7 @@ impl Call {
             seq: Seq(request.seq),
             annotation,
             is_set: false,
+            // A moderator names the user whose reaction is removed. Empty means the caller.
             reactor: match request.user_id.as_str() {
                 "" => None,
                 id => Some(UserId::copied(id)?),
@@ -123,6 +129,7 @@ impl Call {
     ) -> Result<v1::ListReactionsResponse, Failure> {
         // An invalid id is reported before an invalid reaction.
         ConversationId::copied(&request.conversation_id)?;
+        // The shard compares bytes, so it needs the same normal form as `add_reaction` stores.
         request.reaction = reaction(&request.reaction)?.as_str().to_owned();
         self.read(request).await
     }
@@ -138,9 +145,13 @@ impl Call {
             conversation: conversation.clone(),
             seq: Seq(request.seq),
             page: RECEIPTS.page(request.page_size, &request.page_token)?,
+            // The conversation's shard does not know who blocks the caller. The caller's shard
+            // does.
             blockers: self.query(query::Blockers { user }).await?,
         };
         let mut page = self.query(query).await?;
+        // Only direct conversations show how far messages were delivered. The other user's shard
+        // knows that. A message that was read also counts as delivered.
         if conversation.is_direct()
             && let Some(receipt) = page.receipts.first_mut()
         {

@@ -1,5 +1,9 @@
 //! `EditMessage`, `DeleteMessage` and `ListEdits`: changes of sent messages.
 //!
+//! A user may change a message only within the *change window* after sending it. The command
+//! carries that window, and the conversation's shard enforces it. The response has the *revision*,
+//! the number of the change within the conversation.
+//!
 //! With the failpoint `gateway.list_edits`, tests make single client calls fail without affecting
 //! other work.
 
@@ -21,6 +25,8 @@ impl Call {
         request: v1::EditMessageRequest,
     ) -> Result<v1::EditMessageResponse, Failure> {
         let accepted = self.accept(Draft::edit(self.actor(), request)?).await?;
+        // A filter may want the new text reported to the moderators. That happens only after the
+        // edit is stored.
         let flagged = accepted.flagged();
         let command = accepted.command(self.change_window_ms());
         let intake = &self.gateway.intake;
@@ -44,6 +50,7 @@ impl Call {
             conversation: ConversationId::parse(request.conversation_id)?,
             actor: self.user.clone(),
             seq: Seq(request.seq),
+            // A change without a content deletes the message.
             content: None,
             window_ms: self.change_window_ms(),
         };
@@ -55,6 +62,7 @@ impl Call {
 
     /// How long after sending a message the caller may edit or delete it.
     pub(super) fn change_window_ms(&self) -> u64 {
+        // Application backends and operators have no time limit.
         if !ConsentRules::apply_to(&self.caller) {
             return ENDLESS_WINDOW_MS;
         }

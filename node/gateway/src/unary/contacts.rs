@@ -33,6 +33,8 @@ impl Call {
         }
 
         let conversation = ConversationId::direct(&self.user, other);
+        // A request begins a direct conversation, which the app may reserve for its backend. It
+        // also counts against the caller's daily budget of new contacts.
         if matches!(change, RelationChange::Request(_)) {
             self.check_may_begin(&conversation).await?;
             let others = std::slice::from_ref(other);
@@ -42,6 +44,8 @@ impl Call {
                 .await?;
         }
 
+        // The conversation's shard decides first. The other shards get copies of its result, with a
+        // version, so that a late copy does not replace a newer one.
         let command = ChangeRelation {
             conversation,
             actor: self.user.clone(),
@@ -75,6 +79,7 @@ impl Call {
         Ok((contact, system_message_seq.0))
     }
 
+    /// Changes an entry of the caller's contact list, and returns it.
     async fn save_contact(
         &self,
         other: &UserId,
@@ -122,12 +127,14 @@ impl Call {
     ) -> Result<v1::BlockUserResponse, Failure> {
         let block_mode = match enum_value("block mode", request.block_mode)? {
             v1::BlockMode::Unspecified | v1::BlockMode::Reject => BlockMode::Reject,
+            // The blocked user does not notice a shadow block.
             v1::BlockMode::Shadow => BlockMode::Shadow,
         };
         let other = UserId::parse(request.user_id)?;
         let change = RelationChange::Block(Some(block_mode));
         let (contact, _) = self.change_relation(&other, change).await?;
-        // The block may have ended since the first attempt of this call.
+        // A block also declines the user's open invitations. But this may be a retry, and the block
+        // may have ended since the first attempt.
         if contact.block_mode() != v1::BlockMode::Unspecified {
             self.decline_invitations_from(&other).await?;
         }

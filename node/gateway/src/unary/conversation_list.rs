@@ -1,5 +1,12 @@
 //! `ListConversations`: complete rows, from the caller's shard, the conversations' shards and the
 //! shards of the users whom the rows show.
+//!
+//! A *row* is one conversation in a user's list, with its read position and unread count. Its
+//! *preview* is its newest message. Rows follow the user's *inbox*, the numbered list of everything
+//! new. The messages of *large groups* are in no inbox, so those groups' shards supply a *summary*.
+//!
+//! Each response has a *change token*: the end of the inbox, and the ends of the large groups. With
+//! it as `changed_after`, a later call returns only the rows that have changed.
 
 use carillon_api::error::Failure;
 use carillon_api::limits::PAGE_ENTRIES_DEFAULT;
@@ -44,6 +51,8 @@ impl Call {
             now: now(),
             summaries: Default::default(),
         };
+        // The generation changes when a recovery may have lost data. `rewind_inbox` needs the one
+        // from before the rows were read.
         let history_generation = self.gateway.history_generation();
         let (mut list, mut token) = self.rows(query.clone(), earlier.as_ref()).await?;
         let mut previews = self.previews(&list.rows).await?;
@@ -62,6 +71,7 @@ impl Call {
             (list, token) = self.rows(query, earlier.as_ref()).await?;
             previews = self.previews(&list.rows).await?;
         }
+        // The inbox ends before the client's token, so the changes after that token are unknown.
         if let Some(earlier) = earlier.filter(|earlier| earlier.inbox_head > token.inbox_head) {
             return Err(Failure::cursor_beyond_head(
                 earlier.inbox_head,
@@ -90,6 +100,8 @@ impl Call {
         mut query: query::ConversationList,
         earlier: Option<&ChangeToken>,
     ) -> Result<(ConversationListAnswer, ChangeToken), Failure> {
+        // The first scan names the large groups. If there are any, a second scan uses their
+        // summaries, which can change the order and the counts of the rows.
         let first = self.scan_rows(query.clone()).await?;
         let refs = read_positions(&first.large_groups)?;
         let mut summaries = self.summaries(&refs).await?;
@@ -133,6 +145,7 @@ impl Call {
         rows: &[ListedRow],
         mut resolved: ResolvedMessages,
     ) -> Result<Vec<v1::ConversationSummary>, Failure> {
+        // `resolved` has an item for each row, in order, until the page is full in bytes.
         let shown = &rows[..resolved.messages.len()];
         let others: Vec<_> = shown
             .iter()
@@ -176,7 +189,8 @@ impl Call {
     }
 }
 
-/// The user after whom a row of the caller is named.
+/// The user after whom a row of the caller is named: the other user of a direct conversation, the
+/// author of posts, or the customer of a support conversation. A thread has that of its parent.
 fn other_user(id: &ConversationId, caller: &UserId) -> Option<UserId> {
     let id = id.parent_or_self();
     match id.direct_pair() {

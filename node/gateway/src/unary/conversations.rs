@@ -1,4 +1,9 @@
 //! `CreateConversation` and `GetConversation`.
+//!
+//! Only groups are created, in the kinds group, channel, room and support team. Other conversations
+//! have ids derived from their users, and need no such call. A *tenant* is the prefix that all ids
+//! of one customer share; it is empty in a cluster without tenants. An app may *reserve* kinds and
+//! id prefixes for its application backend.
 
 use carillon_api::convert::{conversation, enum_value};
 use carillon_api::error::{Failure, Reason};
@@ -65,6 +70,8 @@ impl Call {
         let members = members::first_members(&self.user, request.member_ids)?;
 
         // The request is valid. The following steps need other shards.
+        // The avatar gets its reference before the group is stored, so the group never names a
+        // deleted file. Each member's consent decides whether they are added or only invited.
         let picture = settings.avatar_url.as_ref();
         let (intake, holder) = (&self.gateway.intake, Holder::Conversation(id.clone()));
         intake
@@ -73,10 +80,11 @@ impl Call {
         intake
             .store_picture(holder, self.actor(), Uploaders::User, picture)
             .await?;
+        let is_new = true;
         let consent = self
             .gateway
             .intake
-            .ask_for_consent(self.actor(), (&id, true), &members, self.deadline)
+            .ask_for_consent(self.actor(), (&id, is_new), &members, self.deadline)
             .await?;
 
         let command = CreateGroup {
@@ -105,6 +113,8 @@ impl Call {
     }
 
     /// Rejects a user who creates what is reserved for the application backend.
+    /// `chosen_id` lacks the tenant's prefix. It is `None` for a generated id, which is never
+    /// rejected.
     fn check_not_reserved(
         &self,
         kind: ConversationKind,
@@ -135,6 +145,8 @@ impl Call {
         let message_change_window_ms = Some(self.change_window_ms());
         let id = query.conversation.clone();
         let mut conversation = self.query(query).await?;
+        // The shard also returns a code whose creator's credential has ended. No user could join
+        // with it, so it is not shown.
         let code = &mut conversation.invite_code;
         if !self.is_invite_code_valid(&id, code).await? {
             code.clear();
@@ -168,7 +180,7 @@ fn first_settings(
         | ConversationKind::Broadcast
         | ConversationKind::Posts
         | ConversationKind::Thread => given,
-        // Each member reads the conversations of all customers.
+        // Each member reads the conversations of all customers, so only admins add members.
         ConversationKind::SupportTeam => SettingsChange {
             add_members_permission: given
                 .add_members_permission
@@ -181,6 +193,7 @@ fn first_settings(
                 .history_visibility
                 .or(Some(HistoryVisibility::FromStart)),
             join_rule: given.join_rule.or(Some(JoinRule::Public)),
+            // A channel is a large group from the start: its messages go to no inbox.
             large_group_threshold: given.large_group_threshold.or(Some(0)),
             ..given
         },
@@ -204,6 +217,7 @@ pub(crate) fn generated_id(
     creator: &UserId,
     request_id: &RequestId,
 ) -> ConversationId {
+    // The zero byte keeps ("alice", "r1") and ("alic", "er1") apart.
     let seed = [creator.as_bytes(), request_id.as_bytes()].join(&0);
     let hash = xxh3_128(&seed) >> (u128::BITS - GENERATED_ID_BITS);
     let digits = GENERATED_ID_BITS as usize / 4;

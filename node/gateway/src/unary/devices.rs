@@ -14,6 +14,8 @@ impl Call {
         self,
         _request: v1::ListDevicesRequest,
     ) -> Result<v1::ListDevicesResponse, Failure> {
+        // The same lookup as in `get_presence`, with the caller as both the reader and the only
+        // user.
         let (user, gateway) = (&self.user, &self.gateway);
         let own = gateway
             .live

@@ -5,6 +5,14 @@
 //! conversations; the results are merged. A home timeline also merges the inbox, read backward. A
 //! message is either in the inbox or not, and the page token has a position for each. So no message is
 //! repeated or left out.
+//!
+//! The *inbox* is the caller's list of delivered messages, numbered from 1 by `inbox_seq`. Posts,
+//! channels and large groups are read from their conversations instead; the code calls all of them
+//! `groups`. Message ids grow with time in all shards, so they give the order of the feed.
+//!
+//! A source that is read in part has a `rest_before`: it may have unread messages below that
+//! position. A page must end there. For example, if one shard returns 9 and 7 with a rest before 6,
+//! another shard's 3 must wait: a 5 may exist.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher as _};
@@ -27,7 +35,8 @@ use crate::unary::reposts::is_empty_repost;
 /// messages.
 const INBOX_PAGES_MAX: usize = 4;
 
-/// Maximum number of rounds for one page. One fills it, unless the newest posts are deleted or hidden.
+/// Maximum number of rounds of queries for one page. One fills it, unless the newest posts are
+/// deleted or hidden. After the last round the page stays short, and its token continues the feed.
 const ROUNDS_MAX: usize = 4;
 
 /// In place of a position: no older messages remain. Page tokens contain this value.
@@ -67,6 +76,8 @@ impl Call {
             ));
         }
         let limit = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT);
+        // The first page starts at the newest message, which is the `message_id` 0. A feed without
+        // the inbox treats it as already read.
         let before = FEED.parse(&request.page_token)?.unwrap_or(FeedPosition {
             message_id: 0,
             inbox_seq: if request.with_inbox {
@@ -103,6 +114,7 @@ impl Call {
                 break;
             }
             let bytes: usize = groups.messages.iter().map(FeedMessage::bytes).sum();
+            // Another round can read a whole page of bytes, most of which would no longer fit.
             if bytes > PAGE_BYTES_MAX as usize / 2 {
                 break;
             }
@@ -129,6 +141,7 @@ impl Call {
             limit,
             all_groups,
         };
+        // The sources are complete only from the message id `floor` on, so this round ends there.
         let sources = self.query(query).await?;
         let ask = |conversations| {
             self.query(query::Feed {
@@ -168,6 +181,8 @@ impl Call {
         let messages = Vec::from_iter(groups.messages.iter_mut().map(|one| &mut one.message));
         let fitting = self.fill_originals(messages).await?;
         if let Some(next) = groups.messages.get(fitting) {
+            // Positions are exclusive, so the next read starts with the first message that did not
+            // fit.
             groups.rest_before = next.message_id + 1;
         }
         groups.messages.truncate(fitting);
@@ -184,6 +199,7 @@ impl Call {
         };
         if before == INBOX_END {
             // The first page starts at the inbox's end, which must be read first.
+            // A read after `INBOX_END` returns no entries, only the number of the last one.
             inbox.rest_before = self.inbox_entries(before, limit).await?.inbox_head + 1;
         }
 
@@ -210,6 +226,7 @@ impl Call {
             let is_cut = messages.len() < refs.len();
             inbox.rest_before = match positions.get(messages.len()) {
                 Some(next) => next + 1,
+                // The earlier entries have expired, or there are none.
                 None if after <= page.expired_through => ALL_READ,
                 None => after + 1,
             };
@@ -241,6 +258,10 @@ impl Call {
 
 /// Returns a page without the messages whose digests the client has. If another release computes other
 /// digests, the client only gets its messages again.
+///
+/// A *digest* is a short hash of a message as the client got it. A *run* tells the client where its
+/// own copies belong: `count` messages from `known_index` in its list go to `page_index` in the
+/// page.
 fn without_known(messages: Vec<FeedMessage>, known: &[u8]) -> v1::ListFeedResponse {
     let known: HashMap<&[u8], u32> = known.chunks(FEED_DIGEST_BYTES).zip(0..).collect();
     let mut page = v1::ListFeedResponse::default();
@@ -308,7 +329,8 @@ fn merge_page(
         } else {
             in_groups.next()
         };
-        // All remaining messages of groups are older than each returned one.
+        // All remaining messages of groups are older than each returned one, also than one from the
+        // inbox. So the oldest returned id is their next position. 0 is the start, not an id.
         messages.extend(next.inspect(|message| {
             before.message_id = match before.message_id {
                 0 => message.message_id,
@@ -325,6 +347,7 @@ fn merge_page(
         Some((inbox_seq, _)) => inbox_seq + 1,
         None => inbox.rest_before,
     };
+    // In these comparisons 0 is `ALL_READ`.
     let more = groups.rest_before > 0 || in_groups.peek().is_some() || before.inbox_seq > 0;
     (messages, more.then_some(before))
 }
@@ -337,12 +360,14 @@ fn merge_shards(
     limit: usize,
     bytes_max: usize,
 ) -> ConversationMessages {
+    // From `complete_from` on, no shard has an unread message.
     let rests = parts.iter().filter_map(|part| part.next);
     let complete_from = rests.fold(floor, u64::max);
     let mut messages: Vec<_> = parts.into_iter().flat_map(|part| part.items).collect();
     messages.sort_unstable_by_key(|message| std::cmp::Reverse(message.message_id));
 
     let mut bytes = 0;
+    // The first message may exceed the size of a page. Otherwise the feed could not pass it.
     let mut fits = |(position, message): (usize, &FeedMessage)| {
         bytes += message.bytes();
         message.message_id >= complete_from

@@ -3,6 +3,10 @@
 //!
 //! The author's shard decides, and its fan-out tells the shards of the followers. A call that adds a
 //! follower, and `Unfollow`, do not wait for that: they also write the result to the follower's shard.
+//!
+//! The *fan-out* is the shard's background delivery. The direct write lets the follower's next call
+//! see the change. If an author's posts are not public, a follow is only a request until the author
+//! approves it.
 
 use carillon_api::convert::conversation;
 use carillon_api::error::{Failure, Reason};
@@ -35,7 +39,7 @@ impl Call {
             .await?;
         let follows = self.author(&self.user).await?.follows;
         if follows >= FOLLOWS_MAX {
-            // A retry of the last follow must succeed.
+            // The limit applies only to a new author. So a retry of the last follow succeeds.
             let known = self.author(&author).await?.author;
             if known.state() == v1::FollowState::Unspecified {
                 let (max, actual) = (u64::from(FOLLOWS_MAX), u64::from(follows) + 1);
@@ -63,7 +67,8 @@ impl Call {
     ) -> Result<v1::AddFollowersResponse, Failure> {
         let users = named_users(request.user_ids)?;
         admit_members(users.len())?;
-        // No user can put their posts into the feed of another one.
+        // No user can put their posts into the feed of another one. So a user only approves
+        // requests, while an application backend adds followers who have not asked.
         let change = if matches!(self.caller, Caller::User(_)) {
             FollowersChange::Approve(users.clone())
         } else {
@@ -105,6 +110,7 @@ impl Call {
 
         let (join_rule, large_group_threshold) = (change.join_rule, change.large_group_threshold);
         let reply_permission = change.reply_permission;
+        // A copy with only the settings that posts have. It differs if the request sets any other.
         let allowed = SettingsChange {
             join_rule,
             large_group_threshold,
@@ -187,6 +193,7 @@ impl Call {
         Ok(reply)
     }
 
+    /// Parses the id of an author, who must not be the caller.
     fn other_user(&self, id: String) -> Result<UserId, Failure> {
         let user = UserId::parse(id)?;
         if user == self.user {
@@ -196,6 +203,7 @@ impl Call {
         Ok(user)
     }
 
+    /// Reads an author from the author's shard, with the caller's state as a follower.
     async fn author(&self, author: &UserId) -> Result<AuthorAnswer, Failure> {
         let query = query::Author {
             user: author.clone(),
@@ -221,6 +229,8 @@ impl Call {
     ) -> Result<Option<v1::Author>, Failure> {
         let command = ChangeFollowers { author, change };
         self.execute(&command).await?;
+        // Copy the state that the author's shard has now. It may be only a request, or be newer
+        // than this call's change.
         let answer = self.author(&command.author).await?;
         let command = UpdateFollow {
             user: self.user.clone(),

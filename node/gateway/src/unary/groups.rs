@@ -1,5 +1,9 @@
 //! `UpdateConversation`, `DeleteConversation` and `UpdateMember`: changes of a group other than
 //! adding and removing members.
+//!
+//! This file validates the requests, and converts them to commands. The group's shard checks the
+//! caller's role. In an update, an absent field or an unspecified enum value leaves the setting
+//! unchanged.
 
 use carillon_api::convert::{conversation, enum_value};
 use carillon_api::error::{Failure, Reason};
@@ -32,10 +36,12 @@ impl Call {
             .intake
             .check_attribute_names(&self.caller, update.attributes.keys())?;
         let change = settings(update)?;
+        // The posts of an author are a conversation, too, but have only a few settings.
         if let Some(author) = id.author() {
             let conversation = Some(self.change_follow_rules(author, &change).await?);
             return Ok(v1::UpdateConversationResponse { conversation });
         }
+        // An uploaded avatar gets its reference first, so the group never names a deleted file.
         let picture = change.avatar_url.as_ref();
         let (intake, holder) = (&self.gateway.intake, Holder::Conversation(id.clone()));
         intake
@@ -114,7 +120,8 @@ pub(crate) fn mute_end(seconds: u32) -> Result<Option<TimestampMs>, Failure> {
     end_after(seconds, "mute_seconds_max", MUTE_SECONDS_MAX)
 }
 
-/// When a ban from a group of this duration ends; `None` for 0, which means the usual one.
+/// When a ban from a group of this duration ends. `None` for 0: the shard then applies its default
+/// ban.
 pub(crate) fn ban_end(seconds: u32) -> Result<Option<TimestampMs>, Failure> {
     end_after(seconds, "ban_seconds_max", BAN_SECONDS_MAX)
 }
@@ -133,6 +140,8 @@ pub(super) fn settings(update: v1::ConversationUpdate) -> Result<SettingsChange,
     let add_members_permission = group_permission(update.add_members_permission)?;
     let history_visibility = history_visibility(update.history_visibility)?;
     let join_rule = join_rule(update.join_rule)?;
+    // A group with more members than its threshold is large: its messages go to no inbox. A group
+    // may lower the default, but not raise it.
     if let Some(above) = update
         .large_group_threshold
         .filter(|above| *above > LARGE_GROUP_THRESHOLD)
@@ -171,7 +180,7 @@ pub(super) fn settings(update: v1::ConversationUpdate) -> Result<SettingsChange,
     })
 }
 
-/// Checks the pause of slow mode.
+/// Checks the pause of slow mode: the time that an ordinary member waits between two messages.
 pub(crate) fn slow_mode(seconds: u32) -> Result<u32, Failure> {
     if seconds > SLOW_MODE_SECONDS_MAX {
         let (max, actual) = (u64::from(SLOW_MODE_SECONDS_MAX), u64::from(seconds));

@@ -1,4 +1,9 @@
 //! `CreateInviteCode` and `DeleteInviteCode`, and the invitations that a block declines.
+//!
+//! An *invitation* is a member's offer to one user. An *invite code* is a group's secret, with
+//! which any user joins by link. Both are *grants* of a member, the *grantor*. A grant stores the
+//! *credential*, the token or key, of the call that made it. It ends when that credential is
+//! revoked, so a thief of a token leaves no way into the group.
 
 use carillon_api::error::Failure;
 use carillon_api::limits::{PAGE_ENTRIES_MAX, text};
@@ -27,6 +32,7 @@ impl Call {
 
         loop {
             let list = self.query(query.clone()).await?;
+            // Only the group's shard knows the inviter. `Seq(0)` reads the group without a message.
             let refs = list
                 .rows
                 .iter()
@@ -59,7 +65,8 @@ impl Call {
         let conversation = ConversationId::copied(&request.conversation_id)?;
         self.set_invite_code(request.conversation_id, invite_code.clone())
             .await?;
-        // If the call is repeated, the group has the code of its first attempt.
+        // If the call is repeated, the group has the code of its first attempt, so return the
+        // stored one. But do not return a code that another member has set meanwhile.
         let stored = self.query(query::GroupInviteCode { conversation }).await?;
         if let Some(stored) = stored.filter(|stored| stored.creator == self.user) {
             stored.code.as_str().clone_into(&mut invite_code);
@@ -110,6 +117,7 @@ impl Call {
             && keys.trusts(credential, grantor, Some(group))
     }
 
+    /// Replaces the group's code. An empty code deletes it.
     async fn set_invite_code(&self, conversation_id: String, code: String) -> Result<(), Failure> {
         let command = SetInviteCode {
             conversation: ConversationId::parse(conversation_id)?,

@@ -1,4 +1,8 @@
 //! `JoinConversation` and `RejectJoinRequests`: users who join a group or a thread, or ask to.
+//!
+//! The group's shard decides whether a user joins, but knows nothing of banned users or revoked
+//! credentials. So this node first removes each invitation or invite code that has become invalid
+//! for such a reason.
 
 use carillon_api::convert::conversation;
 use carillon_api::error::Failure;
@@ -22,6 +26,8 @@ impl Call {
             message: text("request_message_bytes_max", request.message)?,
             invite_code: text("invite_code_bytes_max", request.invite_code)?,
         };
+        // A thread has no invitations or invite code, and does not count as one of the user's
+        // groups.
         if !command.conversation.is_thread() {
             let intake = &self.gateway.intake;
             intake
@@ -29,6 +35,8 @@ impl Call {
                 .await?;
             let (group, code) = (&command.conversation, command.invite_code.as_str());
             if !self.is_invite_code_valid(group, code).await? {
+                // An invalid code is no error here. The shard decides as if the caller had none,
+                // because the group may be public, or may have invited the caller.
                 command.invite_code = Default::default();
             }
             self.end_invalid_grants(&command).await?;
@@ -44,7 +52,7 @@ impl Call {
     /// credential has ended.
     ///
     /// The group's shard does not know that. The call fails if the shards of the creators do not
-    /// answer.
+    /// answer, so that an outage does not make a grant valid.
     async fn end_invalid_grants(&self, join: &JoinGroup) -> Result<(), Failure> {
         let query = query::Grantors {
             user: self.user.clone(),
@@ -65,6 +73,9 @@ impl Call {
                 let command = EndGrants {
                     conversation: join.conversation.clone(),
                     grantor,
+                    // A banned or deleted creator loses all grants in the group. An ended
+                    // credential ends only the caller's invitation: other grants may have valid
+                    // ones.
                     invitee: is_active.then(|| self.user.clone()),
                 };
                 self.execute(&command).await?;

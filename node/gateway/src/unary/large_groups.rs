@@ -1,5 +1,9 @@
 //! Large groups of the caller: completes the state from the caller's shard with unread counts from
 //! the groups' shards. Messages of large groups are in no inbox.
+//!
+//! The *inbox* is the user's list of delivered messages, and the caller's shard counts only those.
+//! A group's *summary* has the counts of its other messages, so the two are added. A group that is
+//! small again may still have unread messages from the time when it was large.
 
 use carillon_api::error::Failure;
 use carillon_core::read::{LargeGroupSummaries, LargeGroupSummary};
@@ -55,14 +59,18 @@ impl Call {
     }
 }
 
+/// Adds what the group's shard knows to a state from the caller's shard.
 fn add_summary(state: &mut v1::ConversationState, summary: &LargeGroupSummary) {
     state.unread += summary.unread;
     state.mentions += summary.mentions;
+    // The first unread mention of either source. 0 means none.
     let mentions = [state.next_mention_seq, summary.next_mention.0];
     let first = mentions.into_iter().filter(|seq| *seq > 0).min();
     state.next_mention_seq = first.unwrap_or_default();
     if state.large {
         state.last_seq = state.last_seq.max(summary.last_seq.0);
+        // A hidden conversation returns to the list with its next message. No delivery tells the
+        // caller's shard of that message, so it is decided here.
         state.hidden &= summary.last_message.seq.0 <= state.hidden_through_seq;
     }
 }

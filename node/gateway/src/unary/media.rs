@@ -1,4 +1,7 @@
 //! `CreateUpload` and `GetMediaUrls`. Clients transfer the files directly to and from the store.
+//!
+//! This node only signs URLs. A file also has a *record* in a shard, which says who may download it
+//! and when it is deleted.
 
 use carillon_api::error::Failure;
 use carillon_core::command::SpendBudget;
@@ -21,6 +24,8 @@ impl Call {
     ) -> Result<v1::CreateUploadResponse, Failure> {
         let media = self.gateway.intake.media()?;
         let upload = media.create(&request.mime_type, request.size_bytes).await?;
+        // The URL is signed, but the client gets it only after the daily budget is charged and the
+        // record is stored. A small file has a minimum price, which limits the number of files.
         if let Some(budget) = media.config().budget(&self.caller) {
             let spend = SpendBudget {
                 user: self.user.clone(),
@@ -62,6 +67,7 @@ impl Call {
 
 impl Gateway {
     /// Reads the records of the files that a user may download. A moderator is no `actor`, and gets all.
+    /// The result is in the order of `files`, with `None` for each other file.
     pub(crate) async fn downloadable(
         &self,
         actor: Option<Actor<'_>>,
@@ -88,6 +94,8 @@ impl Gateway {
         let records = self.downloadable(actor, &ids, deadline).await?;
         let (mut urls, expires_at_ms) = (Vec::new(), media.expires_at_ms());
         for (id, record) in ids.into_iter().zip(records) {
+            // A missing, deleted or forbidden file gets a URL that returns 404. So one such file
+            // does not fail the call, and the caller cannot tell these cases apart.
             let info = record.as_ref().and_then(FileRecord::readable);
             urls.push(String::from(media.download_url(id, info).await?));
         }

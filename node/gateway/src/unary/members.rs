@@ -21,12 +21,14 @@ impl Call {
         let conversation = ConversationId::parse(request.conversation_id)?;
         let members = named_users(request.member_ids)?;
         admit_members(members.len())?;
+        // Each user's consent setting decides whether they are added or only invited.
+        let is_new_group = false;
         let consent = self
             .gateway
             .intake
             .ask_for_consent(
                 self.actor(),
-                (&conversation, false),
+                (&conversation, is_new_group),
                 &members,
                 self.deadline,
             )
@@ -93,6 +95,7 @@ pub(super) fn admit_members(members: usize) -> Result<(), Failure> {
             members as u64,
         ));
     }
+    // The estimated processor time counts against the caller's rate limit before the work begins.
     work::prepay(work::price(MEMBER_PRICE, members))
 }
 
@@ -100,6 +103,7 @@ pub(super) fn admit_members(members: usize) -> Result<(), Failure> {
 pub(super) fn first_members(creator: &UserId, ids: Vec<String>) -> Result<Vec<UserId>, Failure> {
     let mut members = distinct(ids)?;
     members.retain(|member| member != creator);
+    // The creator becomes a member, too.
     admit_members(members.len() + 1)?;
     Ok(members)
 }

@@ -1,4 +1,8 @@
 //! `SendMessage` and `ListMessages`.
+//!
+//! A send passes the *intake*, which validates, filters and reviews its content, and then goes to
+//! the conversation's shard. A page of messages comes from that shard. This node adds the
+//! *originals*, the posts to which reposts refer, and the profiles of the senders.
 
 use carillon_api::error::{Failure, Reason};
 use carillon_api::limits::{PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX};
@@ -24,6 +28,7 @@ impl Call {
         let asked_at = Instant::now();
         let draft = Draft::send(self.actor(), request)?;
         let (conversation, _) = draft.ids();
+        // An overloaded shard rejects the send here, before the intake spends work on it.
         let router = &self.gateway.router;
         router
             .admit_send(conversation, self.actor().user, SendPriority::Normal)
@@ -41,10 +46,12 @@ impl Call {
         let sent = sent?;
 
         self.gateway.metrics.send_acknowledged(sent.duplicate);
+        // A duplicate is a retry of a stored message, which the conversation's limit has counted.
         if !sent.duplicate {
             let rate_limiter = &self.gateway.admission.rate_limiter;
             rate_limiter.charge_conversation(&self.caller, conversation);
         }
+        // A filter wants the message reported to the moderators. The report needs its `seq`.
         if let Some(flagged) = accepted.flagged() {
             flagged.report(Some(sent.seq));
         }
@@ -66,6 +73,8 @@ impl Call {
             conversation,
             request,
         };
+        // The generation changes when a recovery may have lost messages. Read it before the page,
+        // so that old messages never get the new generation.
         let generation = self.gateway.history_generation();
 
         // With its originals a page may be too large. It is then read again with at most half of its
@@ -130,6 +139,7 @@ fn prepare(request: &mut v1::ListMessagesRequest) -> Result<MessageOrder, Failur
             MessageOrder::NewestFirst => request.start = Some(Start::BeforeSeq(position)),
             MessageOrder::OldestFirst => request.start = Some(Start::AfterSeq(position)),
             MessageOrder::Changes => request.start = Some(Start::ChangedAfterRevision(position)),
+            // The request keeps its list of positions, and skips those of earlier pages.
             MessageOrder::Seqs => request.min_seq = position,
         }
     }

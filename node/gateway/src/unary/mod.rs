@@ -3,6 +3,10 @@
 //! [`carillon_routing::query`].
 //!
 //! A call checks its whole request before it sends queries or commands.
+//!
+//! [`answer`] runs the steps that all calls share. Macros at the end of this file map each method
+//! name to the method of [`Call`] with that name in snake case. The *intake* validates, filters and
+//! reviews what users write.
 
 mod annotations;
 mod changes;
@@ -83,6 +87,9 @@ struct Call {
 }
 
 /// Answers an admitted call of `Chat` with the method of [`Call`] that has its name.
+///
+/// `caller` is the credential. `user` is the user for whom it acts; its error counts only if the
+/// method needs a user.
 pub(super) async fn answer(
     gateway: Arc<Gateway>,
     method: &'static Method,
@@ -108,6 +115,8 @@ pub(super) async fn answer(
     tenants::check_chat_call(call.gateway.limits.tenancy, &call.user, method, &encoded)?;
     // A call that waits must not hold its request twice.
     drop(encoded);
+    // Replace `@bob` with the id of the direct conversation. This comes first, because a bound API
+    // key, which may use only listed conversations, is checked against the full id.
     if let Some(id) = request.conversation_id_mut() {
         direct::resolve(&call.user, id);
     }
@@ -125,10 +134,12 @@ pub(super) async fn answer(
             .await?;
         let flagged = call.screen(method, &mut request).await?;
 
+        // The call consumes the request. Keep the id to add advice to an error in posts or threads.
         let id = request.conversation_id_mut().cloned().unwrap_or_default();
         let answer = request.run(call).await;
         let answer =
             answer.map_err(|why| error_advice::reworded(why, method.name(), id.as_bytes()))?;
+        // A filter wants the text reported to the moderators. There is no message, so no `seq`.
         if let Some(flagged) = flagged {
             flagged.report(None);
         }
@@ -202,8 +213,9 @@ impl Call {
         intake.review(intake.check(draft)?).await
     }
 
-    /// Filters and reviews the text that other users see, unless the request has a content. Returns
-    /// what to report if the call succeeds.
+    /// Filters and reviews the text that other users see, such as a name. A request with a content
+    /// passes [`Self::accept`] instead. Replaces the request, because a filter may mask words.
+    /// Returns what to report if the call succeeds.
     async fn screen(
         &self,
         method: &Method,

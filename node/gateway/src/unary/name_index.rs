@@ -1,4 +1,15 @@
 //! `SearchProfiles`, `SearchPublicGroups` and `ListMembers`: the calls that use the name index.
+//!
+//! The *name index* has a key for each word of a name. It lies in the slots (hash ranges) of the
+//! named users and groups, so a search costs a seek in each slot. The *exact* user is the one whose
+//! id is the query. The index never returns that user, who is read separately and appears only
+//! once.
+//!
+//! `ListMembers` with a query has two ways to search, and three kinds of page token:
+//! - A large group uses the index. Its token is `MEMBERS_BY_NAME`, a position in the name index.
+//! - Any other conversation is read in pages of members, which are filtered and ranked.
+//!   `MEMBERS_BY_RANK` continues after a rank within such a page.
+//! - The ordinary token of the member list starts the next such page.
 
 use std::collections::HashMap;
 
@@ -34,6 +45,8 @@ impl Call {
         let by_default = self.gateway.limits.consent.searchable;
         let search = self.name_search(NameIndex::Profiles { by_default }, request.query)?;
         let after = PROFILES.parse(&request.page_token)?;
+        // A query of single letters matches a large part of all names, so it finds only an exact
+        // id.
         let (profiles, next) = if NameQuery::new(&search.query).is_specific() {
             self.find_users(&search, after, results_per_page(request.page_size))
                 .await?
@@ -75,12 +88,16 @@ impl Call {
         let search = self.name_search(NameIndex::Members(group.clone()), request.query.clone())?;
         let limit = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT) as usize;
 
-        // A search continues in the way in which it began, also if the group changes its size.
+        // A search continues in the way in which it began, also if the group changes its size. An
+        // empty token parses as `None`. An error means one of the other two kinds of token, or an
+        // invalid one, which the shard rejects.
         let Ok(after) = MEMBERS_BY_NAME.parse(&request.page_token) else {
             return self.search_member_page(request, &search, limit).await;
         };
-        // This also checks the caller's permission, before the search costs anything.
+        // A lookup of no members only asks whether the index has the group. It also checks the
+        // caller's permission, before the search costs anything.
         let is_indexed = self.members_by_id(&group, Vec::new()).await?.is_indexed;
+        // A query without words, such as one of punctuation only, has no key to seek in the index.
         if after.is_none() && (!is_indexed || NameQuery::new(&search.query).is_empty()) {
             return self.search_member_page(request, &search, limit).await;
         }
@@ -97,6 +114,8 @@ impl Call {
                 .flat_map(|profile| UserId::copied(&profile.user_id)),
         );
         let mut members = self.members_by_id(&group, ids).await?.members;
+        // Only nameless members can exceed the limit. They follow the last page of the index, and
+        // no token continues them, so those that do not fit are left out.
         members.truncate(limit);
         Ok(v1::ListMembersResponse {
             next_page_token: MEMBERS_BY_NAME.after(next.as_ref()),
@@ -106,6 +125,9 @@ impl Call {
 
     /// Returns the first members without a name whose id starts with the query. The name index
     /// lacks them, but a group's members are in the order of their ids.
+    ///
+    /// It reads only `RESULTS_DEFAULT` members. They begin after the exact user, whom `find_users`
+    /// returns.
     async fn nameless_members(
         &self,
         group: &ConversationId,
@@ -133,13 +155,14 @@ impl Call {
     }
 
     /// Searches one page of a conversation's members. That is all of a small group, and costs less
-    /// than a seek in each slot.
+    /// than a search in the index.
     async fn search_member_page(
         &self,
         request: v1::ListMembersRequest,
         search: &NameSearch,
         limit: usize,
     ) -> Result<v1::ListMembersResponse, Failure> {
+        // Any other token is empty or one of the member list, and the shard checks it.
         let (last, members_token) = match MEMBERS_BY_RANK.parse(&request.page_token) {
             Ok(Some(position)) => (Some(position.last), position.members_token),
             _ => (None, request.page_token),
@@ -195,6 +218,8 @@ impl Call {
         })
     }
 
+    /// Checks a query. It also names an exact user if it is an id of the caller's tenant, with or
+    /// without `@`.
     fn name_search(&self, index: NameIndex, query: String) -> Result<NameSearch, Failure> {
         check_name_query(&query)?;
         let id = query.trim();
@@ -223,6 +248,8 @@ impl Call {
         } else {
             Vec::new()
         };
+        // With a page size of 1 this may be 0. The search then returns no hits, but still a
+        // position if there are more.
         let limit = limit - profiles.len();
         let (hits, next) = self
             .gateway
@@ -237,6 +264,8 @@ impl Call {
         self.named_users(search, search.exact.as_slice()).await
     }
 
+    /// Returns the profiles of those `ids` that match the search and that the caller may find. In a
+    /// search for members, the id of a user without a name counts as the name.
     async fn named_users(
         &self,
         search: &NameSearch,
@@ -254,6 +283,8 @@ impl Call {
         Ok(users.filter_map(|user| user.profile).collect())
     }
 
+    /// Returns those of `members` who are in the group, in the given order. Fails if the caller may
+    /// not list its members.
     async fn members_by_id(
         &self,
         group: &ConversationId,

@@ -1,5 +1,9 @@
 //! The page tokens of the lists that the gateway puts together. The lists of one shard have theirs
 //! in `queries!`.
+//!
+//! A token has the number of its list, and the encoded position after which the list continues. A
+//! list rejects the tokens of all others. So each number must be unique, also among those in
+//! `queries!`, and must not change while clients hold tokens.
 
 pub(crate) mod fuzzing;
 
@@ -22,12 +26,12 @@ pub(super) const CONVERSATION_MATCHES: PageToken<MatchPosition> = PageToken::new
 pub(crate) const DEAD_LETTERS: PageToken<(TimestampMs, EventId)> = PageToken::new(13);
 pub(super) const CHANGES: PageToken<ChangeToken> = PageToken::new(24);
 
-/// The searches in the name index.
+/// The searches in the name index. `MEMBERS_BY_NAME` is that among the members of a large group.
 pub(super) const PROFILES: PageToken<RankedPosition> = PageToken::new(94);
 pub(super) const MEMBERS_BY_NAME: PageToken<RankedPosition> = PageToken::new(95);
 pub(super) const PUBLIC_GROUPS: PageToken<RankedPosition> = PageToken::new(96);
 pub(crate) const ACCOUNTS: PageToken<NamePosition> = PageToken::new(97);
-/// The search among the members of a small group.
+/// The search among the members of a small group, which continues after the rank of its last match.
 pub(super) const MEMBERS_BY_RANK: PageToken<MemberPosition> = PageToken::new(98);
 
 /// The key is the number of a report.
@@ -37,7 +41,8 @@ pub(crate) const READ_BACKWARD: PageToken<u64> = PageToken::new(73);
 pub(crate) const READ_FORWARD: PageToken<u64> = PageToken::new(74);
 pub(crate) const DELETION: PageToken<DeletionPosition> = PageToken::new(75);
 
-/// The position at which the deletion of a sender's messages continues.
+/// The position at which the deletion of a sender's messages continues. The deletion visits the
+/// conversations of each slot (hash range of ids), and then the *rows*, the sender's own list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Decode, Encode)]
 #[codec(check = DeletionPosition::check)]
 pub(crate) struct DeletionPosition {
@@ -116,6 +121,9 @@ const FINGERPRINT_BYTES: usize = 5;
 const FINGERPRINTS_MAX: usize = 2_500;
 
 /// The state of a conversation list, after which `changed_after` returns the changes.
+///
+/// A *fingerprint* is a hash of a large group's id and last `seq`, which keeps the token short. A
+/// group has changed if its current fingerprint is not in the token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ChangeToken {
     /// The end of the inbox.
@@ -153,6 +161,8 @@ impl Encode for ChangeToken {
 impl Decode for ChangeToken {
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let inbox_head = u64::from_be_bytes(reader.array()?);
+        // An incomplete fingerprint is ignored. A missing one only makes its group count as
+        // changed.
         let (ends, _) = reader.take(reader.remaining())?.as_chunks();
         Ok(Self {
             inbox_head,

@@ -29,8 +29,10 @@ impl Call {
             sender: self.user.clone(),
             id: ClientMessageId::copied(&piece.client_message_id)?,
             can_message: None,
+            // The leader fills these in: the users who have the conversation on their screen.
             watchers: Vec::new(),
         };
+        // `None`: the sender may send, but no user gets the piece. That is no error.
         let Some(answer) = self.check_piece(query).await? else {
             return Ok(v1::SendPartialMessageResponse::default());
         };
@@ -42,7 +44,9 @@ impl Call {
         })
     }
 
-    /// Asks the conversation's leader. For a first message, asks again with the recipient's setting.
+    /// Asks the conversation's leader. The first message of a direct conversation needs the
+    /// recipient's setting `can_message`, which is in another shard. The leader then answers
+    /// `NeedsLookup`, and this asks again with the setting.
     async fn check_piece(&self, mut piece: query::Piece) -> Result<Option<PieceAnswer>, Failure> {
         let router = &self.gateway.router;
         let answer = router.counted_query(piece.clone(), self.deadline, work::add_query);
@@ -60,7 +64,8 @@ impl Call {
 }
 
 fn check_sizes(piece: &v1::PartialMessage) -> Result<(), Failure> {
-    // Each code unit before the offset has at least one byte.
+    // `offset` is the length of the earlier pieces in UTF-16 code units. Each has at least one
+    // byte, so this is a lower bound for the size of the whole text.
     let text_bytes = u64::from(piece.offset) + piece.text.len() as u64;
     let status_bytes = piece.status.len() as u64;
     for (limit, max, actual) in [

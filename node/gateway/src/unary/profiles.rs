@@ -1,4 +1,7 @@
 //! `UpdateProfile` and `GetProfiles`, and the profiles that pages and rows show.
+//!
+//! Each profile is in its user's shard, so one page may need many shards. A *row* is a conversation
+//! in the caller's list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,6 +37,8 @@ impl Call {
     /// conversation can be read while other shards are down.
     pub(super) async fn available_profiles(&self, ids: Vec<&str>) -> BTreeMap<String, v1::Profile> {
         let deadline = self.deadline.min(Instant::now() + PROFILES_TIMEOUT);
+        // After a split or a merge, `ask_shards` needs the error to ask the new shard. Any other
+        // failure only leaves out the users of one shard.
         let skip = |failure: Failure| {
             if failure.is_moved() {
                 Err(failure)
@@ -46,13 +51,14 @@ impl Call {
             .unwrap_or_default()
     }
 
+    /// Queries the shard of each distinct user. `on_failure` decides what a failed shard returns.
     async fn ask_for_profiles(
         &self,
         ids: Vec<&str>,
         deadline: Instant,
         on_failure: fn(Failure) -> Result<Vec<v1::User>, Failure>,
     ) -> Result<BTreeMap<String, v1::Profile>, Failure> {
-        // An empty id names no user.
+        // An empty id names no user. It does not parse, so `flat_map` drops it.
         let ids = Vec::from_iter(
             BTreeSet::from_iter(ids)
                 .into_iter()
@@ -90,10 +96,13 @@ impl Call {
             .intake
             .check_attribute_names(&self.caller, update.attributes.keys())?;
         let mut change = profile_change(update)?;
+        // The shard does not know the configuration, so the command names the fields that only the
+        // application backend may change.
         change.locked_for_all = Some(self.gateway.limits.locked_profile_fields.clone());
         if change.name.is_some() {
             self.admit_rename().await?;
         }
+        // An uploaded avatar gets its reference first, so the profile never names a deleted file.
         let picture = change.avatar_url.as_ref();
         let (intake, holder) = (&self.gateway.intake, Holder::User(self.user.clone()));
         intake
@@ -131,6 +140,8 @@ impl Call {
             .accounts
             .users_for(Some(&self.user), &readable, self.deadline)
             .await?;
+        // `known` is in the order of `readable`. A user of another tenant (customer) gets an empty
+        // profile instead of an error, because that user may have sent a broadcast to the caller.
         let mut known = known.into_iter().map(shown);
         let profiles = users.iter().map(|user| {
             let found = is_readable(user).then(|| known.next()).flatten();

@@ -1,4 +1,7 @@
 //! `SetPushTarget`: where the notifications of a device go.
+//!
+//! A *push target* has a *transport* (APNs, FCM, Web Push or a webhook), the device's token there,
+//! and keys to encrypt notifications. A device has at most one.
 
 use carillon_api::error::{Failure, Reason};
 use carillon_auth::caller::Access;
@@ -17,6 +20,7 @@ impl Call {
         self,
         request: v1::SetPushTargetRequest,
     ) -> Result<v1::SetPushTargetResponse, Failure> {
+        // A token may be bound to one device, and must not change the target of another one.
         let (user, device) = (self.user.clone(), DeviceId::copied(&request.device_id)?);
         self.caller
             .may_chat_as(user.as_str(), Some(device.as_str()), Access::Write)
@@ -29,6 +33,8 @@ impl Call {
                 let providers = self.gateway.providers()?;
                 providers.validate(&request).map_err(target_failure)?
             }
+            // With keys, the caller has probably omitted the transport by mistake. Do not delete
+            // then.
             None if request.public_key.is_empty()
                 && request.auth_secret.is_empty()
                 && !request.unencrypted =>
@@ -52,6 +58,8 @@ impl Call {
                 destination,
                 credential: credential_of(&self.caller),
             };
+            // The router also deletes all other targets of the tenant with this token. So a device
+            // gets no notifications for its previous user.
             let router = &self.gateway.router;
             let tenant = self.gateway.limits.tenancy.index_of(command.user.as_str());
             router

@@ -1,4 +1,8 @@
 //! `CreateReport`: a user reports another user, a conversation or messages to the moderators.
+//!
+//! A report has a *subject*, what it is about, and the reporter's *statement*. Its shard copies the
+//! reported messages, so that a later deletion does not destroy the evidence. A report counts
+//! against two daily budgets of the reporter: the number of reports, and the stored bytes.
 
 use carillon_api::error::{Failure, Reason};
 use carillon_api::limits::text;
@@ -78,7 +82,9 @@ impl Call {
         Ok(v1::CreateReportResponse {})
     }
 
-    /// Reads [`Reporter::received`].
+    /// Reads which of the reported messages are in the caller's inbox. The conversation's shard
+    /// does not know what a former member has received. `None` if the subject has no conversation,
+    /// or the caller's list lacks it.
     async fn received(&self, subject: &ReportSubject) -> Result<Option<Vec<Seq>>, Failure> {
         let Some(conversation) = subject.conversation() else {
             return Ok(None);
@@ -96,6 +102,8 @@ fn invalid(message: &str) -> Failure {
     Failure::new(Reason::InvalidRequest, message)
 }
 
+/// The subject is a user, a conversation, or a user's messages in a conversation, depending on
+/// which ids are set.
 fn subject(request: &v1::CreateReportRequest, caller: &UserId) -> Result<ReportSubject, Failure> {
     if request.seqs.len() > REPORT_MESSAGES_MAX {
         let (max, actual) = (REPORT_MESSAGES_MAX as u64, request.seqs.len() as u64);
@@ -126,6 +134,8 @@ fn subject(request: &v1::CreateReportRequest, caller: &UserId) -> Result<ReportS
     }
 }
 
+/// Checks the reason and the comment. An *unverified text* is a reported message as the reporter's
+/// device has it. The cluster cannot check that the message had this text.
 fn statement(request: v1::CreateReportRequest) -> Result<Statement, Failure> {
     const LIMIT: &str = "unverified_bytes_max";
     let reason = chosen_reason(request.reason());

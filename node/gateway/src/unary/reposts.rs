@@ -1,4 +1,8 @@
 //! Fills in the originals of reposts, as the caller sees them now.
+//!
+//! A *repost* stores only a reference to another post, its *original*. Each read looks that up, so
+//! edits, deletions and blocks take effect at once. Originals make a page larger, so it may have to
+//! end earlier.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +29,7 @@ pub(super) fn is_empty_repost(message: &v1::Message) -> bool {
         && original_of(message).is_none_or(|original| original.content().is_none())
 }
 
+/// The conversation and the `seq` of the original, if the message is a repost.
 fn reposted_by(message: &v1::Message) -> Option<MessageRef> {
     source_of(repost_of(message.content()?)?).ok()
 }
@@ -40,6 +45,7 @@ impl Call {
             return Ok(messages.len());
         }
         let (mut fitting, mut bytes) = (0, 0);
+        // Read in chunks, so that a full page ends the reading before all originals are in memory.
         for chunk in messages.chunks_mut(RESOLVE_CHUNK) {
             let sources = BTreeSet::from_iter(chunk.iter().filter_map(|one| reposted_by(one)));
             let originals = self.originals(Vec::from_iter(sources)).await?;
@@ -49,6 +55,7 @@ impl Call {
                     && let Some(repost) = repost_mut(content)
                 {
                     let found = originals.get(&source).cloned();
+                    // An original that was left out appears as a placeholder without a content.
                     let original = found.unwrap_or_else(|| hidden_message(&source.0, source.1));
                     repost.original = Some(Box::new(original));
                 }
@@ -62,7 +69,8 @@ impl Call {
         Ok(fitting)
     }
 
-    /// Reads posts with one query for each shard. Leaves out those that a bound key does not name.
+    /// Reads posts with one query for each shard. An API key may be bound to a list of
+    /// conversations; the posts of all others are left out.
     async fn originals(
         &self,
         mut refs: Vec<MessageRef>,

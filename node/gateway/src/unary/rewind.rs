@@ -3,6 +3,10 @@
 //! An inbox and a conversation can be in different shards. If only the conversation's shard loses
 //! its last changes, the inbox may name message 12 of a conversation that now ends at 10. The read
 //! that finds this removes such entries.
+//!
+//! The *inbox* is a user's list of references to new messages, and `inbox_head` is its last number.
+//! The *history generation* is a text that changes with each recovery. A *standby* is a read-only
+//! cluster that replays the log of another one. `Sync` and `ListConversations` call this module.
 
 use std::collections::BTreeMap;
 
@@ -33,17 +37,21 @@ impl Call {
             return Ok(false);
         }
 
-        // A standby has no generation. One of its shards has reached a checkpoint before another,
-        // and the client must not skip the entries in between.
+        // A standby has no generation, and has lost nothing: the inbox's shard has only replayed
+        // further than the conversation's. Fail, so that the client retries instead of skipping
+        // these entries.
         if history_generation.is_empty() {
             return Err(Failure::standby_behind());
         }
+        // A recovery has happened during this call, so `positions` and the ends may be of different
+        // histories. Remove nothing: the next read checks again.
         if self.gateway.history_generation() != history_generation {
             return Ok(false);
         }
 
-        // The ends are read again before anything is removed. A preview may come from a replaced
-        // leader, but the answer for a missing message never does.
+        // The ends are read again before anything is removed. The first ones may come from a
+        // preview, which a replaced leader may answer with old data. The answer for a missing
+        // message never does.
         let refs = Vec::from_iter(suspects.clone());
         for (conversation, end) in self.resolver().resolve(&refs).await?.ends {
             if suspects.get(&conversation).is_none_or(|seq| end >= *seq) {

@@ -19,16 +19,20 @@ impl Call {
     ) -> Result<v1::ScheduleMessageResponse, Failure> {
         let accepted = self.accept(Draft::schedule(self.actor(), request)?).await?;
         let conversation = accepted.conversation();
+        // Only in a direct conversation of which the caller is one side.
         if let Some((first, second)) = conversation.direct_pair()
             && Side::of(conversation, &self.user).is_some()
         {
-            // The recipient counts against the budget of new contacts. The shard skips the sender.
+            // The recipient counts against the daily budget of new contacts already now. Both users
+            // are passed, because the shard skips the sender.
             let both = [first, second];
             self.gateway
                 .intake
                 .spend_budget(self.actor(), &both, self.deadline)
                 .await?;
         }
+        // A filter may want the text reported to the moderators. That happens only after it is
+        // stored, and without a `seq`, because the message is not sent yet.
         let flagged = accepted.flagged();
         self.execute(&accepted.command()).await?;
         if let Some(flagged) = flagged {

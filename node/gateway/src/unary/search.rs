@@ -2,6 +2,10 @@
 //!
 //! Each shard returns the best hits of its conversations. The merged page ends where an incomplete
 //! shard could have better hits. The next page starts after the last hit, in every shard.
+//!
+//! A hit's *rank* has a key, and higher keys come first. For example, one shard returns 9 and 5,
+//! and another returns 8 and 7 and has more. The page is 9, 8, 7, because the second shard may have
+//! a 6.
 
 use carillon_api::error::{Failure, Reason};
 use carillon_api::limits::{PAGE_BYTES_MAX, SEARCHED_CONVERSATIONS_MAX};
@@ -33,11 +37,14 @@ impl Call {
         request: v1::SearchRequest,
     ) -> Result<v1::SearchResponse, Failure> {
         let terms = self.gateway.search_terms(&request)?;
+        // Posts of any author can match, so their search covers all slots, which means all shards.
         let scope = match request.conversation_id.as_str() {
             "" if request.posts => SearchScope::Slots(SlotRange::ALL),
             "" => SearchScope::Conversations(self.conversation_ids().await?),
             id => SearchScope::Conversations(vec![ConversationId::copied(id)?]),
         };
+        // The caller's shard returns at most that many ids. With a full list, some conversations
+        // may not be searched.
         let may_have_more = match &scope {
             SearchScope::Conversations(ids) => ids.len() >= SEARCHED_CONVERSATIONS_MAX,
             SearchScope::Slots(_) => false,
@@ -54,6 +61,7 @@ impl Call {
         let hits = &mut response.hits;
         let messages = Vec::from_iter(hits.iter_mut().filter_map(|hit| hit.message.as_mut()));
         let fitting = self.fill_originals(messages).await?;
+        // Some hits do not fit. Each hit has the token of the page after it.
         if (1..hits.len()).contains(&fitting) {
             hits.truncate(fitting);
             let last = &hits[fitting - 1];
@@ -82,6 +90,7 @@ impl Gateway {
     }
 
     /// Queries all shards that have a part of `scope`, each for its own.
+    /// `user` is `None` for a search that is not limited to what one user may read.
     pub(crate) async fn search(
         &self,
         user: Option<&UserId>,
@@ -107,7 +116,8 @@ impl Gateway {
                     self.query(search, deadline).await
                 };
 
-                // The only message that the query names is that of the page token.
+                // The only message that the query names is that of the page token. If it is
+                // missing, the token is at fault.
                 let answer = answer.map_err(|failure| match failure.reason {
                     Reason::MessageNotFound => invalid_page_token(),
                     _ => failure,
@@ -178,6 +188,7 @@ fn merge(answers: Vec<SearchAnswer>, limit: usize) -> v1::SearchResponse {
         hits.retain(|(rank, _)| rank.key >= end.key);
     }
 
+    // Lower the limit to the hits that fit into a page, but keep one so that the search advances.
     let mut bytes = 0;
     let full = hits.iter().position(|(_, hit)| {
         bytes += hit.encoded_len();
@@ -185,6 +196,8 @@ fn merge(answers: Vec<SearchAnswer>, limit: usize) -> v1::SearchResponse {
     });
     let limit = full.map_or(limit, |fitting| fitting.clamp(1, limit));
 
+    // A full page continues after its last hit, if more can follow. A shorter one continues at
+    // `end`, which may be past that hit, because shards leave out deleted messages.
     let next = match hits.get(limit - 1) {
         Some((last, _)) if hits.len() > limit || end.is_some() => Some(last),
         _ => end.as_ref(),

@@ -1,4 +1,8 @@
 //! `SearchConversations`: the caller's conversations by name.
+//!
+//! There is no index. Each call reads all conversations of the caller, and the profiles of the
+//! other users of the direct ones. It then filters and sorts them, and returns the matches after
+//! the token.
 
 use std::collections::HashMap;
 
@@ -42,6 +46,7 @@ impl Call {
             }
         }
 
+        // The other user of each matching direct conversation, by the id of that conversation.
         let mut profiles: HashMap<String, v1::Profile> = HashMap::new();
         for others in others.chunks(USERS_MAX) {
             let ids: Vec<UserId> = others.iter().map(|(user, _)| user.clone()).collect();
@@ -68,10 +73,11 @@ impl Call {
         let mut matches = Vec::new();
         for (id, conversation) in resolved.conversations {
             if conversation.member_count == 0 {
-                // The caller has left it.
+                // The caller has left it: the ids include former conversations.
                 continue;
             }
             let other = profiles.remove(&id);
+            // A direct conversation is here only if its other user has matched.
             if other.is_some() || name_query.is_in([conversation.name.as_str(), &id]) {
                 matches.push(v1::ConversationMatch {
                     conversation: Some(conversation),
@@ -111,6 +117,7 @@ fn page(
     let mut last = None::<MatchPosition>;
     for (position, one) in matches {
         bytes += one.encoded_len();
+        // `last` is `None` for the first match, which is returned even if it is too large.
         if (page.conversations.len() == limit || bytes > PAGE_BYTES_MAX as usize)
             && let Some(last) = &last
         {

@@ -1,4 +1,8 @@
 //! `GetSettings` and `UpdateSettings`.
+//!
+//! The settings of *consent* say who may send the user a first message (`can_message`) or add the
+//! user to a group (`can_add`). A shard stores only the user's own choices, so a change of the
+//! cluster's defaults applies to all other users.
 
 use carillon_api::convert::{chosen_who, enum_value, user_settings, who};
 use carillon_api::error::Failure;
@@ -83,6 +87,8 @@ pub(super) fn notifications(
     Ok(Some(NotificationSetting { level, until }))
 }
 
+/// Checks the daily time without notifications, in minutes after midnight. Equal minutes give
+/// `None`, which removes the quiet hours.
 fn quiet_hours(hours: v1::QuietHours) -> Result<Option<QuietHours>, Failure> {
     if hours.from_minute == hours.to_minute {
         return Ok(None);

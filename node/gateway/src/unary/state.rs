@@ -4,6 +4,9 @@
 //! The caller's row of the conversation and the conversation itself are in different shards. A call
 //! that changes both returns after both changes. If one of them fails, the caller can repeat the
 //! call.
+//!
+//! A *row* is the conversation's entry in the caller's list, with the read position, the draft and
+//! similar state. To *hide* a message deletes it for the caller only.
 
 use carillon_api::convert::conversation_state;
 use carillon_api::error::{Failure, Reason};
@@ -30,6 +33,7 @@ impl Call {
         let mark = ReadMark::parse(&self.user, request)?;
         let read_marks = &self.gateway.read_marks;
         let (response, receipt) = read_marks.mark(&mark, self.deadline).await?;
+        // The receipt is the read position that other members see, in the conversation's shard.
         if let Some(receipt) = receipt {
             read_marks.store_receipt(receipt, self.deadline).await?;
         }
@@ -54,6 +58,7 @@ impl Call {
         })
     }
 
+    /// Changes the caller's row, and returns it with complete unread counts.
     async fn change_row(
         &self,
         conversation: ConversationId,
@@ -68,6 +73,8 @@ impl Call {
         self.complete_row(&conversation, &row).await
     }
 
+    /// Executes a command in the caller's shard. If the delivery that creates or updates the row is
+    /// still in flight, waits for it and retries. The inner error is the shard's rejection.
     async fn execute_on_row<C: RoutedCommand>(
         &self,
         conversation: &ConversationId,
@@ -85,6 +92,8 @@ impl Call {
         row: &ConversationState,
     ) -> Result<v1::ConversationState, Failure> {
         let mut state = conversation_state(conversation, row);
+        // The group is or was large, so some of its messages went to no inbox and the row lacks
+        // them.
         if row.row.timeline_only_through != Seq(0) {
             self.add_large_group_counts(std::iter::once(&mut state))
                 .await?;
@@ -133,6 +142,7 @@ impl Call {
             conversation: conversation.clone(),
             user: self.user.clone(),
             seqs: seqs.clone(),
+            // Hides no range, only `seqs`.
             through: Seq(0),
         };
         self.execute(&command).await?;
@@ -142,7 +152,8 @@ impl Call {
             seqs,
         };
         match self.execute_on_row(&conversation, &command).await? {
-            // A reader of a thread may have no row.
+            // A user can read a thread without having it in their list. The messages are hidden by
+            // now, so the call succeeds with the state of a conversation that is not listed.
             Err(CommandError::ConversationNotFound) if conversation.is_thread() => {
                 Ok(v1::ConversationState {
                     conversation_id: conversation.to_string(),
@@ -169,6 +180,8 @@ impl Call {
             seqs: Vec::new(),
             through,
         };
+        // The conversation's shard returns the position that it has applied. `through` may be
+        // beyond the last message, and the row must not hide future ones.
         let through = self.execute(&command).await?.through;
         let change = ConversationStateChange {
             hidden: Some(HideHistory {

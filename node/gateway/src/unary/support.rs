@@ -1,5 +1,8 @@
 //! `AssignSupportConversation`, `CloseSupportConversation`, `RateSupportConversation` and
 //! `ListSupportConversations`: the support conversations of a team.
+//!
+//! A *support conversation* is between one customer and a team, whose members are the *agents*.
+//! This file validates the requests. The conversation's shard checks who may make each change.
 
 use carillon_api::convert::support;
 use carillon_api::error::{Failure, Reason};
@@ -30,6 +33,7 @@ impl Call {
         self,
         request: v1::AssignSupportConversationRequest,
     ) -> Result<v1::AssignSupportConversationResponse, Failure> {
+        // An empty id removes the assignment.
         let agent = match request.agent_id.as_str() {
             "" => None,
             id => Some(UserId::copied(id)?),

@@ -1,4 +1,12 @@
 //! `Sync`: the inbox entries after a cursor.
+//!
+//! The *inbox* is a user's list of everything new, numbered by `inbox_seq`. The *cursor* is the
+//! last number that the client has, and the *head* is the last one that exists. An entry only
+//! refers to its message, which is read from the conversation's shard. The *history generation*
+//! changes when a recovery may have lost data; numbers of another generation mean nothing.
+//!
+//! With `wait_ms`, a call that finds nothing is a *long poll*: it subscribes to the inbox, waits,
+//! and reads once more.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -57,7 +65,8 @@ impl InboxSubscription {
         })
     }
 
-    /// Subscribes at the inbox's shard.
+    /// Subscribes at the inbox's shard. The returned head covers entries that have arrived since
+    /// the first read, so the wait does not miss them.
     async fn start(&self, deadline: Instant) -> Result<(), Failure> {
         let head = self
             .gateway
@@ -96,7 +105,8 @@ impl Drop for InboxSubscription {
 impl Call {
     pub(super) async fn sync(self, request: v1::SyncRequest) -> Result<v1::SyncResponse, Failure> {
         let (streams, user) = (self.gateway.streams.clone(), self.user.clone());
-        // The caller of a long poll cannot tell a node that is cut off from a quiet inbox.
+        // The caller of a long poll cannot tell a node that is cut off from a quiet inbox. So the
+        // call fails when this node is cut off, and the client can try another one.
         let is_long_poll = request.wait_ms > 0;
         tokio::select! {
             biased;
@@ -117,6 +127,7 @@ impl Call {
 
         let began = Instant::now();
         let page = self.inbox_page(&request, limit).await?;
+        // Only the first read is measured: the wait is no latency.
         self.gateway.metrics.call_took(SYNC_METHOD, began.elapsed());
         let is_stale = is_stale(&request, &page.history_generation);
         if page.inbox_cursor > request.inbox_cursor || request.wait_ms == 0 || is_stale {
@@ -126,6 +137,8 @@ impl Call {
         // A long poll: the inbox has nothing new yet.
         let wait_until = self.wait_until(Duration::from_millis(u64::from(request.wait_ms)));
         let subscription = InboxSubscription::new(&self, self.gateway.sessions.admit()?)?;
+        // A user's reads take turns. Let the next one run, because this call only waits from now
+        // on.
         crate::admission::work::end_turn();
         subscription.start(self.deadline).await?;
         let generation = page.history_generation.clone();
@@ -138,6 +151,7 @@ impl Call {
         }
 
         if !self.deadline_is_callers {
+            // The wait may have used up the default deadline, so the second read gets a new one.
             self.deadline = Instant::now() + self.gateway.limits.op_timeout;
         }
         // The caller's credentials may have become invalid during the wait.
@@ -203,11 +217,14 @@ impl Call {
             request.inbox_cursor
         };
         let (mut inbox, mut refs, mut resolved) = self.read_inbox(cursor, limit).await?;
+        // If a conversation has lost messages that the inbox names, repair the inbox and read
+        // again.
         let as_of = (inbox.inbox_head, history_generation.as_str());
         if self.rewind_inbox(&refs, as_of, &resolved).await? {
             (inbox, refs, resolved) = self.read_inbox(cursor, limit).await?;
         }
 
+        // There is one item for each entry that refers to a message, in the same order.
         let mut messages = resolved.messages.into_iter().zip(refs);
         let mut entries: Vec<v1::InboxEntry> = Vec::with_capacity(inbox.entries.len());
         for entry in inbox.entries {
@@ -230,6 +247,7 @@ impl Call {
             });
         }
 
+        // The messages of large groups are in no inbox, so their shards add the unread counts.
         let states = entries
             .iter_mut()
             .filter_map(|entry| entry.state.as_deref_mut());
@@ -243,6 +261,7 @@ impl Call {
 
         self.report_deliveries(&entries);
         Ok(v1::SyncResponse {
+            // Without entries, the cursor still passes those that have expired.
             inbox_cursor: entries
                 .last()
                 .map_or(cursor.max(inbox.expired_through), |entry| entry.inbox_seq),

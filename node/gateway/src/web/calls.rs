@@ -1,5 +1,9 @@
 //! Unary calls as HTTP requests, in the Connect protocol: `POST /carillon.v1.Chat/SendMessage` with
 //! the request as JSON or protobuf. <https://connectrpc.com/docs/protocol#unary-request>
+//!
+//! This file converts the request to protobuf, runs it through the same dispatcher as gRPC, and
+//! converts the response back. The *guard* is the layer in front of the port, which authenticates
+//! and limits each request. A *meter* charges estimated processor time to the user's rate limit.
 
 use std::time::Duration;
 
@@ -49,7 +53,8 @@ pub(super) async fn answer(State(web): State<Web>, request: Request) -> Response
         http_body::Body::is_end_stream(request.body()) || length.is_some_and(|bytes| bytes == "0");
     let encoding = encoding_of(request.headers());
     let Some(encoding) = encoding.or(is_empty.then_some(Encoding::Json)) else {
-        // Browsers send a preflight request before these content types.
+        // Browsers send a preflight request before these content types. Any other type could come
+        // from a form of another site.
         let what = "set the header content-type to application/json or application/proto\n";
         return (StatusCode::UNSUPPORTED_MEDIA_TYPE, what).into_response();
     };
@@ -88,6 +93,7 @@ async fn run_call(web: &Web, encoding: Encoding, request: Request) -> Result<Byt
     let caller = caller?;
     let body = read_body(body).await.map_err(unreadable)?;
     let admission = &web.admission;
+    // Two meters, because the first one moves into the future that converts the request.
     let meter = admission.meter(&caller, &parts.headers);
     let response_meter = admission.meter(&caller, &parts.headers);
     let admitted = parts.extensions.get::<Admitted>().cloned();
@@ -98,9 +104,11 @@ async fn run_call(web: &Web, encoding: Encoding, request: Request) -> Result<Byt
             Some(inflater) => Box::pin(inflater.inflate(body, JSON_BYTES_MAX)).await?,
             None => body,
         };
+        // An empty body is also the protobuf encoding of an empty request.
         if encoding == Encoding::Proto || body.is_empty() {
             return Ok(body);
         }
+        // Users call only `Chat`. They pay for the conversion before it runs, by values and by KiB.
         if method.is_of(CHAT) {
             let price = work::price(JSON_VALUE_PRICE, count_json_values(&body)?);
             let price = price + work::price(JSON_KIB_PRICE, body.len() >> 10);
@@ -117,7 +125,9 @@ async fn run_call(web: &Web, encoding: Encoding, request: Request) -> Result<Byt
         response = to_json(&method.descriptor().output(), &response)?.into();
     }
 
-    // HTTP/1.1 cannot report an error after the headers, when the guard charges the response.
+    // The guard charges the response to the user's budget of bytes, but only after the headers.
+    // HTTP/1.1 cannot report an error then, so test the budget now. A write has taken effect, and
+    // must not be reported as failed.
     if let Some(admitted) = admitted
         && method.is_read()
     {
@@ -139,6 +149,7 @@ pub(super) async fn read_body(mut body: axum::body::Body) -> Result<Bytes, axum:
 }
 
 /// The error for a body that did not arrive.
+/// A status with details is the guard's own, such as for a size limit, and is kept.
 pub(super) fn unreadable(error: axum::Error) -> Status {
     let status = Status::from_error(error.into_inner());
     match status.details() {
@@ -154,6 +165,7 @@ pub(super) async fn dispatch(
     parts: Parts,
     message: RequestMessage,
 ) -> Result<Bytes, Status> {
+    // Without a valid header of Connect, `grpc-timeout` applies.
     let timeout = parts
         .headers
         .get(TIMEOUT)

@@ -1,5 +1,9 @@
 //! What the console's port shares with the web port: calls, errors and the WebSocket.
 //!
+//! The *console* is the web interface for operators, moderators and support agents. Its port
+//! authenticates them by a session cookie, and then uses [`ConsoleServices`]. The *guard*, the
+//! layer in front of the port, marks an authenticated request with `Admitted`.
+//!
 //! The console changes requests and responses by their descriptors, and also serves the admin API.
 //! So its calls use the reflective form of [`carillon_proto::json`].
 
@@ -44,6 +48,7 @@ pub async fn read_json(parts: &Parts, body: axum::body::Body) -> Result<Value, S
         return Err(invalid(message.to_owned()));
     }
     let body = calls::read_body(body).await.map_err(calls::unreadable)?;
+    // Only a check: it rejects a body with too many values before it is parsed.
     count_json_values(&body)?;
     serde_json::from_slice(&body).map_err(|error| invalid(format!("the body is not JSON: {error}")))
 }

@@ -1,4 +1,7 @@
 //! The methods and frames of `carillon.v1`, and their JSON encoding.
+//!
+//! The web port passes only protobuf to the gateway, so it converts JSON at its edge with these
+//! functions. A *frame* is one message of a client's stream.
 
 use std::sync::LazyLock;
 
@@ -19,6 +22,7 @@ pub(super) static SERVER_FRAME: LazyLock<MessageDescriptor> =
     LazyLock::new(|| json::descriptor("ServerFrame"));
 
 /// The unary method of `carillon.v1` at a path.
+/// The web port does not serve the admin API.
 pub(super) fn unary_method(path: &str) -> Option<&'static Method> {
     Method::at(path)
         .filter(|method| !method.is_of(ADMIN) && !method.descriptor().is_server_streaming())
@@ -54,8 +58,11 @@ pub(crate) fn to_json(kind: &MessageDescriptor, message: &[u8]) -> Result<String
 /// Converts a JSON frame. Ignores the unknown names of newer clients, except in the content of a
 /// message: without them, readers would get another message than the one that was sent.
 pub(crate) fn frame_from_json(kind: &MessageDescriptor, frame: &[u8]) -> Result<Vec<u8>, Status> {
+    // Most frames pass the strict conversion. Otherwise convert leniently, and then check only the
+    // content strictly.
     from_json(kind, frame, UnknownNames::Reject).or_else(|_| {
         let known = from_json(kind, frame, UnknownNames::Ignore)?;
+        // The lenient conversion has just accepted these bytes as JSON.
         let mut frame: serde_json::Value = serde_json::from_slice(frame).unwrap_or_default();
         let content = frame
             .pointer_mut("/send/content")

@@ -44,7 +44,7 @@ pub fn response(status: &Status) -> Response {
     });
     let http = StatusCode::from_u16(http).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let kind = [(header::CONTENT_TYPE, "application/json")];
-    // The guard logs the reason.
+    // The guard, the layer in front of the port, finds the status in this extension and logs it.
     (http, kind, Extension(status.clone()), body.to_string()).into_response()
 }
 

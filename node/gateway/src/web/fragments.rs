@@ -3,6 +3,10 @@
 //! The WebSocket library returns only whole messages, and a message may have any number of empty
 //! fragments. The library also does not tell whether it holds a part of a message. So this module
 //! reads the frame headers in the raw bytes.
+//!
+//! Without this charge, a client could keep the node busy with a message that never ends. The
+//! *pacer* is the user's rate limit for frames. A user who has exceeded it is *in debt* until the
+//! rate has caught up.
 
 use std::io;
 use std::pin::Pin;
@@ -35,6 +39,8 @@ impl FragmentCounter {
     fn count(&mut self, mut bytes: &[u8]) -> usize {
         let mut fragments = 0;
         loop {
+            // Skip the rest of the payload, then collect the next header byte by byte: a read may
+            // end anywhere.
             let skipped = self.missing_bytes.min(bytes.len() as u64);
             self.missing_bytes -= skipped;
             let Some((next, rest)) = bytes[skipped as usize..].split_first() else {
@@ -45,6 +51,7 @@ impl FragmentCounter {
             self.header_bytes += 1;
             if let Some((is_final, length)) = parse_header(&self.header[..self.header_bytes]) {
                 fragments += usize::from(!is_final);
+                // A control frame may come between the fragments of a message, and does not end it.
                 if self.header[0] & CONTROL_BIT == 0 {
                     self.expects_fragment = !is_final;
                 }
@@ -59,7 +66,10 @@ impl FragmentCounter {
 fn parse_header(header: &[u8]) -> Option<(bool, u64)> {
     let (&[first, second], rest) = header.split_first_chunk()?;
     let (is_final, is_masked) = (first & 0x80 != 0, second & 0x80 != 0);
+    // The header ends with a mask of 4 bytes. Without them, `rest` has the extended length only
+    // once the whole header has arrived.
     let rest = &rest[..rest.len().checked_sub(if is_masked { 4 } else { 0 })?];
+    // 126 and 127 announce a length of 2 and 8 bytes.
     let length = match second & 0x7f {
         126 => u16::from_be_bytes(*rest.first_chunk()?).into(),
         127 => u64::from_be_bytes(*rest.first_chunk()?),
@@ -85,6 +95,7 @@ impl FragmentLimit {
     }
 
     /// Whether the bytes that were read end with a complete message.
+    /// The socket may then drop its parser without losing data.
     pub fn is_between_messages(&self) -> bool {
         let counter = &self.counter;
         counter.header_bytes == 0 && counter.missing_bytes == 0 && !counter.expects_fragment
@@ -103,6 +114,8 @@ impl ReadLimit for FragmentLimit {
     fn on_read(&mut self, bytes: &[u8]) {
         let fragments = self.counter.count(bytes);
         if let Some(pacer) = &mut self.pacer {
+            // No bytes are charged here. The last fragment and the bytes count with the whole
+            // message.
             let until = pacer.charge(fragments, 0);
             self.pause = until.map(|until| Box::pin(sleep_until(until)));
         }

@@ -1,5 +1,8 @@
 //! gRPC message framing: a compression flag (u8, always 0 here), the length (u32, big-endian), the
 //! message.
+//!
+//! A WebSocket's stream runs as a gRPC call within the node. So the web port adds this prefix to
+//! the client's messages, and removes it from the node's.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use carillon_proto::codec::GRPC_PREFIX_BYTES;

@@ -1,6 +1,9 @@
 //! Passes the frames of a WebSocket's client to its stream. Unlike a channel, an empty queue has no
 //! buffer.
 //!
+//! That matters because a node has very many idle connections. The stream runs as a gRPC call, and
+//! reads the queue as the body of its request. A full queue stops the reading of the WebSocket.
+//!
 //! Owner of the state: the mutex around the queue. Invariant: at most one side waits, the stream
 //! while the queue is empty, or the WebSocket while it is full.
 
@@ -23,6 +26,7 @@ struct Queue {
     /// Complete frames with their gRPC prefix.
     frames: BytesMut,
     is_closed: bool,
+    /// The side that waits. One field is enough, by the invariant above.
     waiter: Option<Waker>,
 }
 
@@ -104,6 +108,7 @@ impl http_body::Body for IncomingBody {
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         self.0.poll_while(cx, BytesMut::is_empty).map(|()| {
             let frames = self.0.change(|queue| std::mem::take(&mut queue.frames));
+            // An empty queue is ready only if it is closed, which ends the body.
             (!frames.is_empty()).then(|| Ok(Frame::data(frames.freeze())))
         })
     }

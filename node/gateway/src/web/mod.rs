@@ -75,7 +75,7 @@ struct Web {
 
 impl Web {
     fn new(gateway: Arc<Gateway>, origins: Origins) -> Self {
-        // At the start, so that no client waits for it.
+        // Build the JSON tables at the start, so that no client waits for them.
         LazyLock::force(&json::SCHEMA);
         Self {
             origins: Arc::new(origins),
@@ -106,7 +106,8 @@ pub async fn serve(
         .expose_headers([HeaderName::from_static(REQUEST_ID_METADATA_KEY)])
         .max_age(PREFLIGHT_MAX_AGE);
 
-    // The demo chat page is served only without authentication.
+    // The demo chat page has no sign-in. So it is served only in development mode, which has no
+    // authentication, and is the only mode that allows local origins.
     let mut page = Router::new();
     if origins_are_local {
         page = page.route("/", get(async || Html(CHAT)));

@@ -1,4 +1,8 @@
 //! The web origins whose pages may call this node.
+//!
+//! A browser names the calling page in the header `Origin`. The web port rejects all origins that
+//! `web.origins` does not list. Otherwise any site could use its visitors' browsers to reach a node
+//! in their private network.
 
 use http::{HeaderMap, HeaderValue, header};
 

@@ -1,5 +1,10 @@
 //! Forwards the frames of a stream between its WebSocket and its gRPC call.
 //!
+//! The gateway serves each stream as a gRPC call, so a WebSocket gets such a call within the node.
+//! `incoming` is the body of its request, and `answer` that of its response. The *pacer* is the
+//! user's rate limit for frames; a user who has exceeded it is *in debt*. The *guard* is the layer
+//! in front of the call, which limits its frames and charges the user's budget of bytes.
+//!
 //! Most wake-ups are for a pushed frame. They cost its conversion and one write: the relay reads only
 //! after the socket, a pause or the stream has woken the [`ReadWaker`].
 //!
@@ -77,7 +82,7 @@ impl<S: Io> FrameSocket<S> {
     /// Tells the client how its stream has ended, and closes the WebSocket.
     pub async fn close(mut self, status: Status) {
         if status.code() != Code::Ok {
-            // The close frame has the code and the reason, too.
+            // A failure is harmless: the close frame has the code and the reason, too.
             let _ = self.queue(&error_frame(stream_error(&status)));
         }
         let _ = timeout(CLOSE_LIMIT, self.socket.close(close_frame(&status))).await;
@@ -109,6 +114,7 @@ pub(super) struct Relay<S> {
     pacer: Option<Pacer>,
     /// A message that waits until its user is out of debt.
     paused: Option<(Pin<Box<Sleep>>, Message)>,
+    /// The pongs and errors that were queued since the socket was last flushed.
     unsent_replies: u8,
     /// The stream has got its first frame.
     has_begun: bool,
@@ -140,6 +146,7 @@ impl<S: Io> Relay<S> {
             outgoing: Bytes::new(),
             incoming,
             read_waker: Arc::new(ReadWaker {
+                // The first poll must read, to register the waker with the socket.
                 is_woken: AtomicBool::new(true),
                 task: AtomicWaker::new(),
             }),
@@ -157,6 +164,8 @@ impl<S: Io> Relay<S> {
         if let Poll::Ready(status) = self.poll_write(cx) {
             return Poll::Ready(Err(status));
         }
+        // Register before the flag is read, so that no wake-up is lost. With too many unsent
+        // replies the flag stays set, and reading continues after the next flush.
         self.read_waker.task.register(cx.waker());
         if self.unsent_replies >= UNSENT_REPLIES_MAX
             || !self.read_waker.is_woken.swap(false, Ordering::AcqRel)
@@ -167,6 +176,7 @@ impl<S: Io> Relay<S> {
         self.poll_read(&mut Context::from_waker(&waker))
     }
 
+    /// Ends the stream with the result of `poll_both`, and closes the WebSocket.
     async fn finish(mut self, ended: Result<(), Status>) {
         self.incoming.close();
         let status = match ended {
@@ -201,6 +211,7 @@ impl<S: Io> Relay<S> {
             self.outgoing = Bytes::new();
             let part = ready!(Pin::new(&mut self.answer).poll_frame(cx));
             let part = part.ok_or_else(|| Status::ok(""))??;
+            // A part without data is the trailers, which have the final status.
             self.outgoing = part.into_data().map_err(|part| {
                 let status = part.trailers_ref().and_then(Status::from_header_map);
                 status.unwrap_or_else(|| Status::ok(""))
@@ -231,6 +242,7 @@ impl<S: Io> Relay<S> {
                 },
                 Message::Binary(frame) => frame,
                 Message::Close(_) => return Poll::Ready(Ok(())),
+                // The socket has queued the pong.
                 Message::Ping(_) => break,
                 Message::Pong(_) | Message::Frame(_) => continue,
             };
@@ -265,6 +277,8 @@ impl<S: Io> Relay<S> {
                 _ => 0,
             };
             let count = 1 + values / JSON_VALUES_PER_FRAME;
+            // A binary message needs no conversion and always reaches the stream, so the guard
+            // charges it.
             let pacer = self.pacer.as_mut().filter(|_| !message.is_binary());
             match pacer.and_then(|pacer| pacer.charge(count, message.len())) {
                 Some(until) => self.paused = Some((Box::pin(sleep_until(until)), message)),
@@ -276,6 +290,8 @@ impl<S: Io> Relay<S> {
     /// Queues the error for a frame that cannot be converted: a newer client may use values that this
     /// node does not know. Returns the error if the stream must end with it.
     fn reject(&mut self, json: &[u8], status: Status) -> Result<(), Status> {
+        // The stream cannot continue without its first frame, or after a text that is no JSON
+        // object.
         let Some(request_id) = request_id(json).filter(|_| self.has_begun) else {
             return Err(status);
         };

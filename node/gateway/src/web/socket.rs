@@ -1,5 +1,7 @@
 //! A WebSocket that has buffers only while it reads or writes a message.
 //!
+//! A node has very many idle connections, whose buffers would take much of its memory.
+//!
 //! The library's parser keeps its buffers, also grown ones. It has no other state between two
 //! messages, so the socket drops it there and creates another one for the next bytes.
 //!
@@ -103,9 +105,12 @@ impl<S: Io> Socket<S> {
         let (parser, mut io) = self.parser(cx);
         match parser.read(&mut io) {
             Ok(message) if message.is_ping() => {
+                // The flush makes the parser write its pong to `unsent`.
                 Poll::Ready(parser.flush(&mut io).map(|()| message))
             }
             Err(Error::Io(error)) if error.kind() == io::ErrorKind::WouldBlock => {
+                // The parser has consumed all bytes. Keep it if it holds a part of a message, or
+                // the state of the closing handshake.
                 if self.is_open() && self.io.limit.is_between_messages() {
                     self.parser = None;
                 }
@@ -124,6 +129,8 @@ impl<S: Io> Socket<S> {
         if poll_fn(|cx| self.poll_flush(cx)).await.is_err() {
             return;
         }
+        // Discard messages until the client's close frame, after which the parser reports the end
+        // as an error. Invalid data sets `has_failed` instead, and leaves the loop.
         while !self.has_failed {
             match poll_fn(|cx| self.poll_message(cx)).await {
                 Ok(_) | Err(Error::Capacity(_) | Error::Protocol(_) | Error::Utf8(_)) => {}
@@ -145,6 +152,7 @@ impl<S: Io> Socket<S> {
         let _ = parser.close(&mut io, Some(frame));
     }
 
+    /// Returns the parser, which is created if necessary, and the connection for it.
     fn parser<'a, 'b>(
         &'a mut self,
         cx: &'a mut Context<'b>,
@@ -153,6 +161,7 @@ impl<S: Io> Socket<S> {
         let parser = self.parser.get_or_insert_with(|| {
             let config = WebSocketConfig::default()
                 .read_buffer_size(READ_BYTES_MAX)
+                // The parser must keep no output, because it may be dropped. It writes to `unsent`.
                 .write_buffer_size(0)
                 .max_message_size(bytes_max)
                 .max_frame_size(bytes_max);

@@ -4,6 +4,10 @@
 //! A browser cannot set headers for a WebSocket. So pages send the token as one of the offered
 //! subprotocols. A browser cannot read the status with which a stream ends, either. So the last frame
 //! is an `error` with that status, which says whether to reconnect.
+//!
+//! This file answers the handshake, and starts the stream as a gRPC call within the node. So the
+//! same *guard*, the layer that authenticates and limits calls, applies as for gRPC clients. The
+//! relay then forwards the frames.
 
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -56,7 +60,7 @@ pub(super) async fn connect(
     Extension(connection): Extension<ConnectionInfo>,
     request: Request,
 ) -> Response {
-    // Browsers send no preflight request before they open a WebSocket.
+    // Browsers send no preflight request before they open a WebSocket, so CORS does not protect it.
     if let Some(origin) = web.origins.disallowed_origin(request.headers()) {
         return errors::origin_error(origin);
     }
@@ -77,6 +81,8 @@ pub(super) fn open(
         PROTO => Some(Encoding::Proto),
         _ => None,
     });
+    // A client that offers nothing gets JSON. One that offers only its token would get no
+    // subprotocol, and browsers then fail the connection.
     if encoding.is_none() && !offered.is_empty() {
         let why = format!("offer the subprotocol {JSON} or {PROTO} as well");
         return reject(why);
@@ -105,15 +111,19 @@ pub(super) fn open(
     *call.headers_mut() = headers;
     call.extensions_mut().insert(connection);
     let filter = console.map(|(caller, filter)| {
+        // The console has authenticated this caller by its session, so the call needs no token.
         call.extensions_mut().insert(caller);
         filter
     });
 
-    // The request holds the read buffer of HTTP/1.1. Nothing of it outlives this step.
+    // The request holds the read buffer of HTTP/1.1. Nothing of it outlives this step, so an idle
+    // stream does not keep that buffer.
     let opening = Box::pin(async move {
         // This fails if the client has disconnected.
         let upgraded = upgraded.await.ok()?;
         let caller = guard::caller(&web.admission.security, &call);
+        // The user's rate limit for frames. The socket charges fragments to it, and the relay
+        // messages.
         let pacer = || web.admission.pacer(caller.as_ref().ok()?);
         let mut chat = Guard::new(
             web.admission.clone(),
@@ -123,6 +133,7 @@ pub(super) fn open(
         let Ok(answer) = chat.call(call).await;
 
         // A rejected stream opens, too, because a browser can read the error only from a frame.
+        // In gRPC, a status among the headers means that the call has already ended.
         let rejection = Status::from_header_map(answer.headers());
         let bytes_max = match rejection {
             Some(_) => REJECTED_MESSAGE_BYTES_MAX,
@@ -157,7 +168,7 @@ fn call_headers(headers: &HeaderMap, offered: &[String]) -> HeaderMap {
         .iter()
         .find_map(|protocol| protocol.strip_prefix(TOKEN));
     if let Some(token) = token {
-        // A token that is not text is invalid.
+        // A token that is no valid header value is dropped, so the call is checked without it.
         let token = HeaderValue::from_str(&format!("Bearer {token}"));
         headers.extend(token.map(|token| (header::AUTHORIZATION, token)));
     }

@@ -2,6 +2,9 @@
 //!
 //! [`carillon_proto::json`] defines the JSON form, and converts by reflection. That is too slow for
 //! the frames of all devices. Invariant: both give the same results, and reject the same JSON.
+//!
+//! This file builds a table of fields for each message type, once, from the descriptors. `read`
+//! converts JSON to protobuf with these tables, and `write` converts back.
 
 mod read;
 #[cfg(test)]
@@ -119,6 +122,7 @@ impl Schema {
 
 impl Field {
     fn new(field: &FieldDescriptor, indexes: &HashMap<String, usize>) -> Self {
+        // A nested type must have a table, and a map must be from strings to strings.
         let is_convertible = |kind: &MessageDescriptor| {
             indexes.contains_key(kind.full_name())
                 && (!kind.is_map_entry() || kind.fields().all(|part| part.kind() == Kind::String))
@@ -154,6 +158,8 @@ impl Field {
             _ => Shape::Implicit,
         };
 
+        // The bit is the position of the `oneof` in its message, which may therefore have 64 of
+        // them.
         let oneof = field.containing_oneof();
         let mut oneofs = field.parent_message().oneofs();
         let index = oneofs.position(|other| Some(&other) == oneof.as_ref());

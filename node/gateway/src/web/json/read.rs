@@ -2,6 +2,11 @@
 //!
 //! Fields are encoded in the order of their numbers, so that equal contents have equal bytes.
 //! `serde_json` limits the depth of the recursion.
+//!
+//! The visitors of serde append protobuf bytes directly, without a tree of values. They nest as
+//! `Object` (a message), `Key` (a name), `Nullable` (all values of a field) and `Single` (one
+//! value). JSON has its fields in any order. So each field's bytes are noted as a *span*, and a
+//! message is sorted at its end.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -67,6 +72,7 @@ impl Reader<'_> {
     ) -> Result<(), E> {
         encode_key(field.number, WireType::LengthDelimited, &mut self.encoded);
         let start = self.encoded.len();
+        // Reserve one byte for the length, which is enough up to 127. A longer value is moved back.
         self.encoded.push(0);
         fill(self)?;
         let value = start + 1..self.encoded.len();
@@ -87,6 +93,7 @@ impl Reader<'_> {
         if !spans.is_sorted_by(|a, b| a.0 < b.0) {
             let start = spans[0].1.start;
             let unsorted = self.encoded.split_off(start);
+            // The sort is stable, so the last span of a number is the last value in the JSON.
             spans.sort_by_key(|(number, _)| *number);
             for same in spans.chunk_by(|a, b| a.0 == b.0) {
                 let (_, last) = &same[same.len() - 1];
@@ -110,6 +117,8 @@ impl<'de> Visitor<'de> for Object<'_, '_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         let Self(reader, table) = self;
+        // `oneofs` has the bit of each `oneof` that is set. Neither `null` nor an ignored value
+        // sets one.
         let (first, mut oneofs) = (reader.spans.len(), 0);
         while let Some(field) = map.next_key_seed(Key(table, reader.unknown))? {
             let Some(field) = field else {
@@ -205,6 +214,7 @@ impl<'de> Visitor<'de> for Nullable<'_, '_> {
         if field.shape == Shape::PackedList {
             let start = reader.encoded.len();
             reader.delimited(field, fill)?;
+            // Protobuf omits an empty packed list, so remove its key and length again.
             if !has_items {
                 reader.encoded.truncate(start);
             }
@@ -215,6 +225,7 @@ impl<'de> Visitor<'de> for Nullable<'_, '_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<bool, A::Error> {
+        // The entries are sorted by key, so that equal maps have equal bytes.
         let mut entries = BTreeMap::<String, String>::new();
         while let Some((key, value)) = map.next_entry()? {
             entries.insert(key, value);
@@ -255,6 +266,7 @@ impl Single<'_, '_> {
         let (encoded, field) = (&mut self.0.encoded, self.1);
         match field.shape {
             Shape::Implicit if is_default => return None,
+            // The list as a whole has the key.
             Shape::PackedList => {}
             _ => encode_key(field.number, field.value_type.wire_type(), encoded),
         }
@@ -283,6 +295,8 @@ impl Single<'_, '_> {
         true
     }
 
+    /// Checks the range of an integer. Protobuf extends the sign of a negative one to 64 bits, as
+    /// the casts do.
     fn integer<E: Error>(self, value: i128, found: Unexpected<'_>) -> Result<bool, E> {
         let bits = match self.1.value_type {
             Type::Int32 | Type::Enum(_) => i32::try_from(value).map(|value| value as u64),
@@ -330,6 +344,7 @@ impl Visitor<'_> for Single<'_, '_> {
     }
 
     fn visit_f64<E: Error>(self, value: f64) -> Result<bool, E> {
+        // An integer may be written as a float, such as `1e3`, if it has no fraction.
         let (range, bits) = match self.1.value_type {
             Type::Int32 => (i32::MIN.into()..=i32::MAX.into(), value as i64 as u64),
             Type::Int64 => (i64::MIN as f64..=i64::MAX as f64, value as i64 as u64),

@@ -2,6 +2,10 @@
 //!
 //! Nodes store a content as its sender encoded it, so fields may come in any order. For a field
 //! that repeats, the rules of protobuf apply: the last value counts, and messages merge.
+//!
+//! Each message therefore takes two steps. `scan` lists its encoded values as *items*, and `object`
+//! sorts them by field and writes them. Nested messages use the end of the same list, which saves
+//! allocations. Each value is followed by a comma, and `close` removes the last one.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -96,6 +100,7 @@ impl<'a> Writer<'a> {
             let same = same.take_while(|item| item.field.number == field.number);
             let items = next..next + same.count();
             next = items.end;
+            // A field without presence is omitted if its last value is the default.
             if field.shape != Shape::Implicit || !self.items[next - 1].is_default() {
                 self.json.extend_from_slice(field.key.as_bytes());
                 self.field(field, items, depth)?;
@@ -118,7 +123,9 @@ impl<'a> Writer<'a> {
         if repeated == 0 {
             return;
         }
-        // From the end: the number of the last field of each `oneof`, until another field comes.
+        // From the end, keep the items of each `oneof` until another of its fields comes: that
+        // field has reset all earlier ones. Of the fields a, b, a, a, only the last two stay.
+        // `chosen` becomes `None` at b.
         let mut chosen = BTreeMap::new();
         let mut items = self.items.split_off(start);
         items.reverse();
@@ -145,6 +152,7 @@ impl<'a> Writer<'a> {
                 let mut entries = BTreeMap::new();
                 for index in items {
                     let start = self.scan_nested(index..index + 1)?;
+                    // An entry is a message with the key as field 1 and the value as field 2.
                     let mut entry: [&[u8]; 2] = [b"", b""];
                     for part in self.items.drain(start..) {
                         entry[usize::from(part.field.number != 1)] = part.bytes;
@@ -184,6 +192,7 @@ impl<'a> Writer<'a> {
             Type::Bool => CompactFormatter.write_bool(json, bits != 0)?,
             Type::Int32 => CompactFormatter.write_i32(json, bits as i32)?,
             Type::Uint32 => CompactFormatter.write_u32(json, bits as u32)?,
+            // JavaScript would round a larger number, so it is written as a string.
             Type::Int64 if (bits as i64).unsigned_abs() > JAVASCRIPT_INTEGER_MAX => {
                 write!(json, "\"{}\"", bits as i64)?;
             }
@@ -200,6 +209,7 @@ impl<'a> Writer<'a> {
             Type::Bytes => write!(json, "\"{}\"", Base64Display::new(bytes, &BASE64_STANDARD))?,
             Type::Enum(values) => match values.iter().find(|(number, _)| *number == bits as i32) {
                 Some((_, name)) => self.string(name.as_bytes())?,
+                // A value of a newer release has no name here.
                 None => CompactFormatter.write_i32(json, bits as i32)?,
             },
             Type::Message(_) => {
@@ -251,6 +261,7 @@ impl<'a> Item<'a> {
 
     fn is_default(&self) -> bool {
         match self.field.value_type {
+            // A decoder ignores the upper bits of these types.
             Type::Int32 | Type::Uint32 | Type::Enum(_) => self.bits as u32 == 0,
             Type::Double => f64::from_bits(self.bits) == 0.0,
             _ => self.bits == 0,
