@@ -552,7 +552,9 @@ async fn create_base_backup(
         return Ok(());
     }
     let done = backup_store.completed_backups(cluster).await?;
-    let old = expired_backups(done.clone(), ago(config.retention).0);
+    let undamaged = backup_store.undamaged(cluster).await?;
+    let is_undamaged = |name: &str| undamaged.iter().any(|(other, _)| other == name);
+    let old = expired_backups(done.clone(), is_undamaged, ago(config.retention).0);
 
     // Delete only if a verified backup remains. If none would, verify the new one. That costs one
     // complete read of a backup for each `retention`.
@@ -583,12 +585,19 @@ pub(super) fn name_of(at_ms: i64) -> String {
 
 /// The automatic backups that no point in time from `from_ms` on needs. `done` is ordered by age,
 /// oldest first.
-fn expired_backups(done: Vec<(String, Manifest)>, from_ms: i64) -> Vec<String> {
+fn expired_backups(
+    done: Vec<(String, Manifest)>,
+    is_undamaged: impl Fn(&str) -> bool,
+    from_ms: i64,
+) -> Vec<String> {
     let before = done
         .iter()
         .take_while(|(_, backup)| backup.at_ms <= from_ms);
-    // The newest backup before `from_ms` stays: it is the base for that time.
-    let expired = before.count().saturating_sub(1);
+    // The base for `from_ms` stays. Like a restore, prefer the newest undamaged base backup.
+    let base = before
+        .enumerate()
+        .max_by_key(|(index, (name, backup))| (backup.is_archive_base, is_undamaged(name), *index));
+    let expired = base.map_or(0, |(index, _)| index);
     let old = done.into_iter().take(expired);
     let old = old.filter(|(_, backup)| backup.is_automatic);
     old.map(|(name, _)| name).collect()
@@ -687,6 +696,7 @@ mod tests {
             let manifest = Manifest {
                 at_ms,
                 is_automatic,
+                is_archive_base: true,
                 ..Manifest::default()
             };
             (at_ms.to_string(), manifest)
@@ -701,10 +711,27 @@ mod tests {
         };
         for (from_ms, gone) in [(0, ""), (1, ""), (2, "1"), (3, "1"), (4, "1 3"), (9, "1 3")] {
             assert_eq!(
-                expired_backups(all(), from_ms).join(" "),
+                expired_backups(all(), |_| true, from_ms).join(" "),
                 gone,
                 "from {from_ms}"
             );
+        }
+    }
+
+    #[test]
+    fn base_stays_when_later_backups_cannot_replace_it() {
+        let all = [(1, true), (2, true), (3, true), (4, false)].map(|(at_ms, is_archive_base)| {
+            let manifest = Manifest {
+                at_ms,
+                is_automatic: true,
+                is_archive_base,
+                ..Manifest::default()
+            };
+            (at_ms.to_string(), manifest)
+        });
+        for (damaged, gone) in [("", "1 2"), ("3", "1"), ("2 3", ""), ("1 2 3", "1 2")] {
+            let expired = expired_backups(all.to_vec(), |name| !damaged.contains(name), 9);
+            assert_eq!(expired.join(" "), gone, "damaged: {damaged}");
         }
     }
 }
