@@ -203,6 +203,9 @@ impl BackupStore {
         // A backup lists the segments that the cold tier had lost. A deleted backup may have the
         // last copy of such a segment, so these copies stay for a repair.
         let mut lost_segments = HashSet::new();
+        // These directories stay whole: the records of deleted names, the claims that say which
+        // cluster is primary, and each backup whose files are unknown because of damage.
+        let mut whole = Vec::from([DELETED, CLAIMS].map(|name| self.path(&[cluster, name])));
         for name in self.directories(&[cluster]).await? {
             // No manifest lists the files of a running backup yet, so any file may be needed.
             if self.unfinished(cluster, &name).await? == Some(Unfinished::Running) {
@@ -212,9 +215,11 @@ impl BackupStore {
                 });
             }
 
-            // A damaged manifest stays, too, so that the list still shows the damage.
             needed.insert(self.path(&[cluster, &name, MANIFEST]));
             let Some(manifest) = self.manifest(cluster, &name).await? else {
+                if self.has_manifest(cluster, &name).await? {
+                    whole.push(self.path(&[cluster, &name]));
+                }
                 continue;
             };
             lost_segments.extend(manifest.lost_segments.iter().cloned());
@@ -226,6 +231,7 @@ impl BackupStore {
                 let path = self.part_path(cluster, &name, manifest.at_ms, slots);
                 // A damaged part is no error here. Otherwise it would block all further deletions.
                 let part = self.intact_part(&manifest, &name, slots).await?;
+                whole.extend(part.is_none().then(|| self.path(&[cluster, &name])));
                 needed.insert(path);
                 for file in files_of(part.as_slice()) {
                     needed.extend([
@@ -236,18 +242,11 @@ impl BackupStore {
             }
         }
 
-        // The records of deleted names stay, and so do the claims that say which cluster is
-        // primary.
-        let permanent = [DELETED, CLAIMS].map(|directory| self.path(&[cluster, directory]));
         let is_needed_by_archive = needed_by_archive(self.path(&[cluster, LOG]), &files, &bases);
         let unneeded: Vec<_> = files
             .into_iter()
             .filter(|file| !needed.contains(&file.location) && !is_needed_by_archive(file))
-            .filter(|file| {
-                !permanent
-                    .iter()
-                    .any(|directory| file.location.prefix_matches(directory))
-            })
+            .filter(|file| !whole.iter().any(|kept| file.location.prefix_matches(kept)))
             .filter(|file| !lost_segments.contains(file.location.filename().unwrap_or_default()))
             .map(|file| Ok(file.location))
             .collect();
@@ -290,5 +289,31 @@ fn needed_by_archive(
         None => {
             file.location.prefix_matches(&log) && file.last_modified.timestamp_millis() >= since_ms
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn backup_with_damaged_manifest_keeps_its_files_until_deleted() -> anyhow::Result<()> {
+        let store = BackupStore {
+            store: std::sync::Arc::new(object_store::memory::InMemory::new()),
+            prefix: Path::default(),
+        };
+        let [manifest, data, orphan] = [("one", MANIFEST), ("one", "data"), ("two", "data")]
+            .map(|(name, file)| store.path(&["cluster", name, file]));
+        for path in [&manifest, &data, &orphan] {
+            store.write(path, Bytes::new()).await?;
+        }
+
+        store.delete("cluster", &[]).await?;
+        assert!(store.read(&data).await?.is_some());
+        assert!(store.read(&orphan).await?.is_none());
+
+        store.delete("cluster", &["one".to_owned()]).await?;
+        assert!(store.read(&data).await?.is_none());
+        Ok(())
     }
 }
