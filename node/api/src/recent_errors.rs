@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 use carillon_clock::now;
+use carillon_core::ids::parent_of;
 use carillon_proto::errors::Reason;
 pub use carillon_proto::v1::RecentError;
 use carillon_proto::v1::recent_error::Kind;
@@ -170,8 +171,10 @@ impl Log {
 
     fn erase_user(&mut self, user: &str) {
         self.entries.retain(|_, entry| {
-            // Ids such as `direct:ann,bob` and `posts:ann` list users after the colon.
-            let (_, named) = entry.conversation_id.split_once(':').unwrap_or_default();
+            // Ids such as `direct:ann,bob` and `posts:ann` list users after the colon. The id of
+            // a thread contains that of its parent.
+            let parent = parent_of(&entry.conversation_id);
+            let (_, named) = parent.split_once(':').unwrap_or_default();
             entry.user_id != user && named.split(',').all(|id| id != user)
         });
         self.owners.retain(|_, numbers| {
@@ -261,6 +264,8 @@ mod tests {
         log.add(entry("bob", "direct:ann,bob", 2));
         log.add(entry("cy", "posts:ann", 3));
         log.add(entry("bob", "direct:anna,bob", 4));
+        log.add(entry("bob", "thread:5,direct:ann,bob", 5));
+        log.add(entry("cy", "thread:5,posts:ann", 6));
         log.erase_user("ann");
         assert_eq!(found(&log, "", "", Kind::Unspecified), [(4, 1)]);
         assert_eq!(log.owners.len(), 1);
