@@ -13,9 +13,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use carillon_core::tiers::SegmentId;
+use parking_lot::RwLock;
 use quick_cache::sync::Cache;
 use quick_cache::{DefaultHashBuilder, Lifecycle, Weighter};
 
@@ -68,6 +70,9 @@ impl Lifecycle<BlocksKey, u64> for Deletes {
 pub struct DiskBlockCache {
     directory: PathBuf,
     files: Cache<BlocksKey, u64, Sizes, DefaultHashBuilder, Deletes>,
+    generation: AtomicU64,
+    /// Each write of a file holds a shared lock, so that [`Self::clear`] can wait for all of them.
+    writes: RwLock<()>,
 }
 
 impl DiskBlockCache {
@@ -86,7 +91,12 @@ impl DiskBlockCache {
                 None => std::fs::remove_file(file.path())?,
             }
         }
-        Ok(Arc::new(Self { directory, files }))
+        Ok(Arc::new(Self {
+            directory,
+            files,
+            generation: AtomicU64::new(0),
+            writes: RwLock::new(()),
+        }))
     }
 
     /// The cached bytes of blocks, if there are any. They are not verified.
@@ -96,10 +106,20 @@ impl DiskBlockCache {
         read.ok().map(Bytes::from)
     }
 
-    /// Caches the bytes of blocks in the background.
-    pub fn insert(self: &Arc<Self>, key: BlocksKey, bytes: Bytes) {
+    /// How often the cache was cleared.
+    pub fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
+    /// Caches the bytes of blocks in the background, unless the cache was cleared since their read
+    /// began. `generation` is the [`Self::generation`] before that read.
+    pub fn insert(self: &Arc<Self>, key: BlocksKey, bytes: Bytes, generation: u64) {
         let me = self.clone();
         tokio::task::spawn_blocking(move || {
+            let _writing = me.writes.read();
+            if me.generation() != generation {
+                return;
+            }
             let path = me.directory.join(name(&key));
             match std::fs::write(&path, &bytes) {
                 Ok(()) => me.files.insert(key, bytes.len() as u64),
@@ -114,6 +134,10 @@ impl DiskBlockCache {
     /// Deletes all blocks. Blocks the thread. An erasure of users calls this, because the blocks
     /// may have their messages.
     pub fn clear(&self) -> io::Result<()> {
+        let no_writes = self.writes.write();
+        self.generation.fetch_add(1, Ordering::Release);
+        drop(no_writes);
+
         self.files.clear();
         for file in std::fs::read_dir(&self.directory)? {
             match std::fs::remove_file(file?.path()) {
@@ -142,7 +166,7 @@ mod tests {
     }
 
     async fn cache(cache: &Arc<DiskBlockCache>, at: u64, bytes: &'static [u8]) {
-        cache.insert(blocks(at), Bytes::from_static(bytes));
+        cache.insert(blocks(at), Bytes::from_static(bytes), cache.generation());
         while cache.read(&blocks(at)).await.is_none() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
@@ -171,7 +195,7 @@ mod tests {
         let directory = tempfile::tempdir()?;
         let all = DiskBlockCache::open(directory.path(), BYTES_MAX)?;
         for at in 0..100 {
-            all.insert(blocks(at), Bytes::from_static(&BLOCK));
+            all.insert(blocks(at), Bytes::from_static(&BLOCK), all.generation());
         }
         // All files are written when no task uses the cache any longer.
         while Arc::strong_count(&all) > 1 {
@@ -182,6 +206,21 @@ mod tests {
             bytes += file?.metadata()?.len();
         }
         assert!((1..=BYTES_MAX).contains(&bytes), "{bytes}");
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn blocks_read_before_clear_are_not_cached() -> io::Result<()> {
+        let directory = tempfile::tempdir()?;
+        let all = DiskBlockCache::open(directory.path(), 1 << 20)?;
+        let before = all.generation();
+        all.insert(blocks(0), Bytes::from_static(b"one"), before);
+        all.clear()?;
+        all.insert(blocks(64), Bytes::from_static(b"two"), before);
+        while Arc::strong_count(&all) > 1 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        assert_eq!(std::fs::read_dir(directory.path())?.count(), 0);
         Ok(())
     }
 }

@@ -342,6 +342,7 @@ impl ColdTier {
             }
         }
 
+        let generation = self.disk_cache.as_ref().map_or(0, |disk| disk.generation());
         let range = place.at..place.at + place.bytes();
         let path = self.path(place.segment)?;
         let read = timeout(READ_LIMIT, self.store.get_range(&path, range)).await;
@@ -353,7 +354,7 @@ impl ColdTier {
                 self.metrics.blocks_read.inc_by(place.blocks.len() as u64);
                 let blocks = blocks_of(place, &bytes).map_err(|why| self.damaged(place, &why))?;
                 if let Some(disk_cache) = &self.disk_cache {
-                    disk_cache.insert(key, bytes);
+                    disk_cache.insert(key, bytes, generation);
                 }
                 return Ok(blocks);
             }
