@@ -147,8 +147,9 @@ func (c caller) Invoke(ctx context.Context, method string, request, response any
 	headers, _ := metadata.FromOutgoingContext(ctx)
 	// Join turns nil into an empty map.
 	headers = metadata.Join(headers)
-	headers.Delete("authorization")
-	headers.Delete(idempotencyKeyHeader)
+	for _, name := range []string{"authorization", "carillon-user", "carillon-actor", "carillon-reason", idempotencyKeyHeader} {
+		headers.Delete(name)
+	}
 	if c.client.apiKey != "" {
 		headers.Set("authorization", "Bearer "+c.client.apiKey)
 	}
