@@ -375,7 +375,6 @@ impl Session {
         {
             return;
         }
-        self.sync_requested = false;
         self.sync_not_before = None;
         let limit = capacity.min(connection.page_entries_max());
         let (api, from) = (self.parts.api.clone(), self.inbox.position());
@@ -403,6 +402,8 @@ impl Session {
         page: Result<v1::SyncResponse, ClientError>,
     ) -> Result<(), ClientError> {
         self.sync = None;
+        // A failed call has not checked the cursor.
+        self.sync_requested &= page.is_err();
         let progress = match page {
             // The stream's node will end the stream, and the next `Welcome` decides.
             Ok(page) if is_other_generation(&page.history_generation, &self.generation) => false,
@@ -420,7 +421,7 @@ impl Session {
                 false
             }
         };
-        if progress || !self.inbox.needs_sync() {
+        if progress || !(self.inbox.needs_sync() || self.sync_requested) {
             self.sync_backoff.reset();
         } else {
             self.sync_not_before = Some(Instant::now() + self.sync_backoff.next_wait());
