@@ -236,7 +236,7 @@ impl NodeRestart<'_> {
                         "node {}: timeout after {:?} while {what}: {left}",
                         self.node, self.limit
                     ),
-                    "run the command again: it continues where it stopped",
+                    "run the command again: it starts with the first node, unless you name the remaining nodes",
                 ));
             }
             sleep(POLL_INTERVAL).await;
