@@ -150,8 +150,8 @@ pub async fn run(
 }
 
 /// Reads pages until there are enough results. A page may be short or empty although more follow,
-/// because the cluster filters the hits of its index. `total` and `incomplete` are those of the
-/// first page.
+/// because the cluster filters the hits of its index. `total` is that of the first page.
+/// `incomplete` is set if any page has it.
 pub async fn all(
     api: &Api,
     mut request: v1::SearchRequest,
@@ -162,6 +162,7 @@ pub async fn all(
         request.page_token = std::mem::take(&mut all.next_page_token);
         let next = api.call(request.clone()).await?;
         all.hits.extend(next.hits);
+        all.incomplete |= next.incomplete;
         all.next_page_token = next.next_page_token;
     }
     all.hits.truncate(limit);
