@@ -289,8 +289,8 @@ pub async fn sync(
     Ok(())
 }
 
-/// Formats an inbox entry: a change of the user's own state of a conversation, or a message. Any
-/// other entry shows as an unsupported message.
+/// Formats an inbox entry: a change of the user's own state of a conversation, a change of a
+/// contact, or a message. Any other entry shows as an unsupported message.
 fn entry_cells(entry: &v1::InboxEntry) -> [String; 6] {
     if let Some(state) = &entry.state {
         let kept = format::state(state, format::now_ms());
@@ -304,6 +304,16 @@ fn entry_cells(entry: &v1::InboxEntry) -> [String; 6] {
                 "[read through {}, {} unread] {kept}",
                 state.read_seq, state.unread
             ),
+        ];
+    }
+    if let Some(contact) = &entry.contact {
+        return [
+            entry.inbox_seq.to_string(),
+            String::new(),
+            String::new(),
+            String::new(),
+            String::new(),
+            format!("[contact {} changed]", format::printable(&contact.user_id)),
         ];
     }
     let nothing = v1::Message::default();
