@@ -385,6 +385,8 @@ impl Audit {
         loop {
             grid::sleep(CHECK_INTERVAL).await;
             self.write_due().await;
+            let dropped = self.window.lock().take_dropped();
+            self.metrics.audit_records_unstored.inc_by(dropped);
             let finished = self.window.lock().take_finished();
             for entry in finished {
                 entry.log();

@@ -91,6 +91,8 @@ pub(super) struct Window {
     /// The number of records that count against each limit. The key is the limit's overflow call.
     used: HashMap<AuditedCall, u32>,
     closed: Vec<Arc<Entry>>,
+    /// The number of records that were dropped at [`CLOSED_MAX`] before their first write.
+    dropped: u64,
 }
 
 impl Window {
@@ -101,6 +103,7 @@ impl Window {
             open: HashMap::new(),
             used: HashMap::new(),
             closed: Vec::new(),
+            dropped: 0,
         }
     }
 
@@ -150,8 +153,15 @@ impl Window {
             if self.closed.len() < CLOSED_MAX {
                 entry.close(now);
                 self.closed.push(entry);
+            } else if entry.stored_calls() == 0 {
+                self.dropped += 1;
             }
         }
+    }
+
+    /// Returns the number of unstored records that were dropped since the last call.
+    pub fn take_dropped(&mut self) -> u64 {
+        std::mem::take(&mut self.dropped)
     }
 
     /// The closed records that this node still has.
@@ -421,5 +431,7 @@ mod tests {
             window.entry(call("api-key/bot", target), Limit::None, now, AT);
         }
         assert_eq!((window.open.len(), window.closed.len()), (1, CLOSED_MAX));
+        assert_eq!(window.take_dropped(), OPEN_MAX as u64);
+        assert_eq!(window.take_dropped(), 0);
     }
 }
