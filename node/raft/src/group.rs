@@ -191,8 +191,8 @@ impl std::fmt::Debug for Group {
 impl Group {
     /// Starts the replica `me` of `shard` from its log and its machine. A voter takes part in
     /// elections at once. A new replica waits for [`Group::initialize`], or until a leader adds it.
-    /// Must be called on a tokio runtime. The replica runs until [`Group::shutdown`], even if all
-    /// handles are dropped.
+    /// Must be called on a tokio runtime. Stop the replica with [`Group::shutdown`]. Dropping the
+    /// last handle aborts its background tasks, but does not wait for Raft to stop.
     ///
     /// # Errors
     /// If the options are invalid or the stored state cannot be read.

@@ -83,11 +83,12 @@ impl Reads {
 }
 
 impl Group {
-    /// Returns when this replica has applied the entry `index`, or when the group has stopped.
+    /// Returns when this replica has applied the entry `index`. It keeps waiting after the group
+    /// has stopped, so the caller needs a timeout.
     pub async fn applied(&self, index: u64) {
         let mut applied = self.inner.progress.applied.subscribe();
         let includes = applied.wait_for(|last| last.is_some_and(|last| last.index >= index));
-        // An error means that the group has stopped, so there is nothing left to wait for.
+        // This cannot fail: `self` owns the sender.
         let _ = includes.await;
     }
 
