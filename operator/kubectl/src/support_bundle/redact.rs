@@ -96,10 +96,13 @@ pub(super) fn text(said: &str) -> String {
     kept
 }
 
-/// Splits a text before its first private key.
+/// Splits a text before its first private key. If the start of that key is missing, as in the tail
+/// of a log, the key begins with the text.
 fn private_key(said: &str) -> Option<(&str, &str)> {
     let mark = said.find(KEY_MARK)?;
-    let begin = said[..mark].rfind(BEGIN_MARK)?;
+    let Some(begin) = said[..mark].rfind(BEGIN_MARK) else {
+        return Some(("", said));
+    };
     Some((&said[..begin], &said[begin + BEGIN_MARK.len()..]))
 }
 
@@ -270,5 +273,7 @@ mod tests {
         );
         let torn = text("before -----BEGIN PRIVATE KEY-----\nMHcC");
         assert_eq!(torn, "before (redacted)");
+        let tail = text(&format!("abc=\n-----END PRIVATE KEY-----\nnext {key}!"));
+        assert_eq!(tail, "(redacted)\nnext (redacted)!");
     }
 }
