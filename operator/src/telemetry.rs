@@ -159,7 +159,8 @@ impl Telemetry {
         self.watch(kind, |_| ());
     }
 
-    /// Records an event of a watch. `synced` says that it has completed a list, which stays true.
+    /// Records that a watch has updated its cache. `synced` says that it has completed a list, which
+    /// stays true.
     pub fn watch_works(&self, kind: &'static str, synced: bool) {
         self.watch(kind, |state| {
             state.synced |= synced;

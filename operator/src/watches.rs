@@ -194,7 +194,10 @@ impl Watches {
                 let is_listed = matches!(event, Event::InitDone);
                 let before = if is_listed { cache.state() } else { Vec::new() };
                 writer.apply_watcher_event(&event);
-                telemetry.watch_works(kind, is_listed);
+                // Each retry of a failed list repeats its first events, so they show no recovery.
+                if !matches!(event, Event::Init | Event::InitApply(_)) {
+                    telemetry.watch_works(kind, is_listed);
+                }
                 match &event {
                     Event::Apply(object) | Event::Delete(object) => changed(object),
                     Event::InitDone => before
