@@ -4,9 +4,11 @@
 //! clock and the tasks. Watches call `touch` or `add`, and the controller awaits `run`, which never
 //! returns.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use rand::Rng as _;
 use tokio::sync::Notify;
@@ -69,7 +71,11 @@ impl WorkQueue {
                     break;
                 };
                 match begin(&key) {
-                    Some(task) => drop(running.spawn(async move { (key, task.await) })),
+                    Some(task) => {
+                        // A panic counts as a failure, so that the queue retries the resource.
+                        let task = AssertUnwindSafe(task).catch_unwind();
+                        running.spawn(async move { (key, task.await.ok().flatten()) });
+                    }
                     None => queue.remove(&key),
                 }
             }
@@ -77,11 +83,34 @@ impl WorkQueue {
             tokio::select! {
                 () = self.touched.notified() => {}
                 () = tokio::time::sleep_until(wake_at.into()) => {}
-                // Only a panic gives an error here. Its key is lost, so its entry stays running.
+                // No task gives an error here, because each catches its panic.
                 Some(Ok((key, result))) = running.join_next() => {
                     let jitter = rand::rng().random::<f64>();
                     self.queue().done(&key, result, Instant::now(), jitter);
                 }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn resource_is_retried_when_its_reconciliation_panics() {
+        let queue = WorkQueue::default();
+        queue.touch(("demo".to_owned(), "chat".to_owned()));
+        let (begun, mut attempts) = tokio::sync::mpsc::unbounded_channel();
+        let begin = |_: &Key| -> Option<Reconciliation> {
+            begun.send(()).expect("the test receives");
+            Some(Box::pin(async { panic!("a bug") }))
+        };
+        let twice = async { attempts.recv().await.and(attempts.recv().await) };
+        tokio::select! {
+            () = queue.run(Limit::Hard(1), &|| true, &begin) => unreachable!(),
+            retried = tokio::time::timeout(Duration::from_secs(30), twice) => {
+                assert_eq!(retried, Ok(Some(())));
             }
         }
     }
