@@ -12,6 +12,7 @@
 //! they stop the webhook at most once.
 
 use std::collections::{HashMap, VecDeque};
+use std::time::Duration;
 
 use carillon_core::moderation::reports::ReportComment;
 use carillon_core::{ConversationId, Seq, UserId};
@@ -31,6 +32,8 @@ const WAITING_BYTES_MAX: usize = 16 << 20;
 const SENDER_BYTES_MAX: usize = 512 << 10;
 /// The memory that a waiting text needs beside its request, in bytes.
 const OVERHEAD_BYTES: usize = 256;
+/// The pause after a sender's shard has not answered.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Where a text is.
 #[derive(Clone)]
@@ -76,7 +79,7 @@ pub(super) struct LateReviews {
 
 #[derive(Default)]
 struct Queue {
-    /// Oldest first.
+    /// In the order of their reviews.
     waiting: VecDeque<LateReview>,
     bytes: usize,
     /// The part of `bytes` that each sender has. A sender without waiting texts has no entry.
@@ -160,9 +163,16 @@ impl Intake {
         webhook.wait_until_working().await;
         // The backend must not get the text of a user who was erased during the outage.
         let deadline = Instant::now() + self.admission.limits.op_timeout;
-        let is_deleted = self.is_deleted(&late.source.user, deadline).await;
-        if is_deleted.unwrap_or(false) {
-            return;
+        match self.is_deleted(&late.source.user, deadline).await {
+            Ok(false) => {}
+            Ok(true) => return,
+            Err(error) => {
+                tracing::debug!(%error, user = %late.source.user, "cannot check the sender of a late review; will retry");
+                // The text goes to the end of the queue, so that users of other shards get a turn.
+                self.add_late_review(late).await;
+                tokio::time::sleep(RETRY_PAUSE).await;
+                return;
+            }
         }
 
         let request = late.decoded();
