@@ -111,16 +111,14 @@ const IN_USE: &str = "in-use";
 pub(crate) struct InUseMarker(PathBuf);
 
 impl InUseMarker {
-    pub fn in_directory(directory: &Path) -> Self {
-        Self(directory.join(IN_USE))
+    pub fn exists(directory: &Path) -> bool {
+        directory.join(IN_USE).exists()
     }
 
-    pub fn exists(&self) -> bool {
-        self.0.exists()
-    }
-
-    pub fn create(&self) -> io::Result<()> {
-        File::create(&self.0).map(drop)
+    pub fn create(directory: &Path) -> io::Result<Self> {
+        let path = directory.join(IN_USE);
+        File::create(&path)?;
+        Ok(Self(path))
     }
 }
 

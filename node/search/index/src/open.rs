@@ -126,9 +126,9 @@ fn open_as_is(directory: &Path, options: &Options) -> Result<(Writer, Index), Se
 
     // The marker is a file that exists while the index is open, so an existing one shows a crash.
     // This follows the writer, whose lock proves that no other process has the index open.
-    let in_use = InUseMarker::in_directory(directory);
-    check(&index, in_use.exists())?;
-    in_use.create()?;
+    // If the check fails, the file stays, so that the next start verifies the checksums too.
+    check(&index, InUseMarker::exists(directory))?;
+    let in_use = InUseMarker::create(directory)?;
     configure(&writer)?;
 
     // The writer reloads the reader after each commit.
@@ -210,5 +210,25 @@ fn is_damage(error: &TantivyError) -> bool {
         | TantivyError::Poisoned => false,
         // For example a missing file, a wrong checksum or another schema.
         _ => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn crash_marker_stays_when_the_check_fails() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (path, options) = (directory.path(), Options::default());
+        drop(open_as_is(path, &options).expect("a new index"));
+        std::mem::forget(InUseMarker::create(path).expect("a marker"));
+        // A payload of another version fails the check.
+        let meta = path.join("meta.json");
+        let text = std::fs::read_to_string(&meta).expect("read");
+        std::fs::write(&meta, text.replacen('{', r#"{"payload":"x","#, 1)).expect("written");
+
+        assert!(open_as_is(path, &options).is_err());
+        assert!(InUseMarker::exists(path));
     }
 }
