@@ -354,7 +354,7 @@ fn parameters(from: Begin) -> LogParams {
 }
 
 /// Reads a log to its end, or until the receiver is closed.
-/// Only a failure to open the log is an error. A stream that breaks counts as its end.
+/// Fails if the log cannot be opened, or if its stream breaks.
 async fn read(
     api: &Api<Pod>,
     member: &str,
@@ -365,9 +365,10 @@ async fn read(
     let log = api.log_stream(member, parameters).await?;
     let mut log = std::pin::pin!(log);
     let mut bytes = vec![0; READ_BYTES];
-    loop {
+    let ended = loop {
         let count = match log.read(&mut bytes).await {
-            Ok(0) | Err(_) => break,
+            Ok(0) => break Ok(()),
+            Err(error) => break Err(kube::Error::ReadEvents(error)),
             Ok(count) => count,
         };
         for line in splitter.push(&bytes[..count]) {
@@ -375,12 +376,12 @@ async fn read(
                 return Ok(());
             }
         }
-    }
+    };
     if let Some(line) = splitter.rest() {
         // An error means that the receiver is closed, which ends this task.
         let _ = sender.send((member.to_owned(), line)).await;
     }
-    Ok(())
+    ended
 }
 
 #[cfg(test)]
