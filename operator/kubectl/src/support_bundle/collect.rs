@@ -150,10 +150,13 @@ fn is_of(cluster: &str, name: &str) -> bool {
     let restored = member.and_then(|member| member.rsplit_once("-restore-"));
     // The cluster's own name may contain `-restore-`. A real suffix follows the whole member name.
     let restored = restored.filter(|(member, _)| member.len() > cluster.len());
-    let name = restored
-        .map(|(member, _)| member)
-        .or(member)
-        .unwrap_or(name);
+    let member = restored.map(|(member, _)| member).or(member);
+    // The cluster's own name may begin like that of a volume claim.
+    is_own_name(cluster, name) || member.is_some_and(|member| is_own_name(cluster, member))
+}
+
+/// Whether a name is that of the cluster, one of its members or one of its Services.
+fn is_own_name(cluster: &str, name: &str) -> bool {
     let Some(rest) = name.strip_prefix(cluster) else {
         return false;
     };
@@ -346,6 +349,9 @@ mod tests {
             "chat-client",
         ] {
             assert!(is_of("chat", own), "{own}");
+        }
+        for own in ["data-x", "data-x-0", "data-data-x-0"] {
+            assert!(is_of("data-x", own), "{own}");
         }
         for other in [
             "chat-2-0",
