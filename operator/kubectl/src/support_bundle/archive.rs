@@ -2,7 +2,7 @@
 //! may read it.
 //!
 //! It is the `.tar.gz` file of a support bundle. The late rename keeps an interrupted run from
-//! leaving a file that looks complete. The next run with the same name overwrites a leftover
+//! leaving a file that looks complete. The next run with the same name replaces a leftover
 //! `.part`. The mode is strict because the logs may have sensitive data.
 
 use std::fs::{self, File, OpenOptions};
@@ -37,12 +37,10 @@ impl Archive {
         let mut part = path.as_os_str().to_owned();
         part.push(".part");
         let part = PathBuf::from(part);
+        // The mode applies only to a new file. If a leftover remains, `open` reports that.
+        let _ = fs::remove_file(&part);
         let mut options = OpenOptions::new();
-        options
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(OWNER_ONLY);
+        options.write(true).create_new(true).mode(OWNER_ONLY);
         let file = options.open(&part).map_err(|error| {
             let what = format!("cannot write {}", part.display());
             because(error, what, "choose another file with --to")
@@ -84,6 +82,9 @@ mod tests {
     fn archive_gets_its_name_when_complete() {
         let random: u64 = rand::random();
         let path = std::env::temp_dir().join(format!("carillon-archive-{random:016x}.tar.gz"));
+        let leftover = File::create(path.with_extension("gz.part")).expect("a leftover");
+        let readable = fs::Permissions::from_mode(0o644);
+        leftover.set_permissions(readable).expect("mode set");
         let mut archive =
             Archive::create(&path, "chat-support-bundle", 1_800_000_000).expect("begun");
         archive.add("logs/chat-0.log", b"one\n").expect("added");
