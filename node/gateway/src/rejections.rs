@@ -19,6 +19,7 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 use tonic::Code;
 
 use crate::audit::named_user;
+use crate::intake::direct;
 
 /// The size of the start of a request that is kept for its ids, in bytes. They are its first fields.
 const HEAD_BYTES_MAX: usize = 512;
@@ -79,14 +80,9 @@ pub(crate) fn record(mut entry: RecentError, user: Option<&UserId>, ids: &Reques
 
     // `@bob` is short for the user's direct conversation with bob. The entry has the full id, by
     // which it is searched.
-    let conversation = match ids.conversation.strip_prefix(b"@") {
-        Some(other) => {
-            let other = UserId::parse(Bytes::copy_from_slice(other)).ok();
-            let pair = user.zip(other.as_ref());
-            pair.map(|(user, other)| ConversationId::direct(user, other))
-        }
-        None => ConversationId::parse(ids.conversation.clone()).ok(),
-    };
+    let conversation = user
+        .and_then(|user| direct::named(user, &ids.conversation))
+        .or_else(|| ConversationId::parse(ids.conversation.clone()).ok());
     if let Some(conversation) = conversation {
         conversation.as_str().clone_into(&mut entry.conversation_id);
     }

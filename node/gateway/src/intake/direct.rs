@@ -15,7 +15,7 @@ use crate::session::frames::{ClientFrame, Frame};
 
 /// The conversation that an id of the form `@bob` or `thread:42,@bob` names; `None` for all other
 /// ids.
-fn named(caller: &UserId, id: &[u8]) -> Option<ConversationId> {
+pub(crate) fn named(caller: &UserId, id: &[u8]) -> Option<ConversationId> {
     let Some(rest) = id.strip_prefix(b"thread:") else {
         return with_user(caller, id);
     };
