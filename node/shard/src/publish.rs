@@ -319,6 +319,15 @@ impl Replica {
                 continue;
             }
 
+            // If the disk is damaged there, it is unknown who may see the entry. The nodes notice
+            // the gap at the next one.
+            let Some((conceals_members, access_epoch)) = unless_bad_block(|| {
+                let conceals = read::conceals_members(self.reader(), group, record);
+                (conceals, read::access_epoch(self.reader(), group))
+            }) else {
+                continue;
+            };
+
             let mut message = Vec::new();
             encode_message(group, *seq, record, &mut message);
             // If the disk is damaged there, the entry goes out without the changed message.
@@ -331,8 +340,8 @@ impl Replica {
                 message: message.into(),
                 with_changed: with_changed
                     .map(|(changed, entry)| (changed.seq, entry.encode_to_vec().into())),
-                conceals_members: read::conceals_members(self.reader(), group, record),
-                access_epoch: read::access_epoch(self.reader(), group),
+                conceals_members,
+                access_epoch,
             };
 
             for node in nodes {
