@@ -45,11 +45,13 @@ fn own_limit(controller: &Controller) -> Option<u64> {
 fn lowest_limit(controller: &Controller, cgroups: &str, mount: &Path) -> Option<u64> {
     let mut files = Vec::new();
     for line in cgroups.lines() {
-        // The line of cgroups v2 has no controllers. Version 1 has one line and one directory for
-        // each.
+        // The line of cgroups v2 has no controllers. In version 1, controllers that are mounted
+        // together share a line, such as `cpu,memory`. Each has a directory or a link of its name.
         let (root, file, path) = match line.split_once(':')?.1.split_once(':')? {
             ("", path) => (mount.to_owned(), controller.v2_file, path),
-            (name, path) if name == controller.name => (mount.join(name), controller.v1_file, path),
+            (names, path) if names.split(',').any(|name| name == controller.name) => {
+                (mount.join(controller.name), controller.v1_file, path)
+            }
             _ => continue,
         };
         // In a container, the root of the mount may be the cgroup itself.
@@ -87,6 +89,7 @@ mod tests {
         let file = "memory/memory.limit_in_bytes";
         assert_eq!(memory(v1, &[(file, "512\n")]), Some(512));
         assert_eq!(memory(v1, &[(file, "9223372036854771712\n")]), None);
+        assert_eq!(memory("4:cpu,memory:/\n", &[(file, "512\n")]), Some(512));
         assert_eq!(limit(&PIDS, v1, &[("pids/pod/pids.max", "9\n")]), Some(9));
     }
 }
