@@ -8,6 +8,9 @@
 //!   of the Lease's duration ago, by the monotonic clock of this machine.
 //! * Another operator takes the Lease only after it was unchanged for the whole duration that its
 //!   holder wrote into it. So there are never two leaders, even if their settings differ.
+//!
+//! The exception is a deleted Lease: any operator creates it again at once. The old holder then
+//! still leads until its next attempt, normally a fifth of the duration later.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
